@@ -1,6 +1,5 @@
 """How pods live, on every runtime: what they find, how they end, and what is told of them."""
 
-import os
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -10,14 +9,13 @@ import pytest_asyncio
 import yaml
 
 from pybernetes.api.core_v1 import ConfigMap, Pod
-from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
 from pybernetes.testing import pod_bench
 from pybernetes.testing.pod_bench import IMAGE, SLEEP, PodBench, container
 from pybernetes.testing.ports import free_network
 
 pytestmark = [
     pytest.mark.asyncio(loop_scope="module"),
-    pytest.mark.skipif(os.geteuid() != 0, reason="pods' networks need root"),
+    pytest.mark.needs("root"),
 ]
 
 NETWORK = free_network()
@@ -27,8 +25,6 @@ RUNTIMES = ["process", pytest.param("docker", marks=pytest.mark.docker)]
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module", params=RUNTIMES)
 async def node(request: Any, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[PodBench]:
-    if request.param == "docker" and not await DockerRuntime.answers():
-        pytest.skip("no Docker engine answers")
     directory = tmp_path_factory.mktemp(request.param)
     async with pod_bench.running(directory, NETWORK, request.param) as bench:
         yield bench
@@ -234,3 +230,23 @@ async def test_init_containers_may_write_variables_for_the_others(node: PodBench
     volumes = [{"name": "work", "emptyDir": {}}]
     node.run("variables", containers=[main], initContainers=inits, volumes=volumes)
     assert (await node.ended("variables")).message == "42"
+
+
+async def test_a_change_first_seen_in_the_response_to_a_status_update_is_acted_on(
+    node: PodBench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The watch event for the change is older than that response, so the agent drops it."""
+    store, patch = node.api.store, node.api.store.patch
+
+    def delete_first(where: Any, body: Any, *rest: Any, **options: Any) -> Any:
+        if where.name != "raced" or body.get("status", {}).get("phase") != "Running":
+            return patch(where, body, *rest, **options)
+        monkeypatch.undo()
+        with monkeypatch.context() as lagging:
+            lagging.setattr(store, "on_commit", [])  # watches see both writes after the next one
+            node.delete("raced")
+            return patch(where, body, *rest, **options)
+
+    monkeypatch.setattr(store, "patch", delete_first)
+    node.run("raced", SLEEP)
+    await node.gone("raced")

@@ -394,6 +394,10 @@ class PodWorker:
             self._counts.started(self._clock.monotonic_s() - self._began_s)
         versions = written.metadata.resource_version, self._pod.metadata.resource_version
         if int(versions[0]) >= int(versions[1]) and not self._vanished:
+            if written.metadata.generation != self._pod.metadata.generation:
+                self._failures = {}
+            if _wanted(written) != _wanted(self._pod):
+                self._poked.set()  # `update` will drop the watch event of this change as older
             self._pod = written
         if is_over(self._pod):
             self.over.set()
@@ -401,6 +405,10 @@ class PodWorker:
 
 def _ip(observed: Observed) -> str:
     return observed.sandbox.ip if observed.sandbox else ""
+
+
+def _wanted(pod: Pod) -> object:
+    return pod.spec, pod.metadata.labels, pod.metadata.annotations, _grace(pod)
 
 
 def _grace(pod: Pod) -> tuple[bool, int | None]:
