@@ -63,6 +63,7 @@ lint: setup  ## format, lint, types, imports, generated code
 	bash tools/genproto.sh --check
 
 test: setup  ## every test: unit, property, and real processes with kubectl (LANES=5 at once)
+	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
 	$(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder
 
 unit: setup  ## unit and property tests only

@@ -1,4 +1,4 @@
-"""Programs of others that speak to us, and which tests run side by side.
+"""Requirements of tests, and the order in which test files run.
 
 Programs that `make clients` fetches come before the PATH's.
 """
@@ -6,13 +6,14 @@ Programs that `make clients` fetches come before the PATH's.
 import gc
 import json
 import os
-import shutil
 from collections import Counter
 from collections.abc import Generator
 from pathlib import Path
 
 import hypothesis
 import pytest
+
+from pybernetes.testing.requirements import SKIP_PREFIX, remedy, require
 
 TESTS = Path(__file__).parent
 FETCHED = TESTS.parent / ".clients" / "bin"
@@ -31,6 +32,8 @@ UNKNOWN_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
 """What a file may take that is not in there, by its folder."""
 
 _seconds: Counter[str] = Counter()
+_missing: list[list[str]] = []
+"""The unmet requirements of each skipped test."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -77,8 +80,12 @@ def _group(item: pytest.Item) -> str:
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Add up how long each group takes."""
+    """Add up how long each group takes, and note unmet requirements."""
     _seconds[dict(report.user_properties)["group"]] += report.duration
+    if report.skipped and isinstance(report.longrepr, tuple):
+        _, found, names = report.longrepr[2].partition(f"Skipped: {SKIP_PREFIX}")
+        if found:
+            _missing.append(names.split(", "))
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
@@ -90,18 +97,28 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
         DURATIONS.write_text(json.dumps(ordered, indent=1) + "\n")
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Check the requirements that markers declare, before any fixture starts."""
+    names = [name for marker in item.iter_markers("needs") for name in marker.args]
+    require(*names, *(["docker"] if item.get_closest_marker("docker") else []))
+
+
+def pytest_unconfigure(config: pytest.Config) -> None:
+    """End the output with one line that says how to run the skipped tests."""
+    reporter = config.pluginmanager.get_plugin("terminalreporter")
+    if _missing and reporter is not None and not hasattr(config, "workerinput"):
+        advice = remedy(name for names in _missing for name in names)
+        reporter.write_line(f"To run {len(_missing)} of the skipped tests: {advice}", yellow=True)
+
+
 @pytest.fixture(scope="session")
 def kubectl() -> None:
-    """Skip where there is no kubectl."""
-    skip_without("kubectl", "make clients")
+    """Require kubectl."""
+    require("kubectl")
 
 
 @pytest.fixture(scope="session")
 def helm() -> None:
-    """Skip where there is no helm."""
-    skip_without("helm", "make clients")
-
-
-def skip_without(program: str, remedy: str) -> None:
-    if shutil.which(program) is None:
-        pytest.skip(f"{program} is not there; `{remedy}` brings it")
+    """Require helm."""
+    require("helm")

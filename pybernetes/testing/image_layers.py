@@ -62,9 +62,16 @@ def layer(*entries: Entry) -> bytes:
     return archive.getvalue()
 
 
+def busybox_program() -> Path:
+    """Return the busybox on the PATH."""
+    if (path := shutil.which("busybox")) is None:
+        raise FileNotFoundError("busybox is not on the PATH: install busybox-static")
+    return Path(path)
+
+
 def busybox() -> bytes:
     """Return a layer with a shell. Needs Debian's busybox-static."""
-    program = Path(shutil.which("busybox") or "/bin/busybox").read_bytes()
+    program = busybox_program().read_bytes()
     links = [link(f"bin/{name}", "busybox") for name in APPLETS]
     return layer(folder("bin"), Entry("bin/busybox", program, mode=0o755), *links)
 

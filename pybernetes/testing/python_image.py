@@ -10,6 +10,8 @@ import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
+from .image_layers import busybox_program
+
 IMAGE = "python:3.11-slim"
 """What the examples name; users get it from their registry, such tests from here."""
 
@@ -74,7 +76,7 @@ def _content() -> Iterator[tuple[Path, str]]:
             binaries.append(path)
     for library in sorted(_libraries(binaries)):
         yield Path(library), library.lstrip("/")
-    yield Path("/bin/busybox"), "bin/busybox"
+    yield busybox_program(), "bin/busybox"
 
 
 def _libraries(binaries: list[Path]) -> set[str]:

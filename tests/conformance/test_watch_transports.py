@@ -1,7 +1,6 @@
 """A watch is the same watch over HTTP/1.1, HTTP/2 and websockets."""
 
 import base64
-import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -105,7 +104,7 @@ def test_a_browser_shows_its_token_as_a_subprotocol(
         assert found == status
 
 
-@pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not there")
+@pytest.mark.needs("curl")
 @pytest.mark.parametrize("version", ["--http1.1", "--http2"])
 def test_events_arrive_at_once_in_both_versions_of_http(
     api: ApiSession, kube: ApiServerProcess, maps: str, version: str

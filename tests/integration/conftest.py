@@ -1,9 +1,6 @@
 """Clusters that the integration tests share: one for each runtime, brought up once."""
 
-import os
 import re
-import shutil
-import subprocess
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
@@ -15,30 +12,16 @@ from pybernetes.testing.kubectl_session import Session
 from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.testing.local_containerd import local_containerd
 from pybernetes.testing.python_image import ensure_python_image
-from pybernetes.testing.runtime_bench import KINDS, Bench, missing, running
+from pybernetes.testing.requirements import require, require_runtime, unmet
+from pybernetes.testing.runtime_bench import KINDS, Bench, running
 
-RUNTIMES = ("process", "docker")
-
-
-def docker_answers() -> bool:
-    """Say whether a Docker engine answers here."""
-    if shutil.which("docker") is None:
-        return False
-    return subprocess.run(["docker", "version"], capture_output=True, check=False).returncode == 0
-
-
-def skip_without_tools(runtime: str) -> None:
-    """Skip, with a reason, where this machine cannot run such a cluster."""
-    if runtime == "docker" and not docker_answers():
-        pytest.skip("no Docker engine answers")
-    if runtime == "docker" and os.getuid() != 0:
-        pytest.skip("pods of the docker runtime are reached through routes, which need root")
+RUNTIMES = ("process", pytest.param("docker", marks=pytest.mark.docker))
 
 
 @pytest.fixture(scope="session", autouse=True)
 def python_image() -> None:
     """Give every test of Docker the image that the examples name; no registry is asked."""
-    if docker_answers():
+    if not unmet("docker"):
         ensure_python_image()
 
 
@@ -47,7 +30,6 @@ def cluster(
     request: pytest.FixtureRequest, pyb_factory: Clusters, kubectl: None
 ) -> Iterator[LocalCluster]:
     """Three store members, two nodes, once with each runtime."""
-    skip_without_tools(request.param)
     with pyb_factory.in_processes(stores=3, nodes=2, runtime=request.param) as up:
         yield LocalCluster.of(up.spec)
 
@@ -77,6 +59,7 @@ def session(kube: ApiServerProcess, request: pytest.FixtureRequest, tmp_path: Pa
 @pytest.fixture(scope="session")
 def containerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The socket of a containerd that has the images of tests."""
+    require("containerd")
     with local_containerd(tmp_path_factory.mktemp("containerd")) as socket:
         yield socket
 
@@ -84,8 +67,7 @@ def containerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 @pytest.fixture(params=KINDS)
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
     """Each container runtime, with nothing in it."""
-    if reason := await missing(request.param):
-        pytest.skip(reason)
+    require_runtime(request.param)
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""
     async with running(request.param, tmp_path, socket) as made:
         yield made

@@ -2,7 +2,6 @@
 
 import asyncio
 import random
-import shutil
 import signal
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -108,11 +107,9 @@ def _tls(files: TlsFiles, prefix: str) -> tuple[str, ...]:
     )
 
 
-@pytest.fixture(params=["pybernetes", "etcd"])
+@pytest.fixture(params=["pybernetes", pytest.param("etcd", marks=pytest.mark.needs("etcd"))])
 async def plane(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[ControlPlane]:
     """A running control plane; its processes' logs are printed when a test fails."""
-    if request.param == "etcd" and shutil.which("etcd") is None:
-        pytest.skip("no etcd on the PATH")
     running = ControlPlane(tmp_path, request.param)
     try:
         for name in ("store", "apiserver"):

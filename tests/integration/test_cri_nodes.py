@@ -12,7 +12,8 @@ from pybernetes.services.nodeagent.core.pods.observed import Phase
 from pybernetes.testing.builders import pod_tree
 from pybernetes.testing.local_cluster import LocalCluster, run
 from pybernetes.testing.local_containerd import LocalContainerd, containers
-from pybernetes.testing.runtime_bench import IMAGE, WITHIN_S, Bench, missing, running
+from pybernetes.testing.requirements import require_runtime
+from pybernetes.testing.runtime_bench import IMAGE, WITHIN_S, Bench, running
 
 ELSEWHERE = "10.99.0.7"
 PLUGIN = f"""#!/bin/sh
@@ -29,8 +30,7 @@ esac
 @pytest.fixture(scope="module")
 def engine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalContainerd]:
     """One whose pods somebody else's plugin gives their addresses."""
-    if reason := asyncio.run(missing("cri")):
-        pytest.skip(reason)
+    require_runtime("cri")
     made = LocalContainerd(tmp_path_factory.mktemp("containerd"))
     for name in ("other", "loopback"):
         (made.plugins / name).write_text(PLUGIN)

@@ -22,7 +22,7 @@ from pybernetes.testing.apiserver_process import ApiServerProcess, running_apise
 from pybernetes.testing.kube_scheduler import KubeScheduler, program, running_kube_scheduler
 
 KUBE_SCHEDULER = program()
-pytestmark = pytest.mark.skipif(KUBE_SCHEDULER is None, reason="kube-scheduler is not here")
+pytestmark = pytest.mark.needs("kube-scheduler")
 PODS = 40
 KIND = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
 

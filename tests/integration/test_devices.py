@@ -1,7 +1,6 @@
 """Claims to devices in a whole cluster, with what a driver or another allocator would write."""
 
 import json
-import os
 import signal
 import subprocess
 import sys
@@ -20,7 +19,7 @@ from pybernetes.testing.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.timeout(60),
-    pytest.mark.skipif(os.getuid() != 0, reason="drivers write into /var/run/cdi"),
+    pytest.mark.needs("root"),
 ]
 
 DRIVER = "gpu.example.com"

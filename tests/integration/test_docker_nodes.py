@@ -1,7 +1,6 @@
 """Several node agents over one Docker engine."""
 
 import asyncio
-import os
 import uuid
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -35,8 +34,6 @@ SERVE = ["python3", "-m", "http.server", "80"]
 @pytest.fixture
 async def nodes(tmp_path: Path) -> AsyncIterator[list[tuple[Config, DockerRuntime]]]:
     """Start two agents at the same moment, neither of which finds a network."""
-    if os.geteuid() != 0 or not await DockerRuntime.answers():
-        pytest.skip("no Docker engine answers")
     mark = uuid.uuid4().hex[:6]
     first = Config(cluster_cidr=f"{NETWORK}.0.0/16", bridge=f"pybt{mark}")
     configs = [

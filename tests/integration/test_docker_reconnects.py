@@ -59,8 +59,6 @@ async def _copy(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> N
 async def test_events_go_on_after_the_engine_was_away(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if not await DockerRuntime.answers():
-        pytest.skip("no Docker engine answers")
     wire = Wire(tmp_path / "engine.sock")
     await wire.plug()
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path / 'engine.sock'}")

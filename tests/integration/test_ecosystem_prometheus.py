@@ -5,7 +5,6 @@ configuration.
 """
 
 import json
-import shutil
 import ssl
 import subprocess
 import time
@@ -23,6 +22,7 @@ import yaml
 from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
 from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.testing.ports import free_port
+from pybernetes.testing.requirements import require
 
 SEEN_S = 30.0
 ROLES = ("node", "pod", "service", "endpoints", "endpointslice", "ingress")
@@ -106,8 +106,7 @@ def running(directory: Path, jobs: list[dict[str, Any]], *command: str) -> Itera
 
     In the command, `CONFIG`, `DATA` and `ADDRESS` stand for what it is given.
     """
-    if shutil.which(command[0]) is None:
-        pytest.skip(f"{command[0]} is not there; Debian has a package of this name")
+    require(command[0])
     config = directory / "scrape.yaml"
     settings = {"scrape_interval": "1s", "scrape_timeout": "1s"}
     config.write_text(yaml.safe_dump({"global": settings, "scrape_configs": jobs}))

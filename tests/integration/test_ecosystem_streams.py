@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import os
 from collections.abc import AsyncIterator, Iterator
 from urllib.request import urlopen
 
@@ -20,7 +19,7 @@ from kubernetes_asyncio.stream import WsApiClient
 from pybernetes.testing.local_cluster import LocalCluster
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="pods of their own networks need root"),
+    pytest.mark.needs("root"),
     # It says so of every version newer than itself.
     pytest.mark.filterwarnings("ignore:Kubernetes version v1.36.0 is not supported:UserWarning"),
     # The official client and kr8s leave their websockets to the collector.

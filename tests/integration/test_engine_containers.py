@@ -18,13 +18,13 @@ from pybernetes.services.nodeagent.runtime.protocol import (
 )
 from pybernetes.testing.image_layers import busybox, image
 from pybernetes.testing.image_registry import ImageRegistry
-from pybernetes.testing.runtime_bench import WITHIN_S, Bench, missing, running
+from pybernetes.testing.requirements import require_runtime
+from pybernetes.testing.runtime_bench import WITHIN_S, Bench, running
 
 
 @pytest.fixture(params=[pytest.param("docker", marks=pytest.mark.docker), "cri"])
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
-    if reason := await missing(request.param):
-        pytest.skip(reason)
+    require_runtime(request.param)
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""
     async with running(request.param, tmp_path, socket) as made:
         yield made

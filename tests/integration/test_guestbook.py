@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.testing.local_cluster import LocalCluster, run
+from pybernetes.testing.requirements import require
 from pybernetes.testing.traffic import Traffic
 
 MANIFEST = Path(__file__).parents[2] / "examples" / "guestbook.yaml"
@@ -258,6 +259,7 @@ def test_a_namespace_keeps_all_else_until_its_pods_are_gone(cluster: LocalCluste
 
 def store_leader(cluster: LocalCluster) -> str:
     """Ask every member for its status with etcdctl; return the leader's process."""
+    require("etcdctl")
     spec = json.loads((cluster.data_dir / "cluster.json").read_text())
     pki = cluster.data_dir / "pki" / "etcd"
     endpoints = {f"127.0.0.1:{spec['ports'][f'store-{i}']}": f"store-{i}" for i in (1, 2, 3)}

@@ -28,7 +28,7 @@ def ask(pyb: Pyb, statement: str) -> object:
     return json.loads(pyb.exec("db-0", "python3", "/programs/ask.py", statement))
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="volumes are mounted by root")
+@pytest.mark.needs("root")
 @pytest.mark.usefixtures("helm")
 def test_a_database_keeps_its_data_whatever_helm_does(pyb: Pyb) -> None:
     assert "STATUS: deployed" in helm(pyb, "install", "db", str(CHART))

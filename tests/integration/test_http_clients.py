@@ -2,7 +2,6 @@
 
 import asyncio
 import http.client
-import shutil
 import ssl
 import subprocess
 from collections.abc import AsyncIterator, Callable
@@ -119,7 +118,7 @@ async def curl(served: Served, *arguments: str) -> tuple[str, bytes]:
     return done.stderr.decode(), done.stdout
 
 
-pytest_curl = pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not there")
+pytest_curl = pytest.mark.needs("curl")
 
 
 @pytest_curl

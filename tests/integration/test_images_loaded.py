@@ -1,6 +1,5 @@
 """`pybernetes load`: images from archives, and from the engine that built them."""
 
-import asyncio
 import gzip
 import json
 import os
@@ -25,11 +24,9 @@ from pybernetes.testing.image_layers import (
     index,
     layer,
 )
-from pybernetes.testing.runtime_bench import missing
+from pybernetes.testing.requirements import require_runtime
 
-from .conftest import docker_answers
-
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="images need root")
+pytestmark = pytest.mark.needs("root", "busybox")
 
 MADE = image(layer(Entry("motd", b"hello")), layer(Entry("other")), Cmd=["run"])
 
@@ -135,8 +132,6 @@ def test_a_cluster_without_images_says_how_to_have_some(
 def test_an_image_comes_from_the_engine_that_built_it(
     cluster: ClusterSpec, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    if not docker_answers():
-        pytest.skip("no Docker engine answers")
     name = f"pybernetes-test/{uuid.uuid4().hex}:dev"
     subprocess.run(["docker", "import", "-", name], input=busybox(), check=True)
     try:
@@ -153,8 +148,7 @@ def test_an_image_comes_from_the_engine_that_built_it(
 def test_nodes_with_an_engine_get_archives_by_it(
     runtime: str, tmp_path: Path, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    if reason := asyncio.run(missing(runtime)):
-        pytest.skip(reason)
+    require_runtime(runtime)
     socket = request.getfixturevalue("containerd") if runtime == "cri" else ""
     spec = ClusterSpec(tmp_path / "cluster", runtime=runtime, cri_socket=socket)
     save(spec)

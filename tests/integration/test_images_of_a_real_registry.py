@@ -1,8 +1,6 @@
 """Debian's own registry, to which Docker pushes: whoever pulls must not find us different."""
 
 import asyncio
-import os
-import shutil
 import subprocess
 import uuid
 from collections.abc import AsyncIterator
@@ -19,8 +17,6 @@ from pybernetes.services.nodeagent.images.store import Store
 from pybernetes.testing.image_layers import Entry, folder, layer
 from pybernetes.testing.ports import free_port
 
-from .conftest import docker_answers
-
 SETTINGS = """
 version: 0.1
 log: {{accesslog: {{disabled: true}}, level: error}}
@@ -33,8 +29,7 @@ USERS = "ann:$2b$04$E7S4B8TbrlKiREJACnCaHOZkBiWwhq88yqWTVjeXV0ODq8rtzibze\n"
 
 pytestmark = [
     pytest.mark.docker,
-    pytest.mark.skipif(os.geteuid() != 0, reason="owners of files need root"),
-    pytest.mark.skipif(shutil.which("docker-registry") is None, reason="needs docker-registry"),
+    pytest.mark.needs("root", "docker-registry"),
 ]
 
 
@@ -62,8 +57,6 @@ async def registry(directory: Path) -> AsyncIterator[str]:
 
 
 async def test_what_docker_pushed_is_pulled_with_its_password(tmp_path: Path) -> None:
-    if not docker_answers():
-        pytest.skip("no Docker engine answers")
     store = Store(tmp_path / "images")
     store.open()
     content = layer(folder("srv", 0o1777), Entry("srv/motd", b"hello", mode=0o4711, owner=5))

@@ -2,8 +2,6 @@
 
 import base64
 import json
-import os
-import shutil
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -18,32 +16,34 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
 from pybernetes.testing import one_node
-from pybernetes.testing.image_layers import Entry, busybox, folder, image, layer
+from pybernetes.testing.image_layers import Entry, Image, busybox, folder, image, layer
 from pybernetes.testing.image_registry import ImageRegistry
 
 from .test_images_loaded import docker_archive
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="images with several users need root"),
-    pytest.mark.skipif(shutil.which("busybox") is None, reason="needs busybox-static"),
+    pytest.mark.needs("root", "busybox"),
 ]
 
 USERS = layer(folder("etc"), Entry("etc/passwd", b"web:x:7:8:web:/srv:/bin/sh\n"))
-IMAGE = image(
-    busybox(),
-    USERS,
-    Entrypoint=["sh", "-c"],
-    Cmd=["echo $COLOUR $(id -u) $HOME $PWD"],
-    Env=["COLOUR=blue", "PATH=/bin"],
-    User="web",
-    WorkingDir="/work",
-)
+
+
+def web_image() -> Image:
+    return image(
+        busybox(),
+        USERS,
+        Entrypoint=["sh", "-c"],
+        Cmd=["echo $COLOUR $(id -u) $HOME $PWD"],
+        Env=["COLOUR=blue", "PATH=/bin"],
+        User="web",
+        WorkingDir="/work",
+    )
 
 
 @pytest.fixture(scope="module")
 def registry() -> Iterator[ImageRegistry]:
     with ImageRegistry() as running:
-        running.add("team/app:1", IMAGE)
+        running.add("team/app:1", web_image())
         yield running
 
 
@@ -115,7 +115,9 @@ def test_an_image_says_what_runs_and_its_pod_tells_which_it_was(
 
 def test_an_image_that_was_loaded_goes_by_its_short_name(pyb: Pyb, tmp_path: Path) -> None:
     assert pyb.cluster.spec is not None
-    load_image(pyb.cluster.spec, str(docker_archive(tmp_path / "saved", IMAGE, "shop:dev")), "")
+    load_image(
+        pyb.cluster.spec, str(docker_archive(tmp_path / "saved", web_image(), "shop:dev")), ""
+    )
     pyb.apply(pod("shop", "shop:dev", args=["exec sleep 1000"], imagePullPolicy="Always"))
     pyb.wait(Pod, "shop", "Ready")
     pyb.settle()
@@ -136,7 +138,7 @@ def test_a_command_that_this_machine_has_needs_no_image(pyb: Pyb) -> None:
 
 def test_a_pull_secret_opens_a_private_registry(pyb: Pyb) -> None:
     with ImageRegistry() as private:
-        name = private.add("secret/app:1", IMAGE)
+        name = private.add("secret/app:1", web_image())
         private.logins, private.sells_tokens = {"ann:secret"}, True
         pyb.apply(pod("shut", name))
         assert "denies access to secret/app" in waits(pyb, "shut", "ErrImagePull")

@@ -21,7 +21,12 @@ from pybernetes.services.nodeagent.images.store import Store, StoredImage
 from pybernetes.testing.image_layers import Entry, digest_of, folder, image, layer, link
 from pybernetes.testing.image_registry import SIGNED, ImageRegistry
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="owners and devices need root")
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+pytestmark = pytest.mark.needs("root")
 
 MIB = 1 << 20
 BASE = layer(
@@ -247,7 +252,6 @@ async def test_layers_come_packed_in_several_ways(
 ) -> None:
     sent = BASE
     if how == "zstd":
-        zstd = pytest.importorskip("backports.zstd")
         half = len(BASE) // 2  # in frames, some of which are to be skipped
         skipped = b"\x50\x2a\x4d\x18\x04\0\0\0note"
         sent = zstd.compress(BASE[:half]) + skipped + zstd.compress(BASE[half:]) + skipped

@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 
@@ -47,9 +46,8 @@ with tempfile.TemporaryDirectory() as name, ImageRegistry() as registry:
 """
 
 
+@pytest.mark.needs("busybox", "setpriv")
 def test_an_image_is_pulled_and_runs_without_root() -> None:
-    if shutil.which("busybox") is None:
-        pytest.skip("needs busybox-static")
     if subprocess.run([*somebody(), "unshare", "--user", "true"], check=False).returncode != 0:
         pytest.skip("this machine has no user namespaces for who is not root")
     if subprocess.run([*somebody(), "test", "-r", __file__], check=False).returncode != 0:

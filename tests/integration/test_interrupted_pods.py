@@ -24,9 +24,9 @@ from pybernetes.services.nodeagent.runtime.choose import choose, cleanup
 from pybernetes.testing import one_node
 from pybernetes.testing.interruptions import cancelled_at, changes_of, killed_at
 from pybernetes.testing.ports import free_network
-from pybernetes.testing.runtime_bench import missing
+from pybernetes.testing.requirements import require_runtime
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="pods' networks need root")
+pytestmark = pytest.mark.needs("root")
 
 NETWORK = free_network()
 AT_ONCE = 8
@@ -50,8 +50,7 @@ OWN = {
 
 @pytest.fixture(params=["process", pytest.param("docker", marks=pytest.mark.docker), "cri"])
 def node(request: Any, tmp_path: Path) -> Config:
-    if reason := asyncio.run(missing(request.param)):
-        pytest.skip(reason)
+    require_runtime(request.param)
     made = one_node.config(tmp_path, NETWORK, request.param)
     if request.param == "cri":
         return replace(made, cri_socket=request.getfixturevalue("containerd"))

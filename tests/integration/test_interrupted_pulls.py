@@ -16,7 +16,7 @@ from pybernetes.testing.image_layers import Entry, image, layer
 from pybernetes.testing.image_registry import ImageRegistry
 from pybernetes.testing.interruptions import cancelled_at, changes_of, killed_at
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="owners of files need root")
+pytestmark = pytest.mark.needs("root")
 
 LAYERS = (layer(Entry("one/file", b"1")), layer(Entry("one/two/file", b"2")))
 FOLDER = Path(images.__file__).parent

@@ -1,7 +1,6 @@
 """Which names a program in a pod can use, and whom it asks: in a whole cluster, on each runtime."""
 
 import json
-import os
 import urllib.request
 from typing import Any
 
@@ -12,7 +11,7 @@ from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.testing.ports import free_port
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="pods of their own networks need root"),
+    pytest.mark.needs("root"),
     pytest.mark.timeout(180),
 ]
 

@@ -1,7 +1,6 @@
 """The node agent as a process, against an API server in memory: register, run, adopt, clean up."""
 
 import asyncio
-import os
 import signal
 import sys
 import time
@@ -28,7 +27,7 @@ from pybernetes.testing.objects import FakeObjects
 from pybernetes.testing.one_node import left
 from pybernetes.testing.ports import free_port
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="pods' networks need root")
+pytestmark = pytest.mark.needs("root")
 
 PROGRAM = Path(sys.executable).with_name("pybernetes-nodeagent")
 NODE_IP = "10.195.1.1"

@@ -1,7 +1,6 @@
 """Claims, volumes and classes in a whole cluster."""
 
 import json
-import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -222,7 +221,7 @@ def test_a_volume_of_a_missing_configmap_is_waited_for(pyb: Pyb) -> None:
     pyb.wait(Pod, "early", "Ready")
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="volumes are mounted by root")
+@pytest.mark.needs("root")
 @pytest.mark.timeout(120)
 def test_data_outlives_its_pod_and_the_whole_cluster(tmp_path: Path, kubectl: None) -> None:
     up = LocalCluster(tmp_path / "c", nodes=2)

@@ -1,6 +1,5 @@
 """What probes, hooks and gates make of pods, on every runtime."""
 
-import os
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -9,14 +8,13 @@ import pytest
 import pytest_asyncio
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
 from pybernetes.testing import pod_bench
 from pybernetes.testing.pod_bench import SLEEP, PodBench, container
 from pybernetes.testing.ports import free_network
 
 pytestmark = [
     pytest.mark.asyncio(loop_scope="module"),
-    pytest.mark.skipif(os.geteuid() != 0, reason="pods' networks need root"),
+    pytest.mark.needs("root"),
 ]
 
 NETWORK = free_network()
@@ -37,8 +35,6 @@ http.server.HTTPServer(("", 8080), Answer).serve_forever()
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module", params=RUNTIMES)
 async def node(request: Any, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[PodBench]:
-    if request.param == "docker" and not await DockerRuntime.answers():
-        pytest.skip("no Docker engine answers")
     directory = tmp_path_factory.mktemp(request.param)
     async with pod_bench.running(directory, NETWORK, request.param) as bench:
         yield bench

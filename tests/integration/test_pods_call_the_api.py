@@ -11,7 +11,7 @@ import yaml
 from pybernetes.testing.local_cluster import LocalCluster
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="pods of their own networks need root"),
+    pytest.mark.needs("root"),
     pytest.mark.timeout(180),
 ]
 

@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -84,6 +83,7 @@ def somebody() -> tuple[str, ...]:
     return ("setpriv", *who)
 
 
+@pytest.mark.needs("setpriv")
 def test_who_is_not_root_has_volumes_and_users_of_containers() -> None:
     can = subprocess.run([*somebody(), "unshare", "--user", "true"], check=False).returncode
     if can != 0:
@@ -109,8 +109,7 @@ def test_who_is_not_root_has_volumes_and_users_of_containers() -> None:
     assert command == ["1000", "7", "hello", "/proc/1"]
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root can set users apart")
-@pytest.mark.skipif(shutil.which("newuidmap") is None, reason="needs newuidmap")
+@pytest.mark.needs("root", "newuidmap")
 def test_programs_of_images_switch_to_users_that_are_set_apart(tmp_path: Path) -> None:
     apart = tmp_path / "apart"
     apart.write_text(f"{NOBODY}:200000:65536\n")

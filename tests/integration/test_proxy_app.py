@@ -1,7 +1,6 @@
 """The proxy as a process of its own, against a fake API server."""
 
 import asyncio
-import os
 import signal
 import socket
 import sys
@@ -271,7 +270,7 @@ async def test_a_host_port_comes_and_goes_with_its_pod_and_a_taken_one_is_its_ev
         assert await greeting("127.0.0.1", port) == b""
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="changing routes needs root")
+@pytest.mark.needs("root")
 def test_the_service_network_is_local_until_cleanup() -> None:
     cidr = "10.199.77.0/24"
 

@@ -1,7 +1,6 @@
 """The proxy subresource beyond plain requests: upgrades, TLS behind it, programs that misbehave."""
 
 import json
-import os
 import socket
 import threading
 from collections.abc import Iterator
@@ -17,7 +16,7 @@ from cryptography.x509.oid import NameOID
 from pybernetes.testing.local_cluster import LocalCluster
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="pods of their own networks need root"),
+    pytest.mark.needs("root"),
     pytest.mark.timeout(120),
 ]
 
@@ -169,7 +168,10 @@ def test_nodes_answer_as_kubelets_without_a_port(port: int) -> None:
     assert status == 200
     said = json.loads(body)
     assert said["node"]["memory"]["workingSetBytes"] > 0
-    assert [pod["podRef"]["name"] for pod in said["pods"]] == ["web"]
+    # Other test files share this cluster, and their pods may still be terminating.
+    assert ("default", "web") in {
+        (p["podRef"]["namespace"], p["podRef"]["name"]) for p in said["pods"]
+    }
 
 
 @pytest.mark.parametrize(("path", "said"), [("noise", b"malformed"), ("silence", b"EOF")])

@@ -1,6 +1,5 @@
 """What every runtime does with images: whence they come, what they decide, what is told of them."""
 
-import shutil
 import uuid
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -12,9 +11,10 @@ from pybernetes.services.nodeagent.core.images.logins import Login
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, StartError
 from pybernetes.testing.image_layers import Entry, busybox, folder, image, layer
 from pybernetes.testing.image_registry import ImageRegistry
-from pybernetes.testing.runtime_bench import Bench, missing, running
+from pybernetes.testing.requirements import require_runtime
+from pybernetes.testing.runtime_bench import Bench, running
 
-pytestmark = pytest.mark.skipif(shutil.which("busybox") is None, reason="needs busybox-static")
+pytestmark = pytest.mark.needs("busybox")
 
 PASSWD = b"root:x:0:0:root:/root:/bin/sh\nweb:x:7:8:web:/srv:/bin/sh\n"
 
@@ -44,8 +44,7 @@ def name(registry: ImageRegistry) -> str:
 
 @pytest.fixture(params=["process", "plain", "docker", "cri"])
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
-    if reason := await missing(request.param):
-        pytest.skip(reason)
+    require_runtime(request.param)
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""
     async with running(request.param, tmp_path, socket, images="always") as made:
         yield made

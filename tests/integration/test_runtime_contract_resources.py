@@ -1,7 +1,6 @@
 """What every runtime that makes real containers does with limits of cpu and memory."""
 
 import asyncio
-import os
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -13,7 +12,6 @@ from pybernetes.services.nodeagent.cgroups.pods import PodGroups, open_groups
 from pybernetes.services.nodeagent.core.node.settings import Settings
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Limits, Phase
 from pybernetes.services.nodeagent.runtime import choose
-from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
 from pybernetes.services.nodeagent.runtime.protocol import (
     ContainerConfig,
     ContainerRuntime,
@@ -22,6 +20,7 @@ from pybernetes.services.nodeagent.runtime.protocol import (
 from pybernetes.testing import one_node
 from pybernetes.testing.ports import free_network
 from pybernetes.testing.python_image import IMAGE
+from pybernetes.testing.requirements import require_runtime
 
 NETWORK = free_network()
 MIB = 1 << 20
@@ -79,8 +78,7 @@ class Bench:
 
 @pytest.fixture(params=["process", pytest.param("docker", marks=pytest.mark.docker)])
 async def bench(request: Any, tmp_path: Path) -> AsyncIterator[Bench]:
-    if os.geteuid() != 0 or (request.param == "docker" and not await DockerRuntime.answers()):
-        pytest.skip("needs root, and a Docker engine for docker")
+    require_runtime(request.param)
     node = one_node.config(tmp_path, NETWORK, request.param)
     groups, clock = open_groups(node, Settings()), SystemClock()
     if groups.why_not:

@@ -10,6 +10,7 @@ import pytest
 
 from pybernetes.services.nodeagent.core.pods.security import RUNTIME_DEFAULT, Security
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, StartError
+from pybernetes.testing.requirements import require
 from pybernetes.testing.runtime_bench import Bench
 
 USUAL = 0xA80425FB
@@ -24,6 +25,7 @@ def confined(bench: Bench) -> Bench:
     """A runtime that runs programs, and may confine them."""
     if bench.kind in ("fake", "plain"):
         pytest.skip("nobody is confined here")
+    require("libseccomp")
     return bench
 
 

@@ -1,7 +1,6 @@
 """A node with little to give: who goes, who has to wait, and what is told."""
 
 import json
-import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -11,6 +10,7 @@ import pytest
 from pybernetes.pytest import Clusters
 from pybernetes.services.nodeagent.core.node.report import memory_of
 from pybernetes.testing.local_cluster import LocalCluster
+from pybernetes.testing.requirements import require
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -26,8 +26,7 @@ def small_node(
     pyb_factory: Clusters, tmp_path_factory: pytest.TempPathFactory, kubectl: None
 ) -> Iterator[LocalCluster]:
     """One node that leaves its pods hardly any of the machine's memory."""
-    if os.geteuid() != 0:
-        pytest.skip("needs control groups")
+    require("root")
     total_kib = memory_of(Path("/proc/meminfo").read_text()).total_kib
     settings = {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",

@@ -1,6 +1,5 @@
 """What a program in a pod gets of its own Service and of its Secrets, in a whole cluster."""
 
-import os
 from typing import Any
 
 import pytest
@@ -9,7 +8,7 @@ import yaml
 from pybernetes.testing.local_cluster import LocalCluster
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="pods of their own networks need root"),
+    pytest.mark.needs("root"),
     pytest.mark.timeout(180),
 ]
 

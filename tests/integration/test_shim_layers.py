@@ -22,8 +22,7 @@ BUSYBOX = shutil.which("busybox")
 WHO = "id -u; id -g; id -G; echo $HOME; cat /etc/motd; cat /etc/hosts; ls /hidden; pwd"
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
-    pytest.mark.skipif(BUSYBOX is None, reason="needs busybox"),
+    pytest.mark.needs("root", "busybox"),
 ]
 
 

@@ -14,6 +14,8 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.testing.local_store import LocalStore, issuer, local_store
 
+pytestmark = pytest.mark.needs("etcdctl")
+
 CALL_S = 10.0
 Token = tuple[tuple[str, str], ...]
 

@@ -10,6 +10,8 @@ import pytest
 from pybernetes.testing.forked import Forked
 from pybernetes.testing.local_store import LocalStore, issuer, local_store
 
+pytestmark = pytest.mark.needs("etcdctl")
+
 
 @pytest.fixture(scope="module")
 def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalStore]:

@@ -10,6 +10,7 @@ import pytest
 from pybernetes.testing.etcdctl import Transcript
 from pybernetes.testing.local_etcd import local_etcd
 from pybernetes.testing.local_store import local_store
+from pybernetes.testing.requirements import require
 
 PROGRAMS = Path(__file__).with_name("etcd_clients")
 CLIENT_S = 50
@@ -22,6 +23,7 @@ def address(
     """Yield where a store listens; etcd is there to prove what the programs expect."""
     directory = tmp_path_factory.mktemp("store")
     if request.param == "etcd":
+        require("etcd")
         with local_etcd(directory) as members:
             yield members[0].listen
         return
@@ -41,6 +43,7 @@ def test_a_client_from_pypi_works(address: str, library: str) -> None:
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.needs("etcd", "etcdctl")
 def test_stores_mirror_each_other(tmp_path: Path) -> None:
     """Let etcdctl carry keys from ours to etcd and back: it lists, watches and writes."""
     with local_store(tmp_path) as store, local_etcd(tmp_path) as members:

@@ -4,7 +4,6 @@ import asyncio
 import dataclasses
 import os
 import re
-import shutil
 import signal
 import sys
 from collections.abc import AsyncIterator, Iterator
@@ -153,9 +152,8 @@ async def serving(address: str) -> None:
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize(("name", "least"), [("one member", 4), ("three members", 18)])
+@pytest.mark.needs("etcdctl")
 async def test_the_blocks_do_what_they_say(tmp_path: Path, name: str, least: int) -> None:
-    if shutil.which("etcdctl") is None:
-        pytest.skip("etcdctl is not on the PATH")
     found = steps(DOCUMENT.read_text(), name)
     assert len(found) >= least, "the document has lost blocks, or their marks"
     async with shell(tmp_path) as terminal:

@@ -54,6 +54,7 @@ def put(kv: pb_grpc.KVStub, key: bytes, value: bytes = b"v", **options: int) -> 
 # etcdctl
 
 
+@pytest.mark.needs("etcdctl")
 def test_etcdctl_writes_reads_and_deletes(store: LocalStore) -> None:
     assert store.etcdctl("put", "ctl/a", "1") == "OK\n"
     assert store.etcdctl("put", "ctl/b", "2", "--prev-kv") == "OK\n"
@@ -66,12 +67,14 @@ def test_etcdctl_writes_reads_and_deletes(store: LocalStore) -> None:
     assert store.etcdctl("get", "ctl/", "--prefix") == ""
 
 
+@pytest.mark.needs("etcdctl")
 def test_etcdctl_runs_transactions(store: LocalStore) -> None:
     create = 'mod("txn") = "0"\n\nput txn first\n\nget txn\n\n'
     assert store.etcdctl("txn", stdin=create).startswith("SUCCESS\n\nOK")
     assert store.etcdctl("txn", stdin=create) == "FAILURE\n\ntxn\nfirst\n"
 
 
+@pytest.mark.needs("etcdctl")
 def test_etcdctl_watches_from_a_revision_and_live(store: LocalStore) -> None:
     store.etcdctl("put", "w", "before")
     revision = json.loads(store.etcdctl("get", "w", "-w", "json"))["kvs"][0]["mod_revision"]
@@ -89,6 +92,7 @@ def test_etcdctl_watches_from_a_revision_and_live(store: LocalStore) -> None:
         watch.terminate()
 
 
+@pytest.mark.needs("etcdctl")
 def test_etcdctl_grants_keeps_alive_and_revokes_leases(store: LocalStore) -> None:
     lease = store.etcdctl("lease", "grant", "60").split()[1]
     store.etcdctl("put", "leased", "v", f"--lease={lease}")
@@ -100,6 +104,7 @@ def test_etcdctl_grants_keeps_alive_and_revokes_leases(store: LocalStore) -> Non
     assert "already expired" in store.etcdctl("lease", "timetolive", lease)
 
 
+@pytest.mark.needs("etcdctl")
 def test_etcdctl_shows_members_health_and_one_leader(store: LocalStore) -> None:
     members = json.loads(store.etcdctl("member", "list", "-w", "json"))["members"]
     assert {member["name"] for member in members} == {member.name for member in store.members}
@@ -123,6 +128,7 @@ def test_etcdctl_shows_members_health_and_one_leader(store: LocalStore) -> None:
     assert (health.stdout + health.stderr).count("is healthy") == len(store.members)
 
 
+@pytest.mark.needs("etcdctl")
 def test_etcdctl_compacts_history(store: LocalStore) -> None:
     store.etcdctl("put", "old", "1")
     first = json.loads(store.etcdctl("get", "old", "-w", "json"))["kvs"][0]["mod_revision"]
@@ -135,6 +141,7 @@ def test_etcdctl_compacts_history(store: LocalStore) -> None:
 
 
 @pytest.mark.timeout(150)
+@pytest.mark.needs("etcdctl")
 def test_etcdctl_finds_the_performance_good(tmp_path: Path) -> None:
     with local_store(tmp_path) as alone:
         assert "\nPASS\n" in alone.etcdctl("check", "perf", "--load=s", timeout_s=120)
@@ -339,6 +346,7 @@ def test_a_watch_of_forgotten_history_is_cancelled_with_the_revision_to_begin_at
 # Starting and stopping
 
 
+@pytest.mark.needs("etcdctl")
 def test_a_member_stops_when_told_and_finds_everything_again(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         store.etcdctl("put", "kept", "v")
@@ -357,6 +365,7 @@ def started_wrongly(member: Member) -> tuple[int, str]:
     return code, member.log()[before:]
 
 
+@pytest.mark.needs("etcdctl")
 def test_a_data_directory_is_not_taken_for_another_members(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         store.etcdctl("put", "kept", "v")
@@ -372,6 +381,7 @@ def test_a_data_directory_is_not_taken_for_another_members(tmp_path: Path) -> No
         assert store.etcdctl("get", "kept") == "kept\nv\n"
 
 
+@pytest.mark.needs("etcdctl")
 def test_a_changed_log_is_refused_and_not_overwritten(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         for number in range(5):

@@ -194,6 +194,7 @@ def test_a_frozen_leader_is_replaced_and_serves_nothing_stale_when_it_wakes(tmp_
 
 
 @pytest.mark.timeout(120)
+@pytest.mark.needs("etcdctl")
 def test_a_member_whose_data_is_gone_learns_everything_when_it_is_added_again(
     tmp_path: Path,
 ) -> None:
@@ -239,6 +240,7 @@ def test_a_new_leader_ends_no_lease_early_and_all_leases_in_the_end(tmp_path: Pa
         assert time.monotonic() - granted_s > ttl_s
 
 
+@pytest.mark.needs("etcdctl")
 def test_without_a_majority_nothing_is_written_or_read(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         store.etcdctl("put", "kept", "v")

@@ -247,6 +247,7 @@ def etcdctl(store: LocalStore, *arguments: str) -> subprocess.Popen[str]:
     )
 
 
+@pytest.mark.needs("etcdctl")
 def test_etcdctl_locks(store: LocalStore) -> None:
     with etcdctl(store, "lock", "ctl") as holder:
         assert holder.stdout is not None
@@ -257,6 +258,7 @@ def test_etcdctl_locks(store: LocalStore) -> None:
             assert waiting.stdout.readline() == "mine\n"
 
 
+@pytest.mark.needs("etcdctl")
 def test_etcdctl_elects(store: LocalStore) -> None:
     with etcdctl(store, "elect", "office", "me") as leader:
         assert leader.stdout is not None

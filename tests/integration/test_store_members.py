@@ -16,6 +16,8 @@ from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.testing.local_store import LocalStore, Member, local_store
 from pybernetes.testing.ports import free_port
 
+pytestmark = pytest.mark.needs("etcdctl")
+
 CALL_S = 10.0
 WITHIN_S = 20.0
 

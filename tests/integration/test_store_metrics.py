@@ -41,6 +41,7 @@ def metrics(store: LocalStore, number: int = 0) -> dict[str, float]:
     return {name: float(value) for name, _, value in lines}
 
 
+@pytest.mark.needs("etcdctl")
 def test_metrics_have_etcd_s_names_and_follow_what_happens(store: LocalStore) -> None:
     before = metrics(store)
     for number in range(5):
@@ -79,6 +80,7 @@ def test_metrics_have_etcd_s_names_and_follow_what_happens(store: LocalStore) ->
         assert name in after
 
 
+@pytest.mark.needs("etcdctl")
 def test_calls_are_counted_by_method_and_status_as_go_s_servers_count_them(
     store: LocalStore,
 ) -> None:
@@ -122,6 +124,7 @@ def test_a_healthy_member_says_so_in_every_way(store: LocalStore) -> None:
     assert ask(store, 0, "/health", "POST")[0] == 405
 
 
+@pytest.mark.needs("etcdctl")
 def test_an_alarm_is_an_illness_unless_excluded(store: LocalStore) -> None:
     with pytest.raises(AssertionError, match="database space exceeded"):
         store.etcdctl("put", "k", "x" * 101_000)

@@ -13,6 +13,7 @@ from pybernetes.testing.local_store import issuer, local_store
 CALL_S = 5.0
 
 
+@pytest.mark.needs("etcdctl")
 def test_members_with_certificates_form_a_store_that_etcdctl_uses(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3, certificates=issuer(tmp_path / "pki")) as store:
         assert store.etcdctl("put", "a", "1") == "OK\n"

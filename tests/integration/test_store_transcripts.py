@@ -7,6 +7,8 @@ import pytest
 from pybernetes.testing.etcdctl import Transcript
 from pybernetes.testing.side_by_side import Compare, side_by_side
 
+pytestmark = pytest.mark.needs("etcd", "etcdctl")
+
 
 @pytest.fixture(scope="module", params=[1, 3], ids=["one member", "three members"])
 def compare(

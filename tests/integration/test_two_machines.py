@@ -1,7 +1,6 @@
 """A cluster on two machines: each is a network namespace, and a wire joins them."""
 
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -15,8 +14,7 @@ import yaml
 from pybernetes.machinery.dataclass import dataclass
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="networks need root"),
-    pytest.mark.skipif(not shutil.which("ip"), reason="iproute2 is missing"),
+    pytest.mark.needs("root", "ip", "iptables"),
     pytest.mark.timeout(180),
 ]
 
@@ -106,8 +104,7 @@ def machines(tmp_path: Path) -> Iterator[tuple[Machine, Machine]]:
             ip("-n", each.name, "link", "set", "lo", "up")
             ip("-n", each.name, "address", "add", f"{each.address}/24", "dev", "lan")
             ip("-n", each.name, "link", "set", "lan", "up")
-            if shutil.which("iptables"):
-                each.run("iptables", "-P", "FORWARD", "DROP")  # as Docker does
+            each.run("iptables", "-P", "FORWARD", "DROP")  # as Docker does
         yield made[0], made[1]
 
 

@@ -63,6 +63,7 @@ def traces(spec: ClusterSpec, interfaces: set[str]) -> list[str]:
     ]
 
 
+@pytest.mark.needs("ip")
 def test_a_second_up_keeps_the_objects_and_down_leaves_nothing(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     cluster.up()

@@ -1,7 +1,6 @@
 """Volumes in a whole cluster, on each runtime, as Kubernetes' conformance suite looks at them."""
 
 import json
-import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -15,7 +14,7 @@ from pybernetes.machinery import local_volumes
 from pybernetes.testing.local_cluster import LocalCluster
 
 pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0, reason="volumes are mounted by root"),
+    pytest.mark.needs("root"),
     pytest.mark.timeout(180),
 ]
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.testing.local_cluster import LocalCluster, run
+from pybernetes.testing.requirements import require
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -26,8 +27,7 @@ def without_docker(*command: str | Path) -> str:
 
 @pytest.fixture
 def cluster(tmp_path: Path, kubectl: None) -> LocalCluster:
-    if os.getuid() != 0:
-        pytest.skip("only root can hide an engine")
+    require("root")
     return LocalCluster(tmp_path / "c")
 
 

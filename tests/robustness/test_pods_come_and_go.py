@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
 from pybernetes.testing import pod_churn
 from pybernetes.testing.local_cluster import LocalCluster, running
 from pybernetes.testing.pod_churn import Churn
@@ -16,8 +15,6 @@ from pybernetes.testing.pod_churn import Churn
 def test_nothing_is_left_of_pods_that_came_and_went_while_agents_died(
     runtime: str, kubectl: None, tmp_path: Path
 ) -> None:
-    if runtime == "docker" and not asyncio.run(DockerRuntime.answers()):
-        pytest.skip("no Docker engine answers")
     churn = Churn(pods=60, at_once=12, kill_every_s=4)
     with running(LocalCluster(tmp_path / "cluster", runtime=runtime)) as cluster:
         outcome = asyncio.run(pod_churn.run(cluster, churn))

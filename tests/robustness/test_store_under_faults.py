@@ -5,7 +5,6 @@ For long runs: `python -m pybernetes.testing.robustness --seeds 1-200`.
 
 import os
 import random
-import shutil
 from pathlib import Path
 
 import pytest
@@ -23,7 +22,7 @@ ANSWERS = 10
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(shutil.which("setpriv") is None, reason="setpriv ends orphans"),
+    pytest.mark.needs("setpriv"),
 ]
 
 
@@ -63,7 +62,7 @@ async def test_a_single_member_keeps_every_promise(tmp_path: Path) -> None:
     await judge(Plan(members=1, seconds=seconds, faults=("kill", "pause", "term")), tmp_path)
 
 
-@pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed")
+@pytest.mark.needs("etcd")
 @pytest.mark.timeout(150)
 async def test_etcd_keeps_every_promise_that_we_expect_of_it(
     tmp_path: Path, possible: tuple[str, ...]

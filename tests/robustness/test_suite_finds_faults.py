@@ -1,7 +1,6 @@
 """Our store, made worse on purpose: the suite must notice."""
 
 import re
-import shutil
 from pathlib import Path
 
 import pytest
@@ -10,7 +9,7 @@ from pybernetes.testing.robustness.run import Plan, run
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(shutil.which("setpriv") is None, reason="setpriv ends orphans"),
+    pytest.mark.needs("setpriv"),
     pytest.mark.timeout(180),
 ]
 

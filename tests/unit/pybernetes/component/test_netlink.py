@@ -9,7 +9,7 @@ import pytest
 from pybernetes.component.netlink import Netlink
 from pybernetes.testing.own_network import own_network
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")
+pytestmark = pytest.mark.needs("root")
 
 MAC = bytes.fromhex("020000000001")
 HOST = IPv4Interface("10.0.0.1/24")

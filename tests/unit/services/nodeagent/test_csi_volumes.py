@@ -27,7 +27,7 @@ from pybernetes.testing import builders, csi_driver
 from pybernetes.testing.csi_driver import Feature, FolderDriver
 from pybernetes.testing.objects import FakeObjects
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root mounts")
+pytestmark = pytest.mark.needs("root")
 NAME = "folders.example.com"
 ATTACHMENT = "csi-5f555ef4fb6636bddd4a9635ffcf105dc9675d477504ab44cf6d3c4da8d8de54"
 

@@ -1,4 +1,3 @@
-import os
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -11,7 +10,7 @@ from pybernetes.component.netlink import Netlink
 from pybernetes.services.nodeagent.runtime.process import network as network
 from pybernetes.testing.own_network import own_network
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="pods' networks need root")
+pytestmark = pytest.mark.needs("root")
 
 BRIDGE, NODE = "br0", IPv4Interface("10.0.1.1/16")
 PODS = 20
@@ -67,6 +66,7 @@ def test_the_gateway_has_one_address_whoever_comes_and_goes(pods: list[Path]) ->
     assert mac() == before, "made anew it is known, too"
 
 
+@pytest.mark.needs("ip")
 def test_a_bridge_that_was_never_given_an_address_keeps_the_one_it_has(pods: list[Path]) -> None:
     subprocess.run(["ip", "link", "add", BRIDGE, "type", "bridge"], check=True)
     network.ensure_bridge(BRIDGE, NODE)

@@ -36,7 +36,7 @@ from pybernetes.services.nodeagent.volumes import (
 )
 from pybernetes.testing import builders
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root mounts, and gives files away")
+needs_root = pytest.mark.needs("root")
 
 SETTINGS = ConfigMap(data={"A": "b", "file": "text"})
 PASSWORD = Secret(data={"key": "c2VjcmV0"})

@@ -36,8 +36,6 @@ async def stored(by: Vault, path: str = PATH) -> bytes:
 
 @pytest.mark.parametrize("kind", ["aesgcm", "aescbc", "secretbox"])
 async def test_what_is_stored_can_be_read_again(kind: str) -> None:
-    if kind == "secretbox":
-        pytest.importorskip("nacl")
     found = vault(Provider(kind, "a", bytes(32)))
     data = await stored(found)
     assert data.startswith(f"k8s:enc:{kind}:v1:a:".encode())
@@ -46,6 +44,7 @@ async def test_what_is_stored_can_be_read_again(kind: str) -> None:
     assert await stored(found) != data
 
 
+@pytest.mark.needs("openssl")
 async def test_others_read_it_with_the_same_key() -> None:
     found = vault(Provider("aescbc", "k", bytes(32)))
     sealed = (await stored(found)).removeprefix(b"k8s:enc:aescbc:v1:k:")

@@ -1,0 +1,134 @@
+"""What this repository's tests need from the machine, and how to get it.
+
+A test declares it with `@pytest.mark.needs("etcd", "root")`; a fixture calls `require("etcd")`.
+A test with an unmet requirement is skipped, or fails if the environment has `CI=true`.
+"""
+
+import functools
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Callable, Iterable
+from ctypes.util import find_library
+from pathlib import Path
+
+import pytest
+
+from pybernetes.machinery.dataclass import dataclass
+
+SKIP_PREFIX = "missing: "
+PROBE_S = 60.0
+ELF_HEADERS_BYTES = 4096
+"""A dynamically linked program names its loader within these first bytes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Requirement:
+    """A program, library or privilege. By default: a program of the same name on the PATH."""
+
+    package: str = ""
+    """The Debian package that provides it."""
+    advice: str = ""
+    """What to do besides installing a package."""
+    check: Callable[[], bool] | None = None
+    implies: tuple[str, ...] = ()
+    required_in_ci: bool = True
+
+
+def _output(*command: str) -> str | None:
+    """Return what a command prints, or None if it is missing or fails."""
+    if shutil.which(command[0]) is None:
+        return None
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PROBE_S, check=False)
+    return done.stdout if done.returncode == 0 else None
+
+
+def _at_least(version: tuple[int, int], *command: str) -> bool:
+    found = re.search(r"v(\d+)\.(\d+)", _output(*command) or "")
+    return found is not None and (int(found[1]), int(found[2])) >= version
+
+
+def _has_static_busybox() -> bool:
+    path = shutil.which("busybox")
+    return path is not None and b"/ld-" not in Path(path).read_bytes()[:ELF_HEADERS_BYTES]
+
+
+CLIENTS = "run `make clients` for kubectl 1.36 and helm 4"
+REQUIREMENTS = {
+    "root": Requirement(advice="run as root", check=lambda: os.geteuid() == 0),
+    "kubectl": Requirement(
+        advice=CLIENTS, check=lambda: _at_least((1, 36), "kubectl", "version", "--client")
+    ),
+    "helm": Requirement(
+        advice=CLIENTS, check=lambda: _at_least((4, 0), "helm", "version", "--short")
+    ),
+    "docker": Requirement(
+        "docker.io",
+        "start dockerd",
+        check=lambda: _output("docker", "version") is not None,
+        implies=("root", "busybox"),
+    ),
+    "containerd": Requirement("containerd", implies=("root", "busybox", "ctr")),
+    "ctr": Requirement("containerd"),
+    "busybox": Requirement("busybox-static", check=_has_static_busybox),
+    "curl": Requirement("curl"),
+    "docker-registry": Requirement("docker-registry"),
+    "etcd": Requirement("etcd-server"),
+    "etcdctl": Requirement("etcd-client"),
+    "ip": Requirement("iproute2"),
+    "iptables": Requirement("iptables"),
+    "libseccomp": Requirement("libseccomp2", check=lambda: bool(find_library("seccomp"))),
+    "newuidmap": Requirement("uidmap"),
+    "openssl": Requirement("openssl"),
+    "prometheus": Requirement("prometheus"),
+    "setpriv": Requirement("util-linux"),
+    "victoria-metrics": Requirement("victoria-metrics"),
+    # Debian does not package it, so a CI machine may have no way to get it.
+    "kube-scheduler": Requirement(
+        advice="set KUBE_SCHEDULER to a kube-scheduler binary",
+        check=lambda: bool(shutil.which(os.environ.get("KUBE_SCHEDULER") or "kube-scheduler")),
+        required_in_ci=False,
+    ),
+}
+RUNTIMES = {"process": ("root",), "docker": ("docker",), "cri": ("containerd",)}
+"""What a container runtime needs to give pods their own networks and mounts."""
+
+
+@functools.cache
+def _is_met(name: str) -> bool:
+    check = REQUIREMENTS[name].check
+    return check() if check else shutil.which(name) is not None
+
+
+def unmet(*names: str) -> list[str]:
+    """Return the requirements, implied ones included, that this machine does not meet."""
+    found = {name for name in names if not _is_met(name)}
+    for name in names:
+        found.update(unmet(*REQUIREMENTS[name].implies))
+    return sorted(found)
+
+
+def require(*names: str) -> None:
+    """Skip the current test unless all requirements are met; with `CI=true`, fail it."""
+    __tracebackhide__ = True
+    if not (missing := unmet(*names)):
+        return
+    reason = SKIP_PREFIX + ", ".join(missing)
+    if os.environ.get("CI") == "true" and any(REQUIREMENTS[n].required_in_ci for n in missing):
+        pytest.fail(f"{reason} (CI=true forbids skipping): {remedy(missing)}", pytrace=False)
+    pytest.skip(reason)
+
+
+def require_runtime(kind: str) -> None:
+    """Require what a container runtime needs; "fake" and "plain" need nothing."""
+    __tracebackhide__ = True
+    require(*RUNTIMES.get(kind, ()))
+
+
+def remedy(names: Iterable[str]) -> str:
+    """Return one line that says how to meet the requirements."""
+    wanted = [REQUIREMENTS[name] for name in names]
+    packages = sorted({each.package for each in wanted if each.package})
+    install = [f"apt-get install {' '.join(packages)}"] if packages else []
+    return "; ".join(install + sorted({each.advice for each in wanted if each.advice}))

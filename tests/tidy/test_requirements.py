@@ -1,0 +1,122 @@
+"""Every test declares the programs it runs, and a missing one is reported as documented."""
+
+import ast
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from pybernetes.testing.requirements import REQUIREMENTS, RUNTIMES
+
+TESTS = Path(__file__).parents[1]
+ALWAYS_THERE = {
+    *("bash", "sh", "cat", "cp", "env", "sleep", "tar", "test", "true", "git", "make"),
+    *("mount", "umount", "losetup", "nsenter", "unshare"),
+}
+"""Programs of a minimal Debian system with git and make."""
+STARTERS = {"run", "Popen", "check_output", "check_call", "create_subprocess_exec"}
+IMPORTS = {
+    "Transcript": {"etcdctl"},
+    "busybox": {"busybox"},
+    "local_etcd": {"etcd"},
+    "side_by_side": {"etcd", "etcdctl"},
+    "LocalContainerd": {"containerd"},
+    "running_kube_scheduler": {"kube-scheduler"},
+}
+"""Names in pybernetes.testing that run a program."""
+FIXTURES = {"helm": "helm", "containerd": "containerd"} | dict.fromkeys(
+    ("kubectl", "cluster", "small_cluster", "kube", "session"), "kubectl"
+)
+OWN_CHECK = re.compile(r"skipif\(.*(uid\(\)|which\()|which\(.*\n\s*pytest\.skip|importorskip")
+
+
+def first_word(node: ast.expr) -> str | None:
+    """Return the program of a literal command."""
+    match node:
+        case ast.List([first, *_]) | ast.Tuple([first, *_]) | ast.Starred(first):
+            return first_word(first)
+        case ast.Constant(str(text)):
+            return text.partition(" ")[0]
+    return None
+
+
+def used(tree: ast.AST) -> set[str | None]:
+    found: set[str | None] = set()
+    for node in ast.walk(tree):
+        match node:
+            case ast.ImportFrom(str(module), names) if module.startswith("pybernetes.testing"):
+                found.update(*(IMPORTS.get(each.name, ()) for each in names))
+            case ast.Call(ast.Attribute(ast.Name("subprocess" | "asyncio"), name), [first, *_]):
+                if name in STARTERS:
+                    found.add(first_word(first))
+            case ast.Call(ast.Attribute(_, "etcdctl")):
+                found.add("etcdctl")
+            case ast.Assign([ast.Name("command")], ast.List() | ast.Tuple() as command):
+                found |= {first_word(command)} & REQUIREMENTS.keys()
+    return found
+
+
+def declared(tree: ast.AST) -> set[str]:
+    found: set[str] = set()
+    for node in ast.walk(tree):
+        match node:
+            case ast.Call(ast.Name("require") | ast.Attribute(_, "needs" | "usefixtures"), names):
+                found.update(filter(None, map(first_word, names)))
+            case ast.Call(ast.Name("require_runtime")):
+                found.update(*RUNTIMES.values())
+            case ast.Attribute(ast.Attribute(_, "mark"), "docker"):
+                found.add("docker")
+            case ast.arg(name) if name in FIXTURES:
+                found.add(FIXTURES[name])
+    return found.union(*(REQUIREMENTS[name].implies for name in found & REQUIREMENTS.keys()))
+
+
+def undeclared(source: str) -> list[str]:
+    own_check = ["use pytest.mark.needs instead of skipif"] if OWN_CHECK.search(source) else []
+    if not any(word in source for word in ("subprocess", "etcdctl", *IMPORTS)):
+        return own_check
+    tree = ast.parse(source)
+    return own_check + sorted(filter(None, used(tree) - declared(tree) - ALWAYS_THERE))
+
+
+def test_every_test_file_declares_the_programs_it_runs() -> None:
+    files = [path for path in TESTS.rglob("test_*.py") if path != Path(__file__)]
+    found = {str(path.relative_to(TESTS)): undeclared(path.read_text()) for path in files}
+    assert {path: names for path, names in found.items() if names} == {}
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        ("subprocess.run(['jq', '.'])", ["jq"]),
+        ("command = ('curl', url); subprocess.run(command)", ["curl"]),
+        ("from pybernetes.testing.local_etcd import local_etcd", ["etcd"]),
+        ("pytestmark = pytest.mark.needs('curl'); subprocess.run(['curl'])", []),
+    ],
+)
+def test_an_undeclared_program_is_found(source: str, expected: list[str]) -> None:
+    assert undeclared(source) == expected
+
+
+@pytest.mark.parametrize(
+    ("ci", "code", "last_line"),
+    [
+        ("", 0, r"To run \d+ of the skipped tests: apt-get install etcd-client etcd-server"),
+        ("true", 1, r"\d+ errors in .*"),
+    ],
+)
+def test_a_missing_program_skips_except_in_ci(ci: str, code: int, last_line: str) -> None:
+    file = TESTS / "integration" / "test_store_transcripts.py"
+    lanes = [] if ci else ["--numprocesses=1"]
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-q", "--color=no", "-pno:cacheprovider", *lanes, file],
+        env={**os.environ, "PATH": "/nonexistent", "CI": ci},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == code, done.stdout
+    assert re.fullmatch(last_line, done.stdout.splitlines()[-1])
