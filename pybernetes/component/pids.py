@@ -13,10 +13,13 @@ PIDFD_OPEN: Final = 434
 
 
 def told(pid: int, name: str) -> str | None:
-    """Return a file of /proc/PID, such as `stat`; None when the process is gone."""
+    """Return a file of /proc/PID, such as `stat`; None if the process is gone or refuses.
+
+    Files such as `smaps_rollup` need the right to trace the process, which setuid programs deny.
+    """
     try:
         return os.fsdecode(Path(f"/proc/{pid}/{name}").read_bytes())
-    except (FileNotFoundError, ProcessLookupError):
+    except (FileNotFoundError, ProcessLookupError, PermissionError):
         return None
 
 

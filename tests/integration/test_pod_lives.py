@@ -82,6 +82,45 @@ async def test_restarts_are_counted(
     assert status.restart_count == restarts
 
 
+async def test_a_container_that_cannot_start_follows_its_restart_policy(node: PodBench) -> None:
+    missing = [{"name": "main", "image": IMAGE, "command": ["/no/such/program"]}]
+    node.run("once", containers=missing)
+    node.run("again", containers=missing, restartPolicy="Always")
+    ended = await node.ended("once")
+    assert node.pod("once").status.phase == "Failed"
+    assert (ended.reason, ended.exit_code) == ("StartError", 128)
+    await node.until(lambda: waiting_reason(node.pod("again")) == "CrashLoopBackOff")
+    [status] = node.pod("again").status.container_statuses
+    assert (status.restart_count, status.last_state.terminated.reason) == (1, "StartError")
+    node.delete("again")
+
+
+def waiting_reason(pod: Pod) -> str:
+    states = [each.state.waiting for each in pod.status.container_statuses]
+    return states[0].reason if states and states[0] else ""
+
+
+async def test_a_container_that_exits_at_once_is_never_ready(node: PodBench) -> None:
+    was_ready = []
+
+    def is_backing_off() -> bool:
+        pod = node.pod("exits")
+        was_ready.extend(each.ready for each in pod.status.container_statuses)
+        return waiting_reason(pod) == "CrashLoopBackOff"
+
+    node.run("exits", "python3 -S -c pass; exit 3", restartPolicy="Always")
+    await node.until(is_backing_off)
+    assert set(was_ready) == {False}
+    node.delete("exits")
+
+
+async def test_a_container_that_never_blocks_becomes_ready(node: PodBench) -> None:
+    node.run("busy", "trap exit TERM; while :; do :; done")
+    await node.until(lambda: any(each.ready for each in node.pod("busy").status.container_statuses))
+    node.delete("busy")
+    await node.gone("busy")
+
+
 def seen(path: Path) -> Any:
     return {"name": "seen", "hostPath": {"path": str(path)}}
 

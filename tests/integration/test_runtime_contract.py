@@ -149,6 +149,10 @@ async def test_a_program_that_is_missing_is_an_explained_error(bench: Bench) -> 
     await bench.sandbox()
     with pytest.raises(StartError, match=r"(?i)no such"):
         await bench.begin("missing")
+    await bench.runtime.stop_container(bench.uid, "main", 0)
+    [run] = (await bench.runtime.inspect(bench.uid)).runs["main"]
+    assert (run.phase, run.reason, run.exit_code) == (Phase.EXITED, "StartError", 128)
+    assert "no such" in run.message.lower()
 
 
 async def test_removing_leaves_nothing_and_may_be_repeated(bench: Bench) -> None:

@@ -2,15 +2,17 @@
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import field, replace
 
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.client.events import EventRecorder
 from pybernetes.machinery.dataclass import dataclass
 
-from ..core.pods.observed import Observed
+from ..core.pods.ending import is_sidecar
+from ..core.pods.observed import ContainerRun, Observed
 from ..core.pods.probes import Health, Kind, Verdict, health, initial, of
 from .prober import Prober, probe_for_ever
+from .startup import wait_until_started
 
 
 @dataclass(slots=True)
@@ -20,6 +22,8 @@ class _Followed:
     run_id: str
     verdicts: dict[Kind, Verdict]
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
+    is_starting: bool = False
+    """It has no probe to tell whether it works, and may still exit at once."""
 
     def end_all_but_readiness(self) -> None:
         """Ask no more whether a container lives that is to end."""
@@ -40,6 +44,16 @@ class PodProbes:
         self._recorder = recorder
         self._changed = changed
         self._followed: dict[str, _Followed] = {}
+        self._has_new_starts = False
+
+    def is_starting(self) -> bool:
+        """Return whether a container without probes has not finished starting."""
+        return any(each.is_starting for each in self._followed.values())
+
+    def take_new_starts(self) -> bool:
+        """Return whether such a container has appeared since the last call."""
+        has_new, self._has_new_starts = self._has_new_starts, False
+        return has_new and self.is_starting()
 
     def follow(self, pod: Pod, observed: Observed) -> dict[str, Health]:
         """Probe what runs, forget what has ended; return the health of what runs."""
@@ -55,10 +69,20 @@ class PodProbes:
             if known is None or known.run_id != run.id:
                 self._forget(container.name)
                 known = self._begin(pod, observed, container, run.id)
+                if _needs_startup_check(pod, container, run, known):
+                    known.is_starting = self._has_new_starts = True
+                    work, name = self._await_startup(known, run.pid), f"Readiness-{run.name}"
+                    known.tasks.append(self.tasks.create_task(work, name=name))
             if pod.metadata.deletion_timestamp is not None:
                 known.end_all_but_readiness()
-            found[container.name] = health(container, known.verdicts)
+            probed = health(container, known.verdicts)
+            found[container.name] = replace(probed, ready=probed.ready and not known.is_starting)
         return found
+
+    async def _await_startup(self, known: _Followed, pid: int) -> None:
+        await wait_until_started(pid)
+        known.is_starting = False
+        self._changed()
 
     def stop(self) -> None:
         """End every probe."""
@@ -112,6 +136,17 @@ class PodProbes:
         if kind is Kind.STARTUP and verdict.good:
             return
         await probe_for_ever(self._prober, pod, container, kind, probe, ip, verdict, tell)
+
+
+def _needs_startup_check(
+    pod: Pod, container: Container, run: ContainerRun, known: _Followed
+) -> bool:
+    """Return whether nothing but its running would make a new container ready."""
+    if container in pod.spec.init_containers and not is_sidecar(container):
+        return False
+    has_probe = container.readiness_probe is not None or container.startup_probe is not None
+    was_ready = known.verdicts.get(Kind.READINESS, initial(Kind.READINESS)).good
+    return bool(run.pid) and not (has_probe or was_ready)
 
 
 def _before(pod: Pod, container: Container, run_id: str) -> dict[Kind, Verdict]:

@@ -13,7 +13,7 @@ from ..core.pods.container_status import Report
 from ..core.pods.mirrors import mirror_of, mirrors
 from ..core.pods.plan import Inputs, Plan
 from ..core.pods.resize import news, resize
-from ..core.pods.status import difference, status
+from ..core.pods.status import difference, guard_phase, status
 from . import termination
 from .actions import PodActions
 from .users import users
@@ -53,7 +53,7 @@ class Reporter:
         return await self.tell(pod, wanted)
 
     async def tell(self, pod: Pod, wanted: PodStatus) -> Pod:
-        """Write a status if it is another one; return the pod as it is then."""
+        """Write a status if it changed; return the pod. Raises Conflict if `pod` is stale."""
         patch = difference(pod, wanted)
         if patch is None:
             return pod
@@ -62,7 +62,7 @@ class Reporter:
             written = await self._client.patch(
                 Pod,
                 meta.name,
-                patch,
+                guard_phase(pod, patch),
                 meta.namespace,
                 patch_type=PatchType.STRATEGIC,
                 subresource="status",

@@ -17,7 +17,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.backoff import doubled_s
-from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.errors import ApiError, Conflict
 
 from ..core.pods.admission import Refusal, is_over, is_refused, refused
 from ..core.pods.decide import decide
@@ -48,6 +48,8 @@ RETRY_INITIAL_S, RETRY_MAX_S = 1.0, 60.0
 """How soon it is looked again after something that nobody expected."""
 PATIENCE_S = 1.0
 """Steps done by then need no report of their own; pulls, hooks and graces may take longer."""
+REPORT_DELAY_S = 0.1
+"""How long a report waits for new containers to become ready or exit, to save a write."""
 VOLUMES_REFRESH_S = 60.0
 """How often it is seen to what nobody tells of: tokens that grow old, drivers with new data."""
 SANDBOX_FAILED = "Failed to create pod sandbox: "
@@ -203,7 +205,8 @@ class PodWorker:
         held = [each.shown for each in self._failures.values() if each.retry_at > now]
         for reason, message in (*plan.waiting.values(), *held):
             return f"{reason}: {message}"
-        return "starts" if self._pod.status.phase == "Pending" else ""
+        is_starting = self._pod.status.phase == "Pending" or self._probes.is_starting()
+        return "starts" if is_starting else ""
 
     def _rest_s(self, plan: Plan) -> float:
         if self._errors:
@@ -219,6 +222,8 @@ class PodWorker:
         kind = "kill" if _grace(self._pod)[0] else "sync" if self._is_seen else "create"
         try:
             plan = await self._converge()
+        except Conflict:  # the informer is about to deliver the newer pod, which wakes us
+            log.debug("pod changed before its status was written", pod=self._pod.metadata.name)
         except ApiError as error:
             log.warning("api server refused", pod=self._pod.metadata.name, why=error.message)
         except Exception:  # boundary: one bad pod must not stop the others
@@ -233,7 +238,7 @@ class PodWorker:
         return Plan()
 
     async def _converge(self) -> Plan | None:
-        """Observe, decide, act, report. None when we were interrupted."""
+        """Observe, decide, act, report. None: look again at once."""
         scope = asyncio.timeout(None)
         try:
             async with scope as self._converging:
@@ -245,12 +250,17 @@ class PodWorker:
         finally:
             self._converging = None
 
-    async def _pass(self) -> Plan:
+    async def _pass(self) -> Plan | None:
         if self.refusal is not None and not (is_over(self._pod) or _grace(self._pod)[0]):
             await self._refuse(self.refusal)
             return Plan()
         seen = await self._look()
         plan = decide(seen)
+        if not plan.steps and self._probes.take_new_starts():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(REPORT_DELAY_S):
+                    await self._poked.wait()
+            return None
         resting = not plan.steps or any(isinstance(step, RemoveSandbox) for step in plan.steps)
         if resting and not (plan.finished and (is_over(self._pod) or self._vanished)):
             await self._report(seen, plan)
@@ -350,7 +360,9 @@ class PodWorker:
             await self._actions.start_container(self._pod, step, _ip(observed))
         except StartError as error:
             self._note(step.name, error)
-            return
+            kept = (await self._actions.runtime.inspect(self._pod.metadata.uid)).newest(step.name)
+            if kept is None or kept.attempt != step.attempt:
+                return  # otherwise the failed start is a run, and the restart policy applies
         finally:
             self._starting = None
         self._failures.pop(step.name, None)

@@ -14,7 +14,17 @@ from pybernetes.component.clock import Clock
 from pybernetes.machinery.dataclass import dataclass
 
 from ..config import Config
-from ..core.pods.observed import ContainerRun, Handler, Image, Limits, Observed, Phase, Sandbox
+from ..core.pods.observed import (
+    START_ERROR,
+    START_ERROR_CODE,
+    ContainerRun,
+    Handler,
+    Image,
+    Limits,
+    Observed,
+    Phase,
+    Sandbox,
+)
 from ..core.resources.storage import Storage
 from . import localhost
 from .protocol import (
@@ -124,8 +134,6 @@ class FakeRuntime(ContainerRuntime):
         if pod is None or pod.sandbox is None:
             raise StartError("CreateContainerError", "the pod's sandbox is gone")
         program = self._world.program_of(config)
-        if program.fails:
-            raise StartError("RunContainerError", program.fails)
         run = _Run(
             ContainerRun(
                 name=config.name,
@@ -143,7 +151,13 @@ class FakeRuntime(ContainerRuntime):
         runs = pod.runs.setdefault(config.name, [])
         runs.append(run)
         del runs[:-KEPT_RUNS]
-        if program.lasts_s is not None:
+        if program.fails:
+            self._end(uid, run, START_ERROR_CODE)
+            run.seen = replace(run.seen, reason=START_ERROR, message=program.fails)
+            raise StartError("RunContainerError", program.fails)
+        if program.lasts_s == 0:
+            self._end(uid, run, program.exit_code)
+        elif program.lasts_s is not None:
             loop = asyncio.get_running_loop()
             run.timer = loop.call_later(program.lasts_s, self._end, uid, run, program.exit_code)
 

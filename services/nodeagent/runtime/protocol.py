@@ -208,7 +208,8 @@ class ContainerRuntime(Protocol):
     ) -> None:
         """Pull the image if need be, and start a run; returns once its program runs.
 
-        Raises StartError.
+        Raises StartError. If the container was created but its program could not be started,
+        the run stays, as exited with the reason `StartError`.
         """
         ...
 

@@ -16,10 +16,12 @@ from pybernetes.api.core_v1 import (
     ContainerStateWaiting,
     ContainerStatus,
     ContainerUser,
+    Pod,
     VolumeMountStatus,
 )
 from pybernetes.machinery.dataclass import dataclass
 
+from .admission import is_over
 from .ending import is_sidecar
 from .observed import ContainerRun, Phase
 from .plan import Inputs, Plan
@@ -54,6 +56,8 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
         started=False,
         volume_mounts=tuple(_mounts(container)),
     )
+    if newest is None and (last_reported := _final_status(report.seen.pod, container.name)):
+        return last_reported
     if newest is None:
         return msgspec.structs.replace(common, state=ContainerState(waiting=_why(report, waiting)))
     state = _state(report, newest)
@@ -83,6 +87,18 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
         user=report.users.get(newest.id),
         stop_signal=container.lifecycle.stop_signal if container.lifecycle else None,
     )
+
+
+def _final_status(pod: Pod, name: str) -> ContainerStatus | None:
+    """Return how a finished pod's container terminated: the runtime may have lost it since."""
+    status = pod.status
+    reported = (
+        *status.init_container_statuses,
+        *status.container_statuses,
+        *status.ephemeral_container_statuses,
+    )
+    found = (each for each in reported if each.name == name and each.state.terminated)
+    return next(found, None) if is_over(pod) else None
 
 
 def _why(report: Report, waiting: tuple[str, str] | None) -> ContainerStateWaiting:

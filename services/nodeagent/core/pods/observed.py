@@ -6,6 +6,9 @@ from enum import Enum
 
 from pybernetes.machinery.dataclass import dataclass
 
+START_ERROR, START_ERROR_CODE = "StartError", 128
+"""Reason and exit code of a run whose program could not be started. Source: containerd."""
+
 
 class Phase(Enum):
     """Where one run of a container is."""

@@ -11,6 +11,7 @@ from pybernetes.api.core_v1 import ContainerStatus, HostIP, Pod, PodIP, PodStatu
 from pybernetes.machinery.resource import Json
 
 from ..volumes.ephemeral import ephemeral
+from .admission import is_over
 from .conditions import conditions
 from .container_status import Report, container_status
 from .qos import qos_class
@@ -29,7 +30,7 @@ def status(report: Report) -> PodStatus:
         container_status(report, each, init=False)
         for each in sorted(pod.spec.containers, key=lambda each: each.name)
     )
-    phase = plan.terminal or _phase(pod, mains)
+    phase = pod.status.phase if is_over(pod) else plan.terminal or _phase(pod, mains)
     ip = seen.observed.sandbox.ip if seen.observed.sandbox else pod.status.pod_ip
     whole = pod.status.resources if report.resize.pending else pod.spec.resources
     return PodStatus(
@@ -73,6 +74,18 @@ def difference(pod: Pod, wanted: PodStatus) -> Json | None:
     if wanted.pod_ips:  # a pod that is started again may have got another one
         tree["podIPs"] = [{"$patch": "replace"}, *tree["podIPs"]]
     return {"metadata": {"uid": pod.metadata.uid}, "status": tree}
+
+
+def guard_phase(pod: Pod, patch: Json) -> Json:
+    """Return a status patch that cannot undo a terminal phase, however late it is applied.
+
+    `pod` may be stale, and a cancelled request may still be applied after a later one. So the
+    phase is written only when it changes, and then only to the version of the pod that we know.
+    """
+    if patch["status"]["phase"] == pod.status.phase:
+        return patch | {"status": {k: v for k, v in patch["status"].items() if k != "phase"}}
+    version = {"resourceVersion": pod.metadata.resource_version}
+    return patch | {"metadata": patch["metadata"] | version}
 
 
 def _comparable(now: PodStatus, wanted: PodStatus) -> PodStatus:

@@ -5,7 +5,7 @@ Source: kubelet, pkg/kubelet/kuberuntime/kuberuntime_container.go (getTerminatio
 
 from pybernetes.api.core_v1 import Container
 
-from .observed import ContainerRun
+from .observed import START_ERROR, ContainerRun
 
 FILE_BYTES_MAX = 4 << 10
 LOG_BYTES_MAX = 2 << 10
@@ -15,7 +15,7 @@ LOG_LINES_MAX = 80
 def falls_back_to_log(container: Container, run: ContainerRun, written: bytes) -> bool:
     """Whether a run's log stands in for the message that it did not write."""
     is_wanted = container.termination_message_policy == "FallbackToLogsOnError"
-    return is_wanted and not written and run.exit_code != 0 and run.reason != "ContainerCannotRun"
+    return is_wanted and not written and run.exit_code != 0 and run.reason != START_ERROR
 
 
 def from_log(pieces: list[bytes]) -> str:

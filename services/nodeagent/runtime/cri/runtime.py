@@ -161,7 +161,10 @@ class CriRuntime(ContainerRuntime):
             start = pb.StartContainerRequest(container_id=id)
             await asked("RunContainerError", stub.StartContainer(start, timeout=CALL_TIMEOUT_S))
         except StartError:
-            await self._remove(id)
+            status = pb.ContainerStatusRequest(container_id=id)
+            found = await stub.ContainerStatus(status, timeout=CALL_TIMEOUT_S)
+            if found.status.state == pb.CONTAINER_CREATED:  # the runtime recorded no run
+                await self._remove(id)
             raise
 
     async def _forget_runs(self, uid: str, config: ContainerConfig) -> None:

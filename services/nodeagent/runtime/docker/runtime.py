@@ -157,7 +157,7 @@ class DockerRuntime(ContainerRuntime):
                 continue
             with suppress(DockerError):  # removed meanwhile
                 details = await self._containers.show(each["Id"])
-                if details["State"]["Status"] != "created":
+                if details["State"]["Status"] != "created" or details["State"].get("Error"):
                     run = run_of(details, await self._images.called(details["Image"]))
                     runs.setdefault(run.name, []).append(run)
         ordered = {
@@ -195,8 +195,7 @@ class DockerRuntime(ContainerRuntime):
                 target = await self._containers.running(uid, config.target)
                 tree["HostConfig"]["PidMode"] = f"container:{target}"
             await finish(self._containers.create(tree, name))
-        except DockerError as error:
-            await self._containers.remove(name)
+        except DockerError as error:  # a container that failed to start stays, with the error
             raise StartError("RunContainerError", error.message) from error
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:

@@ -9,7 +9,7 @@ from pybernetes.machinery import timestamps
 
 from ...config import Config
 from ...core.node.settings import Settings
-from ...core.pods.observed import ContainerRun, Limits, Phase
+from ...core.pods.observed import START_ERROR, START_ERROR_CODE, ContainerRun, Limits, Phase
 from ...core.resources.groups import MILLI, PERIOD_US, SHARES_MIN, SHARES_OF_CPU, container_values
 from ..oom import attainable
 from ..protocol import BoundMount, ContainerConfig, SandboxConfig
@@ -170,6 +170,10 @@ def run_of(details: Mapping[str, Any], image_id: str) -> ContainerRun:
     is_running = state["Status"] in ("running", "paused", "restarting")
     code = 0 if is_running else int(state["ExitCode"])
     reason = "OOMKilled" if state.get("OOMKilled") else "Error" if code else "Completed"
+    started, finished = state["StartedAt"], state["FinishedAt"]
+    if state["Status"] == "created":  # it has an error, and no times
+        code, reason = START_ERROR_CODE, START_ERROR
+        started = finished = details["Created"]
     return ContainerRun(
         name=labels[NAME],
         attempt=int(labels[ATTEMPT]),
@@ -177,8 +181,8 @@ def run_of(details: Mapping[str, Any], image_id: str) -> ContainerRun:
         image=details["Config"]["Image"],
         image_id=image_id,
         phase=Phase.RUNNING if is_running else Phase.EXITED,
-        started_at=_moment(state["StartedAt"]),
-        finished_at=None if is_running else _moment(state["FinishedAt"]),
+        started_at=_moment(started),
+        finished_at=None if is_running else _moment(finished),
         exit_code=code,
         reason="" if is_running else reason,
         message=state.get("Error", ""),

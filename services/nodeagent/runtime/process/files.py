@@ -18,7 +18,15 @@ from typing import Any
 from pybernetes.component.pids import start_time
 from pybernetes.machinery.dataclass import dataclass
 
-from ...core.pods.observed import ContainerRun, Limits, Observed, Phase, Sandbox
+from ...core.pods.observed import (
+    START_ERROR,
+    START_ERROR_CODE,
+    ContainerRun,
+    Limits,
+    Observed,
+    Phase,
+    Sandbox,
+)
 from ...core.resources.storage import Storage
 from ...images.folders import remove
 from ...node.disks import kept_below, kept_in
@@ -70,6 +78,7 @@ class RunFiles:
             code = ended["code"] if ended else KILLED
             reason = ("Error" if code else "Completed") if ended else "ContainerStatusUnknown"
             reason = "OOMKilled" if ended and ended.get("oom_killed") else reason
+            reason = START_ERROR if ended and "start_error" in ended else reason
             stamp = _microseconds(ended["finished_at"]) if ended else None
             finished_at = datetime.fromisoformat(stamp) if stamp else started_at
         return ContainerRun(
@@ -84,9 +93,18 @@ class RunFiles:
             finished_at=finished_at,
             exit_code=code,
             reason=reason,
+            message=ended.get("start_error", "") if ended else "",
             limits=Limits(**spec["limits"]) if "limits" in spec else None,
             pid=state["pid"] if alive else 0,
         )
+
+    def note_start_error(self, message: str, now: datetime) -> None:
+        """Record the run as exited, because its program could not be started."""
+        stamp = now.isoformat(timespec="microseconds")
+        ended = {"code": START_ERROR_CODE, "finished_at": stamp, "start_error": message}
+        _write(self.path / "exit.json", ended)
+        state = {"pid": 0, "shim": 0, "shim_started": "", "started_at": stamp}
+        _write(self.path / "state.json", state)
 
     def note_limits(self, limits: Limits) -> None:
         """Note what its control group has been set to since it began."""

@@ -214,13 +214,18 @@ class ProcessRuntime(ContainerRuntime):
         try:
             async with asyncio.timeout(SHIM_START_TIMEOUT_S):
                 said = await self._shims.run(run.path)
-        except TimeoutError as error:
+        except TimeoutError:
+            said = ""
+        # The shim opens the log once the program runs. Then it must not run a second time, even
+        # if we missed the response because this agent was paused or the shim was killed.
+        if not said and not run.log.exists():
             await end_run(run.path)
             remove(run.path)
-            raise StartError("RunContainerError", "the container did not start in time") from error
-        if said != "ok":
-            remove(run.path)
-            raise StartError("RunContainerError", f"failed to start container: {said}")
+            raise StartError("RunContainerError", "the container did not start in time")
+        if said not in ("ok", ""):
+            message = f"failed to start container: {said}"
+            run.note_start_error(message, self._clock.now())
+            raise StartError("RunContainerError", message)
         if not self._watch(uid, run):
             self._on_change(uid)
 

@@ -1,5 +1,6 @@
 """What the agent says of a pod with sidecars."""
 
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 
@@ -7,14 +8,17 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod, PodStatus
+from pybernetes.machinery.errors import Conflict
 from pybernetes.services.nodeagent.core.pods.container_status import Report
 from pybernetes.services.nodeagent.core.pods.decide import decide
 from pybernetes.services.nodeagent.core.pods.events import events_of
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase, Sandbox
 from pybernetes.services.nodeagent.core.pods.plan import Inputs, Plan
 from pybernetes.services.nodeagent.core.pods.probes import Health
-from pybernetes.services.nodeagent.core.pods.status import status
+from pybernetes.services.nodeagent.core.pods.status import difference, guard_phase, status
 from pybernetes.testing.builders import pod_tree
+from pybernetes.testing.object_store import Where
+from pybernetes.testing.objects import FakeObjects
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 SIDECAR = {"name": "side", "image": "i", "restartPolicy": "Always"}
@@ -67,3 +71,31 @@ def test_a_pod_is_pending_as_long_as_one_of_its_containers_never_ran() -> None:
     assert [each.name for each in found.container_statuses] == ["a", "b"]
     assert found.container_statuses[1].state.waiting.reason == "PodInitializing"
     assert told(run("side"), run("a"), run("b"), containers=mains).phase == "Running"
+
+
+def interim_status(pod: Pod, *runs: ContainerRun) -> PodStatus:
+    """The status that is reported while a plan is still being carried out."""
+    observed = Observed(None, {each.name: (each,) for each in runs})
+    return status(Report(Inputs(pod, observed, {}, {}, NOW), Plan(), "10.0.0.1"))
+
+
+@pytest.mark.parametrize("code", [0, 1])
+def test_a_terminal_status_stays_even_if_the_runtime_loses_the_containers(code: int) -> None:
+    final = told(run("side", code=0), run("main", code=code), restartPolicy="Never")
+    pod = msgspec.structs.replace(msgspec.convert(pod_tree(uid="u"), Pod), status=final)
+    assert interim_status(pod, run("main", code=code)).phase == ("Failed" if code else "Succeeded")
+    after_loss = interim_status(pod)
+    assert after_loss.phase == final.phase
+    assert after_loss.container_statuses == final.container_statuses
+
+
+@pytest.mark.parametrize("known", ["Pending", "Running"])
+async def test_a_late_status_patch_does_not_undo_a_terminal_phase(known: str) -> None:
+    api, where = FakeObjects(), Where("", "pods", "default", "web")
+    api.put(Pod, pod_tree("web", uid="u") | {"status": {"phase": known}})
+    stale = api.get(Pod, "web", "default")
+    late = guard_phase(stale, difference(stale, interim_status(stale, run("main", code=0))))
+    api.store.patch(where, {"status": {"phase": "Succeeded"}}, "strategic", "status")
+    with suppress(Conflict):
+        api.store.patch(where, late, "strategic", "status")
+    assert api.get(Pod, "web", "default").status.phase == "Succeeded"

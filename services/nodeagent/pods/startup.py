@@ -1,0 +1,55 @@
+"""Decides when a container without probes has finished starting and can be reported ready.
+
+A program that fails at once is running for a few milliseconds. Reporting it ready would let a
+rollout go on. So a new container becomes ready when all its threads are blocked, as those of a
+server that waits for requests are, or when it has been busy for a second.
+"""
+
+import asyncio
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from pybernetes.component.pids import told
+
+BUSY_MAX_S: Final = 1.0
+"""Source: the kubelet's relist period, after which it first sees a new container."""
+EXITED_MAX_S: Final = 5.0
+"""How long a runtime may take to report an exit; after that, the pid was not the container's."""
+POLL_MIN_S, POLL_MAX_S = 0.002, 0.02
+SLEEPING: Final = "S"
+EXITED: Final = frozenset("ZX")
+
+
+async def wait_until_started(pid: int) -> None:
+    """Return when the container whose main process is `pid` has finished starting."""
+    loop = asyncio.get_running_loop()
+    began_s, pause_s, was_idle = loop.time(), POLL_MIN_S, False
+    while True:
+        state = _state(pid, pid)
+        is_idle = state == SLEEPING and all(each == SLEEPING for each in _thread_states(pid))
+        if is_idle and was_idle:  # twice: one scan can miss a child that starts or exits
+            return
+        if loop.time() - began_s > (EXITED_MAX_S if state in EXITED else BUSY_MAX_S):
+            return
+        was_idle = is_idle
+        await asyncio.sleep(POLL_MIN_S if is_idle else pause_s)
+        pause_s = min(2 * pause_s, POLL_MAX_S)
+
+
+def _thread_states(root: int) -> Iterator[str]:
+    """Yield the scheduler state of every live thread of a process and of its descendants."""
+    pids = [root]
+    while pids:
+        pid = pids.pop()
+        with suppress(FileNotFoundError, ProcessLookupError):  # it has just exited
+            for thread in map(int, os.listdir(f"/proc/{pid}/task")):
+                if (state := _state(pid, thread)) not in EXITED:
+                    yield state
+                pids += map(int, (told(pid, f"task/{thread}/children") or "").split())
+
+
+def _state(pid: int, thread: int) -> str:
+    stat = told(pid, f"task/{thread}/stat")
+    return stat.rpartition(")")[2].split()[0] if stat else "X"
