@@ -33,7 +33,7 @@ SIMULATED = "simulated"
 STORE_CLIENT = "apiserver-etcd-client"
 STORE_PROBE = "healthcheck-client"
 TOLERATION_S = 5
-"""How long pods stay on a NotReady node; Kubernetes' 300 s suits machines, not processes."""
+"""How long pods with a controller stay on a NotReady node. Others get Kubernetes' 300 s."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +122,7 @@ def processes(spec: ClusterSpec) -> list[Process]:
             spec,
             "controller",
             f"--node-monitor-grace-s={NODE_MONITOR_GRACE_S}",
-            f"--default-toleration-s={TOLERATION_S}",
+            f"--controlled-pod-toleration-s={TOLERATION_S}",
             f"--cluster-ca={spec.pki / 'ca.crt'}",
             f"--cluster-signing-cert={spec.pki / 'ca.crt'}",
             f"--cluster-signing-key={spec.pki / 'ca.key'}",
@@ -200,7 +200,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         f"--service-cidr={spec.service_cidr}",
         f"--advertise-address={spec.api_address}",
         f"--advertise-port={spec.api_port}",
-        f"--default-toleration-s={TOLERATION_S}",
+        f"--controlled-pod-toleration-s={TOLERATION_S}",
         f"--component-endpoints={components}",
         f"--service-account-key={spec.pki / SIGNING_KEY}",
         f"--service-account-issuer=https://kubernetes.default.svc.{spec.cluster_domain}",

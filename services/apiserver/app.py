@@ -192,6 +192,7 @@ def _judges(
     settings = Settings(
         acting=acting,
         toleration_s=config.default_toleration_s,
+        controlled_toleration_s=config.controlled_pod_toleration_s,
         configurations=read_configurations(config.admission_control_config_file),
         make_namespace=lambda name: make_namespace(webhooks.resources, registry(), name),
         webhooks=webhooks,

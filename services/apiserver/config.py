@@ -65,6 +65,9 @@ class Config(FlowControlOptions):
         "127.0.0.1", "address behind the Service `kubernetes`; empty: no such endpoint"
     )
     default_toleration_s: int = option(300, "how long pods stay on a node in trouble")
+    controlled_pod_toleration_s: int | None = option(
+        None, "the same for pods that have a controller (default: --default-toleration-s)"
+    )
     advertise_port: int = option(6443, "port behind the Service `kubernetes`")
     component_endpoints: tuple[str, ...] = option(
         (), "NAME=ADDRESS:PORT of each component that monitoring is to find by a Service"

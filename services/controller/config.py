@@ -28,6 +28,9 @@ class Config:
     default_toleration_s: int = option(
         300, "how long pods that say nothing about it stay on a node that is not ready"
     )
+    controlled_pod_toleration_s: int | None = option(
+        None, "the same for pods that have a controller (default: --default-toleration-s)"
+    )
     horizontal_pod_autoscaler_sync_period_s: float = option(
         15.0, "between two looks at an autoscaler whose object does not change"
     )
@@ -77,12 +80,13 @@ class Config:
                 raise ValueError(f"{_flag(name)}: must be more than 0")
         for name in (
             "default_toleration_s",
+            "controlled_pod_toleration_s",
             "horizontal_pod_autoscaler_downscale_stabilization_s",
             "horizontal_pod_autoscaler_tolerance",
             "horizontal_pod_autoscaler_cpu_initialization_period_s",
             "horizontal_pod_autoscaler_initial_readiness_delay_s",
         ):
-            if getattr(self, name) < 0:
+            if (getattr(self, name) or 0) < 0:
                 raise ValueError(f"{_flag(name)}: must be 0 or more")
 
     def runs(self, controller: str) -> bool:

@@ -39,7 +39,7 @@ def mutating(caches: Caches, settings: Settings) -> Iterator[Mutating]:
 
         yield PodNodeSelector(caches, settings.configurations.get("PodNodeSelector") or {})
     yield Priority(caches)
-    yield DefaultTolerationSeconds(settings.toleration_s)
+    yield DefaultTolerationSeconds(settings.toleration_s, settings.controlled_toleration_s)
     if "PodTolerationRestriction" in acting:
         from .tolerations import PodTolerationRestriction
 

@@ -27,6 +27,8 @@ class Settings:
     """Names of those that act."""
     toleration_s: int
     """How long pods stay on a node in trouble, unless they say how long."""
+    controlled_toleration_s: int | None = None
+    """The same for pods that have a controller; None: no different."""
     configurations: Mapping[str, Json]
     """What the file says, by plugin."""
     make_namespace: Callable[[str], Awaitable[None]]

@@ -29,8 +29,10 @@ class DefaultTolerationSeconds:
 
     name = "DefaultTolerationSeconds"
 
-    def __init__(self, seconds: int) -> None:
+    def __init__(self, seconds: int, controlled_seconds: int | None = None) -> None:
+        """`controlled_seconds` applies to pods that a controller replaces when they are evicted."""
         self._seconds = seconds
+        self._controlled_seconds = seconds if controlled_seconds is None else controlled_seconds
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Pods that are made or changed."""
@@ -40,7 +42,10 @@ class DefaultTolerationSeconds:
         """Add what a pod does not say itself."""
         spec = trees.members(attributes.new, "spec")
         present = trees.items(spec, "tolerations")
-        if added := tolerations.missing(present, self._seconds):
+        owners = trees.items(attributes.new, "metadata.ownerReferences")
+        is_controlled = any(each.get("controller") for each in owners)
+        seconds = self._controlled_seconds if is_controlled else self._seconds
+        if added := tolerations.missing(present, seconds):
             spec["tolerations"] = [*present, *added]
 
     def basis(self, attributes: Attributes) -> str:

@@ -1,6 +1,6 @@
 """The roles of control loops, and those in namespaces, in the form of `default_roles.py`.
 
-Differs: the vertical autoscaler is one of them.
+Differs: the vertical autoscaler is one of them, and the node controller may read Leases.
 
 Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy/{controller,namespace}_policy.go.
 """
@@ -122,6 +122,7 @@ system:controller:namespace-controller
   update core namespaces/finalize,namespaces/status
   read,delete,deletecollection * *
 system:controller:node-controller
+  get coordination.k8s.io leases
   read,update,patch,delete core nodes
   update,patch core nodes/status
   update,patch core pods/status

@@ -1,11 +1,12 @@
 """Node lifecycle: a node that falls silent is not ready and tainted, and its pods are not ready.
 
-The taints make the pods go elsewhere (`taint_eviction.py`).
+The NoExecute taints evict the pods (`taint_eviction.py`). They are withheld while no node is ready,
+and for one grace period afterwards, while the other nodes reconnect.
 Source: Kubernetes pkg/controller/nodelifecycle. Differs: taints are not rate-limited by zone.
 """
 
 from collections.abc import Iterator
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 
 import msgspec
 
@@ -19,6 +20,7 @@ from ..actions import Action, Announce, Patch, RecheckAt, tree_of
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
 
+_ALWAYS = datetime.min.replace(tzinfo=UTC)
 _REPORTED = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 _WHILE_TRUE = {
     "MemoryPressure": "node.kubernetes.io/memory-pressure",
@@ -43,6 +45,10 @@ class Observed:
     now: datetime
     is_new: bool = False
     """Whether we never looked at this node before."""
+    any_ready_since: datetime | None = _ALWAYS
+    """Since when the cluster has had a ready node; None if it has none."""
+    recovery_s: float = 0
+    """How long the other nodes may take to reconnect after the first one has."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
@@ -64,7 +70,10 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         yield from _mark_not_ready(seen)
     else:
         yield RecheckAt(seen.heard_at + timedelta(seconds=seen.grace_s))
-    taints = _taints(node, seen.now)
+    evicts_at = _evicts_at(seen)
+    if evicts_at is not None and evicts_at > seen.now and not is_ready(node):
+        yield RecheckAt(evicts_at)
+    taints = _taints(node, seen.now, evicts=evicts_at is not None and evicts_at <= seen.now)
     if taints != node.spec.taints:
         yield Patch(node, {"spec": {"taints": [tree_of(taint) for taint in taints] or None}})
 
@@ -76,7 +85,22 @@ def is_silent(seen: Observed) -> bool:
 
 def needs_pods(node: Node) -> bool:
     """Whether a pass over this node depends on its pods."""
-    return _status(node, "Ready") != "True"
+    return not is_ready(node)
+
+
+def is_ready(node: Node) -> bool:
+    """Whether the node's Ready condition is True."""
+    return _status(node, "Ready") == "True"
+
+
+def _evicts_at(seen: Observed) -> datetime | None:
+    """Return from when the node may have a NoExecute taint; None while no node is ready."""
+    if seen.any_ready_since is None:
+        return None
+    taints = seen.node.spec.taints
+    if any(each.effect == "NoExecute" and each.key in (NOT_READY, UNREACHABLE) for each in taints):
+        return seen.now  # a restart of the controller does not restart the tolerations
+    return seen.any_ready_since + timedelta(seconds=seen.recovery_s)
 
 
 def _silenced(node: Node, now: datetime) -> tuple[NodeCondition, ...]:
@@ -109,12 +133,14 @@ def _unknown(old: NodeCondition | None, type_: str, node: Node, now: datetime) -
     )
 
 
-def _taints(node: Node, now: datetime) -> tuple[Taint, ...]:
+def _taints(node: Node, now: datetime, *, evicts: bool) -> tuple[Taint, ...]:
     """Return the taints as they should be: those of others, and ours."""
     present = {(taint.key, taint.effect): taint for taint in node.spec.taints}
     others = tuple(taint for taint in node.spec.taints if taint.key not in _OURS)
     ours = []
     for key, effect in _due(node):
+        if effect == "NoExecute" and not evicts:
+            continue
         fresh = Taint(key=key, effect=effect, time_added=now.replace(microsecond=0))
         ours.append(present.get((key, effect), fresh))
     wanted = (*others, *ours)

@@ -15,7 +15,7 @@ from pybernetes.machinery.taints import covers
 from .. import pods
 from ..actions import Action, Announce, Delete, RecheckAt
 from .disruption import explained
-from .node_lifecycle import NOT_READY, UNREACHABLE
+from .node_lifecycle import NOT_READY, UNREACHABLE, is_ready
 
 Mark = tuple[str, str]
 """Key and value of a taint."""
@@ -37,6 +37,10 @@ class Observed:
     now: datetime
     default_toleration_s: int = 0
     """How long pods that say nothing about it stay on a node that is not ready."""
+    controlled_toleration_s: int | None = None
+    """The same for pods that have a controller; None: no different."""
+    held_until: datetime = _ALWAYS
+    """No pod is evicted earlier for its node's readiness: what we know of nodes may be stale."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
@@ -71,8 +75,10 @@ def deadlines(seen: Observed) -> dict[str, datetime]:
 
 
 def expelling(node: Node) -> list[Taint]:
-    """Return the taints that pods must tolerate to stay."""
-    return [taint for taint in node.spec.taints if taint.effect == "NoExecute"]
+    """Return the taints that pods must tolerate to stay, without those left from a past outage."""
+    outdated = (NOT_READY, UNREACHABLE) if node.spec.taints and is_ready(node) else ()
+    taints = node.spec.taints
+    return [each for each in taints if each.effect == "NoExecute" and each.key not in outdated]
 
 
 def mark(taint: Taint) -> Mark:
@@ -83,16 +89,25 @@ def mark(taint: Taint) -> Mark:
 def _end(pod: Pod, taint: Taint, seen: Observed) -> datetime | None:
     """Return until when the pod tolerates one taint: the first toleration that covers it counts."""
     found = next((each for each in pod.spec.tolerations if covers(each, taint)), None)
+    is_of_readiness = taint.key in (NOT_READY, UNREACHABLE)
     if found is not None:
         seconds = found.toleration_seconds
-    elif taint.key in (NOT_READY, UNREACHABLE):
-        seconds = seen.default_toleration_s
+    elif is_of_readiness:
+        seconds = _default_toleration_s(pod, seen)
     else:
         return seen.now
     if seconds is None:
         return None
     start = max(taint.time_added or seen.since.get(mark(taint), seen.now), _bound_at(pod))
-    return start + timedelta(seconds=max(0, seconds))
+    end = start + timedelta(seconds=max(0, seconds))
+    return max(end, seen.held_until) if is_of_readiness else end
+
+
+def _default_toleration_s(pod: Pod, seen: Observed) -> int:
+    is_controlled = any(each.controller for each in pod.metadata.owner_references)
+    if is_controlled and seen.controlled_toleration_s is not None:
+        return seen.controlled_toleration_s
+    return seen.default_toleration_s
 
 
 def _bound_at(pod: Pod) -> datetime:

@@ -1,20 +1,17 @@
-"""The loop of nodes: who is silent."""
+"""The node lifecycle controller: finds nodes that have stopped renewing their Lease."""
 
-import asyncio
+from dataclasses import replace
 from datetime import datetime
 
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.clock import Clock
-from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors
-from pybernetes.machinery.dataclass import dataclass
 
 from ...caches import NODE_LEASES
 from ...config import Config
 from ...core.nodes import node_lifecycle
 from ..parts import Loop, Parts
+from .reachability import ProbingLoop, Reachability
 
 NODE_WORKERS = 32
 """At once, when thousands of nodes come together."""
@@ -22,128 +19,106 @@ NODE_WORKERS = 32
 STARTUP_S = 60
 """Until a new node's first Lease. Source: --node-startup-grace-period."""
 
-LATE_S = 1.0
-"""An answer that took longer means that the API server was away meanwhile."""
-
-
-log = get_logger("node-lifecycle")
-
-
-class Reachability:
-    """Since when the API server has been answering us without a break.
-
-    While it does not, nodes cannot be heard by anybody: their silence says nothing.
-    """
-
-    def __init__(self, client: ObjectsClient, clock: Clock, period_s: float) -> None:
-        self.since = clock.now()
-        self._client = client
-        self._clock = clock
-        self._period_s = period_s
-
-    async def run(self) -> None:
-        """Ask every period, for ever. What was before, while nobody asked, does not count."""
-        self.since = self._clock.now()
-        while True:
-            asked_s = self._clock.monotonic_s()
-            if not await self._answers() or self._clock.monotonic_s() - asked_s > LATE_S:
-                self.since = self._clock.now()
-                log.info("API server was away: nodes get their whole grace period again")
-            await asyncio.sleep(self._period_s)
-
-    async def _answers(self) -> bool:
-        try:
-            await self._client.get(Node, "any")
-        except errors.NotFound:
-            return True
-        except errors.ApiError as error:
-            log.debug("no answer", error=error.message)
-            return False
-        return True
-
-
-@dataclass(frozen=True, slots=True)
-class NodeLoop:
-    """The loop of node lifecycle, and what it needs to see."""
-
-    loop: Loop
-    reachability: Reachability
-
-    async def run(self, workers: int) -> None:
-        """Watch over the nodes, for ever."""
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self.reachability.run(), name="reachability")
-            tasks.create_task(self.loop.run(workers), name="node-lifecycle")
-
 
 def node_lifecycle_loop(parts: Parts, config: Config) -> Loop:
     """Judge nodes by their Leases; taint those that are not ready."""
-    caches = parts.caches
-    clock = parts.clock
-    heard: dict[str, datetime] = {}
-    known: set[str] = set()
-    grace_s = config.node_monitor_grace_s
-    period_s = min(config.node_monitor_period_s, grace_s / 4)
-    reachability = Reachability(parts.client, clock, period_s)
+    monitor = _Monitor(parts, config)
+    return ProbingLoop(monitor.loop, monitor.reachability)
 
-    async def observe(name: str) -> node_lifecycle.Observed | None:
+
+class _Monitor:
+    """Remembers when each node was last heard from, and whether any is ready."""
+
+    def __init__(self, parts: Parts, config: Config) -> None:
+        self._parts = parts
+        self._grace_s = config.node_monitor_grace_s
+        self._heard: dict[str, datetime] = {}
+        self._known: set[str] = set()
+        self._ready: set[str] = set()
+        self._not_ready: set[str] = set()
+        self._any_ready_since: datetime | None = None
+        self.reachability = Reachability(parts, config)
+        caches = parts.caches
+        self.loop = parts.controller(
+            "node-lifecycle",
+            component="node-controller",
+            observe=self._observe,
+            reconcile=node_lifecycle.reconcile,
+            keys=lambda: [node.metadata.name for node in caches.nodes.list()],
+            needs=(caches.nodes, caches.pods, caches.leases),
+            workers_min=NODE_WORKERS,
+        )
+        caches.leases.add_handler(self._lease_changed)
+        caches.nodes.add_handler(self._node_changed)
+        caches.pods.add_handler(self._pod_changed)
+
+    async def _observe(self, name: str) -> node_lifecycle.Observed | None:
+        caches, now = self._parts.caches, self._parts.clock.now()
         node = caches.nodes.get("", name)
         if node is None:
-            heard.pop(name, None)
-            known.discard(name)
+            self._heard.pop(name, None)
+            self._known.discard(name)
             return None
-        is_new = name not in known
-        known.add(name)
-        now = clock.now()
-        on_it: list[Pod] = []
-        if node_lifecycle.needs_pods(node):
-            on_it = caches.pods.by_index("node", name)
-        return node_lifecycle.Observed(
+        is_new = name not in self._known
+        self._known.add(name)
+        lease = caches.leases.get(NODE_LEASES, name)
+        on_it = caches.pods.by_index("node", name) if node_lifecycle.needs_pods(node) else ()
+        seen = node_lifecycle.Observed(
             node=node,
-            heard_at=max(heard.setdefault(name, now), reachability.since),
+            heard_at=max(self._heard.setdefault(name, now), self.reachability.since()),
             pods=tuple(on_it),
-            grace_s=max(grace_s, _lease_s(caches.leases.get(NODE_LEASES, name))),
+            grace_s=max(self._grace_s, _lease_s(lease)),
             now=now,
             is_new=is_new,
+            any_ready_since=self._any_ready_since,
+            recovery_s=self._grace_s,
         )
+        is_suspect = node_lifecycle.is_ready(node) and node_lifecycle.is_silent(seen)
+        if is_suspect and await self._may_be_alive(name, lease):
+            self._heard[name] = now
+            return replace(seen, heard_at=now)
+        return seen
 
-    loop = parts.controller(
-        "node-lifecycle",
-        component="node-controller",
-        observe=observe,
-        reconcile=node_lifecycle.reconcile,
-        keys=lambda: [node.metadata.name for node in caches.nodes.list()],
-        needs=(caches.nodes, caches.pods, caches.leases),
-        workers_min=NODE_WORKERS,
-    )
+    async def _may_be_alive(self, name: str, cached: Lease | None) -> bool:
+        """Return whether our watch is behind, or writes fail, which the node's then do, too."""
+        failure = self.loop.queue.failure(name)
+        if failure is not None and not isinstance(failure, errors.Conflict):
+            return True
+        try:
+            lease = await self._parts.client.get(Lease, name, NODE_LEASES)
+        except errors.NotFound:
+            return False
+        return cached is None or lease.spec.renew_time != cached.spec.renew_time
 
-    def lease_changed(old: Lease | None, new: Lease | None) -> None:
+    def _lease_changed(self, old: Lease | None, new: Lease | None) -> None:
         if new is None:
             return
         name = new.metadata.name
         if old is None or old.spec.renew_time != new.spec.renew_time:
-            heard[name] = clock.now()
-        node = caches.nodes.get("", name)
-        is_other = _lease_s(old) != _lease_s(new)
-        if is_other or (node is not None and node_lifecycle.needs_pods(node)):
-            loop.queue.add(name)
+            self._heard[name] = self._parts.clock.now()
+        if _lease_s(old) != _lease_s(new) or name in self._not_ready:
+            self.loop.queue.add(name)
 
-    def node_changed(old: Node | None, new: Node | None) -> None:
+    def _node_changed(self, old: Node | None, new: Node | None) -> None:
         found = new or old
-        if found is not None:
-            loop.queue.add(found.metadata.name)
-
-    def pod_changed(old: Pod | None, new: Pod | None) -> None:
-        if new is None or not new.spec.node_name:
+        if found is None:
             return
-        node = caches.nodes.get("", new.spec.node_name)
-        if node is not None and node_lifecycle.needs_pods(node):
-            loop.queue.add(node.metadata.name)
+        name, had_ready = found.metadata.name, bool(self._ready)
+        if name in self._not_ready and new is not None and node_lifecycle.is_ready(new):
+            self._heard[name] = self._parts.clock.now()  # it writes its status before its Lease
+        self._ready.discard(name)
+        self._not_ready.discard(name)
+        if new is not None:
+            (self._ready if node_lifecycle.is_ready(new) else self._not_ready).add(name)
+        if had_ready != bool(self._ready):
+            self._any_ready_since = self._parts.clock.now() if self._ready else None
+            for each in self._not_ready:
+                self.loop.queue.add(each)
+        self.loop.queue.add(name)
 
-    caches.leases.add_handler(lease_changed)
-    caches.nodes.add_handler(node_changed)
-    caches.pods.add_handler(pod_changed)
-    return NodeLoop(loop, reachability)
+    def _pod_changed(self, old: Pod | None, new: Pod | None) -> None:
+        if new is not None and new.spec.node_name in self._not_ready:
+            self.loop.queue.add(new.spec.node_name)
 
 
 def _lease_s(lease: Lease | None) -> float:

@@ -1,6 +1,6 @@
 """The loop of pods that must leave tainted nodes."""
 
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from pybernetes.api.core_v1 import Node, Pod
 
@@ -8,6 +8,7 @@ from ...config import Config
 from ...core.nodes import taint_eviction
 from ...core.nodes.taint_eviction import Mark, expelling, mark
 from ..parts import Loop, Parts
+from .reachability import ProbingLoop, Reachability
 
 
 def taint_evictions(parts: Parts, config: Config) -> Loop:
@@ -15,6 +16,7 @@ def taint_evictions(parts: Parts, config: Config) -> Loop:
     caches, clock = parts.caches, parts.clock
     first_seen: dict[str, dict[Mark, datetime]] = {}
     awaited: dict[str, frozenset[str]] = {}
+    reachability = Reachability(parts, config)
 
     async def observe(name: str) -> taint_eviction.Observed | None:
         node = caches.nodes.get("", name)
@@ -26,7 +28,14 @@ def taint_evictions(parts: Parts, config: Config) -> Loop:
         since = {mark(taint): before.get(mark(taint), now) for taint in taints}
         on_it = tuple(caches.pods.by_index("node", name))
         seen = taint_eviction.Observed(
-            node, on_it, since, waiting, now, config.default_toleration_s
+            node,
+            on_it,
+            since,
+            waiting,
+            now,
+            config.default_toleration_s,
+            controlled_toleration_s=config.controlled_pod_toleration_s,
+            held_until=reachability.since() + timedelta(seconds=config.node_monitor_grace_s),
         )
         if taints:
             first_seen[name] = since
@@ -58,4 +67,4 @@ def taint_evictions(parts: Parts, config: Config) -> Loop:
 
     caches.nodes.add_handler(node_changed)
     caches.pods.add_handler(pod_changed)
-    return loop
+    return ProbingLoop(loop, reachability)

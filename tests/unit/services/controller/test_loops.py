@@ -194,6 +194,7 @@ async def test_pods_of_a_silent_node_are_replaced(fake: FakeObjects) -> None:
     fake.put(Node, {"metadata": {"name": "n", "uid": "n"}, "status": {"conditions": ready}})
     fake.put(Lease, {"metadata": {"name": "n", "uid": "l"}}, "kube-node-lease")
     fake.put(Deployment, web(1) | {"metadata": {"name": "web", "uid": "d"}})
+    fake.put(Node, {"metadata": {"name": "other", "uid": "o"}, "status": {"conditions": ready}})
     async with running(fake, leader_elect=False, node_monitor_grace_s=0.5, default_toleration_s=0):
         await until(lambda: len(fake.list(Pod, "default")) == 1)
         (pod,) = fake.list(Pod, "default")
@@ -202,6 +203,26 @@ async def test_pods_of_a_silent_node_are_replaced(fake: FakeObjects) -> None:
         await until(lambda: len(fake.list(Pod, "default")) == 2)
         taints = fake.get(Node, "n").spec.taints
         assert {taint.key for taint in taints} == {"node.kubernetes.io/unreachable"}
+
+
+async def test_nodes_get_no_noexecute_taint_while_all_are_not_ready(fake: FakeObjects) -> None:
+    def effects() -> set[str]:
+        return {each.effect for each in fake.get(Node, "a").spec.taints}
+
+    def report(name: str, ready: str) -> None:
+        status = {"conditions": [{"type": "Ready", "status": ready}]}
+        fake.store.patch(Where("", "nodes", "", name), {"status": status}, "strategic", "status")
+
+    for name in "ab":
+        fake.put(Node, {"metadata": {"name": name, "uid": name}})
+        report(name, "False")
+    async with running(fake, leader_elect=False, node_monitor_grace_s=0.3):
+        await until(lambda: bool(effects()))
+        assert effects() == {"NoSchedule"}
+        report("b", "True")
+        await until(lambda: effects() == {"NoSchedule", "NoExecute"})
+        report("b", "False")
+        await until(lambda: effects() == {"NoSchedule"})
 
 
 async def test_a_node_that_dies_after_its_first_lease_is_not_given_a_minute(

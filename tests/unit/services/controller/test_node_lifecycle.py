@@ -81,6 +81,20 @@ def test_a_node_that_says_it_is_not_ready_is_believed() -> None:
     assert all(act.subresource != "status" for act in found if isinstance(act, Patch))
 
 
+def test_no_node_evicts_its_pods_while_none_is_ready() -> None:
+    for found in (node("Unknown"), node("Unknown", tainted_s=1)):
+        *_, patch = reconcile(Observed(found, NOW, (), 40, NOW, any_ready_since=None))
+        assert taints(patch) == [("unreachable", "NoSchedule")]
+
+
+def test_nodes_may_reconnect_one_after_another() -> None:
+    silent, first_back = NOW - timedelta(seconds=99), NOW - timedelta(seconds=10)
+    seen = Observed(node("Unknown"), silent, (), 40, NOW, any_ready_since=first_back, recovery_s=40)
+    again, patch = reconcile(seen)
+    assert again == RecheckAt(NOW + timedelta(seconds=30))
+    assert taints(patch) == [("unreachable", "NoSchedule")]
+
+
 def test_a_node_that_returns_loses_its_taints() -> None:
     assert taints(actions(node("True", tainted_s=99))[1]) is None
 

@@ -5,9 +5,10 @@ from typing import Any
 
 import msgspec
 
-from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.core_v1 import Node, NodeStatus, Pod
+from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.services.controller.core.actions import Announce, Delete, Patch, RecheckAt
-from pybernetes.services.controller.core.nodes.taint_eviction import Observed, reconcile
+from pybernetes.services.controller.core.nodes.taint_eviction import Observed, deadlines, reconcile
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 
@@ -106,3 +107,27 @@ def test_a_taint_that_is_lifted_in_time_cancels() -> None:
     told = Announce(kept, "Normal", "TaintManagerEviction", text)
     assert actions(node(), kept, awaited="kept gone") == [told]
     assert actions(node(), kept) == []
+
+
+UNREACHABLE = "node.kubernetes.io/unreachable"
+
+
+def test_a_taint_left_on_a_node_that_is_ready_again_evicts_nothing() -> None:
+    status = msgspec.convert({"conditions": [{"type": "Ready", "status": "True"}]}, NodeStatus)
+    recovered = msgspec.structs.replace(node(UNREACHABLE, added_s=999), status=status)
+    assert actions(recovered, pod("stays", **{UNREACHABLE: 5})) == []
+
+
+def test_evictions_from_unreachable_nodes_wait_after_a_control_plane_outage() -> None:
+    later, due = NOW + timedelta(seconds=8), pod("due", **{UNREACHABLE: 5})
+    seen = Observed(node(UNREACHABLE, added_s=999), (due,), {}, frozenset(), NOW, held_until=later)
+    assert list(reconcile(seen)) == [RecheckAt(later)]
+
+
+def test_a_pod_without_controller_or_toleration_gets_the_longer_default() -> None:
+    bare, owner = pod("bare"), OwnerReference(name="web", controller=True)
+    metadata = msgspec.structs.replace(bare.metadata, uid="owned", owner_references=(owner,))
+    both = (bare, msgspec.structs.replace(bare, metadata=metadata))
+    seen = Observed(node(UNREACHABLE, added_s=0), both, {}, frozenset(), NOW, 300, 5)
+    ends = {uid: (end - NOW).seconds for uid, end in deadlines(seen).items()}
+    assert ends == {"bare": 300, "owned": 5}

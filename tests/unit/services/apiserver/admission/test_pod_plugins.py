@@ -106,6 +106,17 @@ async def test_pods_leave_nodes_in_trouble_after_a_while_unless_they_say_when() 
     assert spec["tolerations"] == everything
 
 
+@pytest.mark.parametrize(
+    ("owners", "seconds"), [([], 300), ([{"name": "a"}], 300), ([{"controller": True}], 5)]
+)
+async def test_only_pods_with_a_controller_get_the_short_toleration(
+    owners: list[Any], seconds: int
+) -> None:
+    metadata = {"name": "p", "ownerReferences": owners}
+    found = await admitted(DefaultTolerationSeconds(300, 5), "Pod", metadata=metadata, spec={})
+    assert [each["tolerationSeconds"] for each in found["spec"]["tolerations"]] == [seconds] * 2
+
+
 async def test_pods_tolerate_the_taints_of_the_devices_that_they_request() -> None:
     requests = {"cpu": "1", "example.com/b": "1", "example.com/a": "1"}
     spec = {

@@ -1,0 +1,71 @@
+"""Whether the control plane has been up, so that a node's silence means something."""
+
+import asyncio
+from datetime import datetime
+
+from pybernetes.api.core_v1 import Node
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery import errors
+from pybernetes.machinery.dataclass import dataclass
+
+from ...config import Config
+from ..parts import Loop, Parts
+
+LATE_S = 1.0
+"""A probe that is later than this means that the API server, the store or we were stalled."""
+
+log = get_logger("node-lifecycle")
+
+
+class Reachability:
+    """Probes the API server to learn since when it has been responding without a gap."""
+
+    def __init__(self, parts: Parts, config: Config) -> None:
+        self._client = parts.client
+        self._clock = parts.clock
+        self._period_s = min(config.node_monitor_period_s, config.node_monitor_grace_s / 4)
+        self._since = parts.clock.now()
+        self._responded_s = float("-inf")
+
+    def since(self) -> datetime:
+        """Return when the last gap ended; during a gap, the current time."""
+        return self._clock.now() if self._is_overdue() else self._since
+
+    def _is_overdue(self) -> bool:
+        return self._clock.monotonic_s() - self._responded_s > self._period_s + LATE_S
+
+    async def run(self) -> None:
+        """Probe every period, for ever."""
+        while True:
+            if not await self._responds():
+                self._responded_s = float("-inf")
+            else:
+                if self._is_overdue():
+                    self._since = self._clock.now()
+                    log.debug("API server is reachable: nodes get a whole grace period")
+                self._responded_s = self._clock.monotonic_s()
+            await asyncio.sleep(self._period_s)
+
+    async def _responds(self) -> bool:
+        try:
+            await self._client.get(Node, "any")
+        except errors.NotFound:
+            return True
+        except errors.ApiError as error:
+            log.debug("no response", error=error.message)
+            return False
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class ProbingLoop:
+    """A controller and the probe that it relies on."""
+
+    loop: Loop
+    reachability: Reachability
+
+    async def run(self, workers: int) -> None:
+        """Run both, for ever."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.reachability.run(), name="reachability")
+            tasks.create_task(self.loop.run(workers), name="controller")

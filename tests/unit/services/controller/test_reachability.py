@@ -1,0 +1,36 @@
+"""A stalled control plane does not count as silence of the nodes."""
+
+import asyncio
+from datetime import timedelta
+from types import SimpleNamespace
+
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.clock import FakeClock
+from pybernetes.component.rpc_channel import dial
+from pybernetes.services.controller.config import Config
+from pybernetes.services.controller.loops.nodes.reachability import Reachability
+from pybernetes.testing.objects import FakeObjects
+
+
+async def test_a_pause_counts_as_a_gap_even_before_the_next_probe_returns() -> None:
+    clock = FakeClock()
+
+    async def until_reachable() -> None:
+        async with asyncio.timeout(20):
+            while reachability.since() == clock.now():
+                await asyncio.sleep(0.01)
+                clock.advance(0.001)
+
+    async with FakeObjects() as api, dial(api.target, None) as channel:
+        parts = SimpleNamespace(client=ObjectsClient(channel, field_manager="test"), clock=clock)
+        reachability = Reachability(parts, Config(node_monitor_period_s=0.01))
+        probing = asyncio.create_task(reachability.run())
+        await until_reachable()
+        before = reachability.since()
+        clock.advance(0.5)
+        assert reachability.since() == before
+        clock.advance(20)
+        assert reachability.since() == clock.now()
+        await until_reachable()
+        assert reachability.since() >= before + timedelta(seconds=20)
+        probing.cancel()
