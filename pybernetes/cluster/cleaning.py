@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from . import forks, programs
-from .plan import Process, node_flags
+from .plan import Process, node_flags, proxy_flags
 from .spec import NODES_MAX, ClusterError, ClusterSpec
 
 
@@ -13,9 +13,9 @@ def clean(spec: ClusterSpec, let_go: Callable[[], None] = lambda: None) -> None:
 
     `let_go` closes in a fork what this process has open.
     """
-    proxy = (f"--service-cidr={spec.service_cidr}", f"--cluster-cidr={spec.pod_cidr}")
+    proxy = Process("proxy", "pybernetes-proxy", proxy_flags(spec), "")
     agents = _agents(spec, range(1, NODES_MAX + 1))
-    _undo(spec, [*agents, Process("proxy", "pybernetes-proxy", proxy, "")], let_go)
+    _undo(spec, [*agents, proxy], let_go)
 
 
 def clean_nodes(spec: ClusterSpec, numbers: Iterable[int]) -> None:

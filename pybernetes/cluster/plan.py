@@ -131,10 +131,9 @@ def processes(spec: ClusterSpec) -> list[Process]:
         _component(
             spec,
             "proxy",
-            f"--service-cidr={spec.service_cidr}",
+            *proxy_flags(spec),
             f"--dns-address={spec.dns_address}",
             f"--cluster-domain={spec.cluster_domain}",
-            f"--cluster-cidr={spec.pod_cidr}",
         ),
         *_nodes(spec),
         *_simulated(spec),
@@ -154,6 +153,15 @@ def node_flags(spec: ClusterSpec, number: int) -> tuple[str, ...]:
         f"--node-ip={spec.node_ip(number)}",
         f"--pod-cidr={spec.node_cidr(number)}",
         f"--cluster-cidr={spec.pod_cidr}",
+    )
+
+
+def proxy_flags(spec: ClusterSpec) -> tuple[str, ...]:
+    """Return the flags of the proxy that its cleanup needs too."""
+    return (
+        f"--service-cidr={spec.service_cidr}",
+        f"--cluster-cidr={spec.pod_cidr}",
+        f"--data-dir={spec.data_dir / 'proxy'}",
     )
 
 

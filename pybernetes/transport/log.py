@@ -8,8 +8,10 @@ nobody here asks for them, and loading them takes a fifth of a service's start.
 """
 
 import logging
+import re
 import sys
 from collections.abc import MutableMapping
+from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, Protocol, cast
 
@@ -69,10 +71,19 @@ class _Lines:
 
     def msg(self, line: str) -> None:
         output = _output.get() or sys.stderr
-        output.write(line + "\n")
-        output.flush()
+        with suppress(OSError):  # a full disk must not crash a service, and there is nobody to tell
+            output.write(_CONTROL.sub(_escape, line) + "\n")
+            output.flush()
 
     debug = info = warning = error = critical = exception = msg
+
+
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
+"""Characters with which a client's text could forge a line or drive the reader's terminal."""
+
+
+def _escape(found: re.Match[str]) -> str:
+    return found[0].encode("unicode_escape").decode()
 
 
 def _drop_unread(

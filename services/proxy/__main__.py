@@ -7,7 +7,7 @@ from ipaddress import IPv4Network
 from pybernetes.component.config import ConfigError, parse
 from pybernetes.component.run import run
 
-from . import anyip, machines
+from . import anyip, machines, snapshot
 from .app import start
 from .config import Config, told
 
@@ -23,6 +23,8 @@ def main() -> int:
         return 2
     if config.cleanup:
         config = told(config)
+        if config.data_dir is not None:
+            snapshot.remove(config.data_dir)
         anyip.remove(config.service_cidr)
         if anyip.is_needed(config.service_cidr):
             machines.apply({}, IPv4Network(config.cluster_cidr))

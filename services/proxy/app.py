@@ -44,7 +44,7 @@ log = get_logger("app")
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
-    """Start the proxy: its own listener now, those of services once they are known."""
+    """Start the proxy: the Services of its last table first, then its own listener."""
     config = joined(config, resources.enter_context(ExitStack()))
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     rpc = RpcServer(config.listen, tls)
@@ -55,13 +55,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     client = ObjectsClient(channel, field_manager=FIELD_MANAGER, progress=progress)
     syncs, load, outliers = Syncs(clock), Load(), Outliers()
     engine = Engine(load, outliers)
-    metrics = ProxyMetrics(syncs, engine, client, config.apiserver, clock)
-    admit = Callers(client, clock).admit
-    status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
-    await status.start(is_serving=False)
     log.info("descriptors", limit=raise_descriptor_limit())
-    await _own_addresses(config.service_cidr)
-
     informers = Informers(client, tasks, managed_fields=False)
     events = EventRecorder(client, component=FIELD_MANAGER, clock=clock, ids=SystemIds())
     warnings = ServiceWarnings(events, informers.of(KubeService))
@@ -85,6 +79,16 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         progress,
         syncs,
     )
+    follower.restore()  # before the first await: clients are refused until this has run
+    tasks.create_task(engine.run(), name="engine")
+
+    metrics = ProxyMetrics(syncs, engine, client, config.apiserver, clock)
+    admit = Callers(client, clock).admit
+    status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
+    await status.start(is_serving=False)
+    if dns is not None:
+        tasks.create_task(dns.run(), name="dns")
+    await _own_addresses(config.service_cidr)
 
     async def announce() -> None:
         await follower.synced.wait()
@@ -94,9 +98,6 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     if anyip.is_needed(config.service_cidr):
         elsewhere = Machines(informers.of(Node, label_selector=MACHINES), config.cluster_cidr)
         tasks.create_task(elsewhere.run(), name="machines")
-    tasks.create_task(engine.run(), name="engine")
-    if dns is not None:
-        tasks.create_task(dns.run(), name="dns")
     tasks.create_task(events.run(), name="events")
     tasks.create_task(follower.run(), name="follower")
     tasks.create_task(follower.save(), name="save")

@@ -26,7 +26,7 @@ class Config:
     tls_ca: Path | None = option(None, "authority of the API server's certificate, PEM")
     tls_cert: Path | None = option(None, "our certificate, PEM")
     tls_key: Path | None = option(None, "our private key, PEM")
-    cleanup: bool = option(False, "remove our routes, and exit")
+    cleanup: bool = option(False, "remove our routes and the saved table, and exit")
 
     def __post_init__(self) -> None:
         """Refuse addresses that are none: ValueError."""

@@ -11,6 +11,8 @@ import random
 import socket
 import struct
 from collections.abc import Callable
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import cast
 
@@ -19,6 +21,7 @@ from pybernetes.component.logs import get_logger
 from .core import resolvers, wire
 from .core.answers import Chase, Forward, chased, decide, failure
 from .core.zone import Zone
+from .datagrams import DATAGRAM_BYTES_MAX, DATAGRAMS_MAX
 from .sockets import datagram_socket, listening_socket
 
 RESOLVER_TIMEOUT_S = 2.0
@@ -94,17 +97,26 @@ class DnsServer:
         """Bind, retrying for ever, and answer until cancelled."""
         loop = asyncio.get_running_loop()
         udp_sock, tcp_sock = await self._bind()
-        transport, _ = await loop.create_datagram_endpoint(lambda: _Udp(self), sock=udp_sock)
-        server = await loop.create_server(lambda: _TcpClient(self), sock=tcp_sock)
-        log.info("serving DNS", address=self.address, port=self.port)
-        self.bound.set()
-        try:
-            await loop.create_future()
-        finally:
-            server.close()
-            transport.close()
-            for client in list(self._tcp_clients):
-                client.end()
+        with udp_sock, tcp_sock, ExitStack() as held:
+            loop.add_reader(udp_sock.fileno(), self._read_datagrams, udp_sock)
+            held.callback(loop.remove_reader, udp_sock.fileno())
+            server = await loop.create_server(lambda: _TcpClient(self), sock=tcp_sock)
+            held.callback(server.close)
+            log.info("serving DNS", address=self.address, port=self.port)
+            self.bound.set()
+            try:
+                await loop.create_future()
+            finally:
+                for client in list(self._tcp_clients):
+                    client.end()
+
+    def _read_datagrams(self, sock: socket.socket) -> None:
+        for _ in range(DATAGRAMS_MAX):
+            try:
+                message, client = sock.recvfrom(DATAGRAM_BYTES_MAX)
+            except BlockingIOError:
+                return
+            self.receive(message, partial(_send_datagram, sock, client), by_tcp=False)
 
     async def _bind(self) -> tuple[socket.socket, socket.socket]:
         complained = ""
@@ -207,21 +219,11 @@ class DnsServer:
             self._forwards -= 1
 
 
-class _Udp(asyncio.DatagramProtocol):
-    """The server's datagram socket."""
-
-    def __init__(self, server: DnsServer) -> None:
-        self._server = server
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("asyncio.DatagramTransport", transport)
-
-    def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        def send(answer: bytes) -> None:
-            if not self._transport.is_closing():
-                self._transport.sendto(answer, addr)
-
-        self._server.receive(data, send, by_tcp=False)
+def _send_datagram(sock: socket.socket, client: tuple[str, int], answer: bytes) -> None:
+    try:
+        sock.sendto(answer, client)
+    except OSError as error:  # the client retries
+        log.debug("a response is lost", error=str(error))
 
 
 class _TcpClient(asyncio.Protocol):

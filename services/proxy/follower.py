@@ -36,8 +36,11 @@ PAUSE_FACTOR = 4
 MACHINES = f"!{SIMULATED}"
 """Selects the nodes at which somebody may call."""
 
-SAVE_PAUSE_S = 2.0
-"""Between two writes of the last known table."""
+SAVE_PAUSE_MIN_S = 0.1
+SAVE_PAUSE_FACTOR = 50
+"""Between two writes of the table: this many times as long as the last one took."""
+SAVE_RETRY_S = 2.0
+"""After a write that failed; also the longest pause."""
 
 Refused = Callable[[Refusal], None]
 
@@ -71,7 +74,7 @@ class Follower:
         self._refused = refused
         self._refusals: frozenset[Refusal] = frozenset()
         self._data_dir = data_dir
-        self._unsaved: Observed | None = None
+        self._unsaved = Observed()
         self._changed = asyncio.Event()
         self._to_save = asyncio.Event()
         self._syncs = syncs
@@ -88,14 +91,16 @@ class Follower:
         if self._changed.is_set() or not self.synced.is_set():
             yield "of services and their endpoints"
 
+    def restore(self) -> None:
+        """Serve the last known table, if there is one. Blocks: nothing is more urgent."""
+        seen = None if self._data_dir is None else snapshot.load(self._data_dir)
+        if seen is not None:
+            self._serve(seen)
+            log.info("serving the last known table", services=len(seen.services))
+
     async def run(self) -> None:
-        """Serve the last known table, then follow for ever."""
+        """Follow the API server until cancelled."""
         loop = asyncio.get_running_loop()
-        if self._data_dir is not None:
-            seen = await asyncio.to_thread(snapshot.load, self._data_dir)
-            if seen is not None:
-                log.info("serving the last known table", services=len(seen.services))
-                self._serve(seen)
         for informer in (self._services, self._slices, self._nodes):
             await informer.synced.wait()
         self._changed.set()
@@ -115,15 +120,21 @@ class Follower:
 
     async def save(self) -> None:
         """Write what is served to disk, for ever; does nothing without a directory."""
+        loop, last_error = asyncio.get_running_loop(), ""
         while self._data_dir is not None:
             await self._to_save.wait()
             self._to_save.clear()
-            if self._unsaved is not None:
-                try:
-                    await asyncio.to_thread(snapshot.save, self._data_dir, self._unsaved)
-                except OSError as error:
-                    log.warning("cannot save the table", error=str(error))
-            await asyncio.sleep(SAVE_PAUSE_S)
+            began_s = loop.time()
+            try:
+                await asyncio.to_thread(snapshot.save, self._data_dir, self._unsaved)
+            except OSError as error:
+                if str(error) != last_error:
+                    log.warning("cannot save the table, will retry", error=str(error))
+                last_error, pause_s = str(error), SAVE_RETRY_S
+                self._to_save.set()
+            else:
+                last_error, pause_s = "", SAVE_PAUSE_FACTOR * (loop.time() - began_s)
+            await asyncio.sleep(min(max(SAVE_PAUSE_MIN_S, pause_s), SAVE_RETRY_S))
 
     def _service_changed(self, old: object, new: object) -> None:
         self._syncs.notice(self._syncs.services)

@@ -1,7 +1,7 @@
-"""The last known table on disk: what to serve after a restart while the API server is away.
+"""The last known table on disk: served after a restart until the API server responds.
 
-A cache, not a truth: it is replaced by the first list from the API server, and one that cannot be
-read is as good as none.
+It is only a cache. A file that cannot be read is ignored, and so is one from before a reboot: the
+addresses in it may belong to other pods by now.
 """
 
 import os
@@ -17,6 +17,7 @@ from .core.host_ports import NodeClaims
 from .core.table import LOOPBACK
 
 FILE_NAME = "table.json"
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 log = get_logger("snapshot")
 
@@ -32,24 +33,39 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     """Of nodes on this machine."""
     machine: tuple[str, ...] = (LOOPBACK,)
     """Addresses of the machine itself."""
+    boot_id: str = ""
+    """The boot in which it was saved; empty in memory and in files of earlier releases."""
 
 
 def load(directory: Path) -> Observed | None:
     """Return what was saved last; None if there is nothing usable."""
     path = directory / FILE_NAME
     try:
-        return msgspec.json.decode(path.read_bytes(), type=Observed)
+        seen = msgspec.json.decode(path.read_bytes(), type=Observed)
     except FileNotFoundError:
         return None
     except (OSError, msgspec.MsgspecError) as error:
         log.warning("last table is unreadable", path=str(path), error=str(error))
         return None
+    return seen if seen.boot_id in ("", _boot_id()) else None
 
 
 def save(directory: Path, seen: Observed) -> None:
-    """Replace the file whole; blocks."""
-    directory.mkdir(parents=True, exist_ok=True)
+    """Replace the file atomically. Blocks. Raises OSError, and the old file stays."""
+    directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     path = directory / FILE_NAME
     partial = path.with_suffix(".partial")
-    partial.write_bytes(msgspec.json.encode(seen))
-    os.replace(partial, path)
+    try:
+        partial.write_bytes(msgspec.json.encode(msgspec.structs.replace(seen, boot_id=_boot_id())))
+        os.replace(partial, path)
+    finally:
+        partial.unlink(missing_ok=True)
+
+
+def remove(directory: Path) -> None:
+    """Delete the saved table, if there is one."""
+    (directory / FILE_NAME).unlink(missing_ok=True)
+
+
+def _boot_id() -> str:
+    return BOOT_ID.read_text().strip()

@@ -1,6 +1,7 @@
 """The proxy as a process of its own, against a fake API server."""
 
 import asyncio
+import os
 import signal
 import socket
 import sys
@@ -48,9 +49,9 @@ class Proxy:
         ]
         self.process: asyncio.subprocess.Process | None = None
 
-    async def start(self) -> None:
+    async def start(self, stderr: Any = None) -> None:
         self.process = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "pybernetes.services.proxy", *self._flags
+            sys.executable, "-m", "pybernetes.services.proxy", *self._flags, stderr=stderr
         )
 
     async def end(self, number: signal.Signals) -> int:
@@ -66,6 +67,13 @@ class Proxy:
             async for answer in stub.Watch(request, wait_for_ready=True, timeout=within_s):
                 if answer.status == health_pb2.HealthCheckResponse.SERVING:
                     return
+
+    async def health(self) -> int:
+        """Return the first response of the health service."""
+        async with grpc.aio.insecure_channel(self.listen) as channel:
+            check = health_pb2_grpc.HealthStub(channel).Check
+            request = health_pb2.HealthCheckRequest()
+            return (await check(request, wait_for_ready=True, timeout=WAIT_S)).status
 
     async def has_saved(self) -> bool:
         """Tell whether a table with a backend is on disk."""
@@ -203,11 +211,32 @@ async def test_the_last_table_is_served_while_the_api_server_is_away(
         assert await greeting(CLUSTER_IP, proxy.port) == b"pod-1"
         assert await proxy.end(signal.SIGKILL) == -signal.SIGKILL
         await proxy.start()
-        await until(CLUSTER_IP, proxy.port, b"pod-1", within_s=BACK_S)
+        assert await proxy.health() == health_pb2.HealthCheckResponse.NOT_SERVING
+        assert await greeting(CLUSTER_IP, proxy.port) == b"pod-1"
+        found = await asyncio.to_thread(proxy.resolve, "web.shop.svc.cluster.local")
+        assert found == [CLUSTER_IP]
         put_endpoints(fake, two)
         await fake.start()
         await until(CLUSTER_IP, proxy.port, b"pod-2")
         await proxy.serving()
+
+
+async def test_a_truncated_table_and_a_full_disk_do_not_stop_the_proxy(
+    fake: FakeObjects, tmp_path: Path
+) -> None:
+    proxy = Proxy(fake, tmp_path)
+    (tmp_path / "table.json").write_text('{"services": [{"meta')
+    (tmp_path / "table.partial").symlink_to("/dev/full")  # the first write fails with ENOSPC
+    async with backend(b"pod-1") as one, AsyncExitStack() as held:
+        put_service(fake, proxy.port, free_port())
+        put_endpoints(fake, one)
+        full = os.open("/dev/full", os.O_WRONLY)
+        held.callback(os.close, full)
+        await proxy.start(stderr=full)
+        held.push_async_callback(proxy.end, signal.SIGKILL)
+        await until(CLUSTER_IP, proxy.port, b"pod-1")
+        await eventually(proxy.has_saved)
+        assert await greeting(CLUSTER_IP, proxy.port) == b"pod-1"
 
 
 async def test_after_a_kill_the_proxy_is_back_at_once(fake: FakeObjects, proxy: Proxy) -> None:

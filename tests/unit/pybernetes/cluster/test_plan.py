@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster.joining import free_cidr
-from pybernetes.cluster.plan import certificates, listeners, processes
+from pybernetes.cluster.plan import certificates, listeners, processes, proxy_flags
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 
 
@@ -65,3 +65,8 @@ def test_who_joins_gets_addresses_that_no_other_node_ever_has(spec: ClusterSpec)
     assert free_cidr(spec, {first}) == "10.244.202.0/24"
     with pytest.raises(ClusterError, match="no addresses are left"):
         free_cidr(spec, {spec.node_cidr(number) for number in range(256)})
+
+
+def test_the_proxy_saves_its_table_where_its_cleanup_looks(spec: ClusterSpec) -> None:
+    (proxy,) = [each for each in processes(spec) if each.name == "proxy"]
+    assert f"--data-dir={spec.data_dir}/proxy" in set(proxy.flags) & set(proxy_flags(spec))
