@@ -45,7 +45,7 @@ WATCH_GRACE_S = 30
 """How much longer than asked we wait for the server to end a watch."""
 
 LIST_PAGE = 5_000
-"""Objects asked for at once: 5,000 pods of 5 KB are well below the largest message."""
+"""Objects asked for at once. The server ends a page early if it gets too large for a message."""
 
 _UNCOUNTED = frozenset({"leases", "subjectaccessreviews", "tokenreviews"})
 """Resources that are written for ever, whatever happens, and questions of which nothing stays."""
@@ -86,7 +86,10 @@ def api_error(error: grpc.aio.AioRpcError) -> errors.ApiError:
     for key, value in error.trailing_metadata() or ():
         if key == STATUS_METADATA_KEY:
             return errors.from_status(orjson.loads(value))
-    return _BY_CODE.get(error.code(), errors.Internal)(error.details() or error.code().name)
+    text = error.details() or error.code().name
+    if error.code() == grpc.StatusCode.RESOURCE_EXHAUSTED and "larger than max" in text:
+        return errors.RequestEntityTooLarge(text)
+    return _BY_CODE.get(error.code(), errors.Internal)(text)
 
 
 def ref(

@@ -27,11 +27,9 @@ STATUS_METADATA_KEY = "pybernetes-status-bin"
 """Trailing metadata that carries the whole meta/v1 Status of a failed call, as JSON."""
 
 MESSAGE_BYTES_MAX = 64 << 20
-"""Lists of a large cluster must fit into one message."""
+"""The size limit of a message; see docs/limits.md."""
 
 OPTIONS = (
-    ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
-    ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
     ("grpc.so_reuseport", 0),
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
@@ -69,19 +67,30 @@ def _identity_of_certificate(pem: bytes) -> Identity:
 class RpcServer:
     """One listening gRPC server; servicers are added to `.server` before `start`."""
 
-    def __init__(self, listen: str, tls: TlsFiles | None, *, pair: Pair | None = None) -> None:
+    def __init__(
+        self,
+        listen: str,
+        tls: TlsFiles | None,
+        *,
+        pair: Pair | None = None,
+        receive_max: int = MESSAGE_BYTES_MAX,
+        send_max: int = MESSAGE_BYTES_MAX,
+    ) -> None:
         self.listen = listen
         self.health = Health()
         self._tls = tls
         self._services: list[str] = []
         self._ours: Server | None = None
         if (pair or chosen_pair()) is Pair.H2:
-            self._ours = Server(
-                failure=failure, receive_max=MESSAGE_BYTES_MAX, send_max=MESSAGE_BYTES_MAX
-            )
+            self._ours = Server(failure=failure, receive_max=receive_max, send_max=send_max)
             self.server = cast("grpc.aio.Server", self._ours)
         else:
-            self.server = grpc.aio.server(interceptors=[_Errors()], options=OPTIONS)
+            options = (
+                *OPTIONS,
+                ("grpc.max_receive_message_length", receive_max),
+                ("grpc.max_send_message_length", send_max),
+            )
+            self.server = grpc.aio.server(interceptors=[_Errors()], options=options)
 
     def add(self, service_full_name: str) -> None:
         """Name a service for reflection and health."""

@@ -194,6 +194,12 @@ class Internal(ApiError):
     """Our fault."""
 
 
+class StorageReadError(Internal):
+    """A stored object cannot be decrypted, decoded or converted; `details` names its key."""
+
+    reason = "StorageReadError"
+
+
 class Unexplained(ApiError):
     """Something that Kubernetes answers without any reason: the message says it all."""
 
@@ -244,6 +250,7 @@ _CLASSES: tuple[type[ApiError], ...] = (
     UnsupportedMediaType,
     TooManyRequests,
     Internal,
+    StorageReadError,
     Unavailable,
     Timeout,
 )

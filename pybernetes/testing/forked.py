@@ -21,6 +21,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from pybernetes.cluster import forks, programs
+from pybernetes.component import rpc_pair
 
 PRELOADED = ("pybernetes-store", "pybernetes-apiserver")
 MESSAGE_BYTES_MAX = 1 << 16
@@ -36,6 +37,7 @@ class Forked:
             "flags": [*flags],
             "log": str(log),
             "directory": str(Path.cwd()),
+            "transport": rpc_pair.chosen_pair(),
         }
         self.returncode: int | None = None
         self._connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -118,6 +120,7 @@ def _watch_over(connection: socket.socket, listener: socket.socket) -> int:
 
     def run() -> int:
         connection.close()
+        os.environ[rpc_pair.VARIABLE] = request["transport"]
         return programs.run(
             request["program"],
             request["program"],

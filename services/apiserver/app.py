@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING
@@ -50,7 +50,7 @@ from .http.handler import Handler
 from .http.health import Health
 from .http.openid import OpenId
 from .http.recording import Recorder
-from .http.server import HttpServer
+from .http.server import BODY_BYTES_MAX, HttpServer
 from .http.streams import Streams
 from .metrics import ApiServerMetrics
 from .nodes.agents import Nodes
@@ -63,6 +63,7 @@ from .reading.watching import Watches
 from .served_resources import ServedResources
 from .service_addresses import cidrs_in_force, settle_addresses
 from .servicers.objects import ObjectsServicer
+from .settling import restarted_on_error
 from .storage import paths
 from .storage.allocation import Allocation
 from .storage.cache import Caches
@@ -73,6 +74,7 @@ from .storage.expiry import Leases
 from .webhooks.client import Webhooks
 from .writing.eviction import Evictions
 from .writing.registry import Registry
+from .writing.removal import UnsafeDeletions
 from .writing.template_cache import TemplateCache
 from .writing.transact import Transactor
 
@@ -95,7 +97,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     resources.push_async_callback(etcd.close)
     caches = Caches(etcd, layout, partial(_fields_of, served))
     await caches.reload()
-    for run in (caches.follow, caches.answer, caches.press):
+    for run in (caches.follow, caches.answer, caches.press, caches.decrypt_again):
         tasks.create_task(run(), name=f"cache-{run.__name__}")
     await caches.reached(caches.newest, timeout_s=None)
 
@@ -104,7 +106,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     resources.push_async_callback(nodes.close)
     webhooks = Webhooks(caches.of, nodes, clock, rng)
     resources.push_async_callback(webhooks.close)
-    served.custom.asker = Conversions(webhooks, ids, tasks)
+    served.custom.asker = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted)
 
     allocation = Allocation(
         lambda: cidrs_in_force(caches), NodePorts(*config.node_ports), clock=clock, ids=ids, rng=rng
@@ -113,14 +115,13 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     asking = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _judges(config, caches, asking, lambda: registry, resources)
     registry, own = Registry(transactor, clock, ids, admission), Registry(transactor, clock, ids)
-    tasks.create_task(Definitions(served, registry, caches, clock).run(), name="definitions")
+    _housekeep(tasks, "definitions", Definitions(served, registry, caches, clock).run)
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
         config, served, reader, registry, authorizers, clock, ids, tls, resources
     )
-    computed = _computed(etcd, caches, nodes, clock)
     operations = _operations(
-        served, registry, templates, reader, computed, watches, caches, identity, clock
+        served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
     await settle_addresses(served, own, caches, clock, config.service_cidr)
     roles = DefaultRoles(served, own, transactor, caches, clock, ids)
@@ -146,13 +147,17 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
         trust = ClusterTrust(served, own, reader, watches, clock, said_by(tls, config))
-        tasks.create_task(trust.run(), name="cluster-trust")
+        _housekeep(tasks, "cluster-trust", trust.run)
     local = LocalServices(served, registry, transactor, caches, clock, ids)
     aggregator = Aggregator(local, served, registry, caches, webhooks, clock, rng, tls, documents)
-    tasks.create_task(aggregator.run(), name="aggregator")
+    _housekeep(tasks, "aggregator", aggregator.run)
     _compact(config, etcd, reader, tasks)
     tasks.create_task(publish(config.components, bootstrap), name="component-services")
     return Service(partial(_drain, documents.health, caches, http, rpc))
+
+
+def _housekeep(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
+    tasks.create_task(restarted_on_error(name, run), name=name)
 
 
 def _compact(config: Config, etcd: Etcd, reader: Reader, tasks: asyncio.TaskGroup) -> None:
@@ -227,7 +232,8 @@ def _operations(
     registry: Registry,
     templates: TemplateCache,
     reader: Reader,
-    computed: Computed,
+    etcd: Etcd,
+    nodes: Nodes,
     watches: Watches,
     caches: Caches,
     identity: Identity,
@@ -238,11 +244,12 @@ def _operations(
         registry=registry,
         templates=templates,
         reader=reader,
-        computed=computed,
+        computed=_computed(etcd, caches, nodes, clock),
         watches=watches,
         evictions=Evictions(served, registry, reader, caches, clock),
         reviews=Reviews(identity.authenticators, identity.authorizers, clock),
         tokens=identity.tokens,
+        unsafe=UnsafeDeletions(etcd, caches, identity.authorizers),
         clock=clock,
     )
 
@@ -272,8 +279,8 @@ async def _fill(
     async with asyncio.TaskGroup() as making:
         making.create_task(roles.make())
         making.create_task(others.run())
-    tasks.create_task(roles.mend(), name="default-roles")
-    tasks.create_task(Essentials(served, caches, others).run(), name="essentials")
+    _housekeep(tasks, "default-roles", roles.mend)
+    _housekeep(tasks, "essentials", Essentials(served, caches, others).run)
 
 
 def _openid(config: Config, identity: Identity) -> OpenId:
@@ -289,7 +296,7 @@ def _rpc_server(
     auditor: "Auditor | None",
     ids: Ids,
 ) -> RpcServer:
-    rpc = RpcServer(config.grpc_listen, tls)
+    rpc = RpcServer(config.grpc_listen, tls, receive_max=BODY_BYTES_MAX)
     objects = ObjectsServicer(operations, authorizers, streams.extension, is_secure=tls is not None)
     servicer: objects_pb_grpc.ObjectsServicer = objects
     if auditor is not None:

@@ -2,6 +2,7 @@
 
 import ipaddress
 from collections.abc import Mapping
+from contextlib import suppress
 
 import orjson
 
@@ -17,6 +18,7 @@ from .core import trees
 from .core.resources.priorityclasses import SYSTEM_PRIORITIES
 from .core.watching.selection import Selection
 from .served_resources import ServedResources
+from .settling import skipped_on_error
 from .storage import paths
 from .storage.cache import Caches
 from .wire.decode import FieldValidation, normalised
@@ -132,11 +134,9 @@ class Bootstrap:
         served = self._resources.find(group, version, plural)
         if self._found(served, namespace, trees.name_of(tree)):
             return
-        try:
+        with skipped_on_error(f"{plural}/{trees.name_of(tree)}"), suppress(AlreadyExists):
             await self._registry.create(served, namespace, whole(served, tree), _OPTIONS)
-        except AlreadyExists:
-            return
-        log.info("created", resource=plural, name=tree["metadata"]["name"])
+            log.info("created", resource=plural, name=trees.name_of(tree))
 
     async def put(self, group: str, version: str, plural: str, namespace: str, tree: Json) -> None:
         """Make an object, or make it what it should be."""
@@ -144,10 +144,11 @@ class Bootstrap:
         found, wanted = self._found(served, namespace, name), whole(served, tree)
         if found is not None and found == {**wanted, "metadata": found["metadata"]}:
             return
-        try:
-            await self._registry.create(served, namespace, wanted, _OPTIONS)
-        except AlreadyExists:
-            await self._registry.update(served, namespace, name, whole(served, tree), _OPTIONS)
+        with skipped_on_error(f"{plural}/{name}"):
+            try:
+                await self._registry.create(served, namespace, wanted, _OPTIONS)
+            except AlreadyExists:
+                await self._registry.update(served, namespace, name, whole(served, tree), _OPTIONS)
 
     def _service(self) -> Json:
         return {

@@ -59,7 +59,7 @@ class DefaultRoles:
     async def make(self) -> None:
         """Make those that are missing; return once they are in force."""
         for _ in range(TRIES):
-            missing = [each for each in self._wanted if self._found(each) is None]
+            missing = [each for each in self._wanted if self._is_missing(each)]
             if not missing:
                 return
             async with asyncio.TaskGroup() as writing:
@@ -102,6 +102,13 @@ class DefaultRoles:
         meta.prepare_metadata_for_create(tree, resource, namespace, self._clock.now(), self._ids)
         settle(tree, self._entries[fields])
         return resource, tree
+
+    def _is_missing(self, wanted: Wanted) -> bool:
+        served, namespace, name = self._place(wanted)
+        key = paths.key(served.resource, namespace, name)
+        return self._found(wanted) is None and key not in self._caches.unreadable.of(
+            served.resource
+        )
 
     def _found(self, wanted: Wanted) -> Entry | None:
         served, namespace, name = self._place(wanted)

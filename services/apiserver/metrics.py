@@ -138,6 +138,19 @@ class ApiServerMetrics:
             ("group", "resource"),
             [(owner, count) for owner, count in counts.items()],
         )
+        unreadable = self._caches.unreadable
+        yield labelled(
+            "apiserver_storage_unreadable_objects",
+            "Stored objects that cannot be read.",
+            ("group", "resource"),
+            unreadable.counts().items(),
+        )
+        yield labelled(
+            "apiserver_storage_decode_errors_total",
+            "Failures to decrypt, decode or convert a stored object.",
+            ("group", "resource"),
+            unreadable.errors.items(),
+        )
         yield labelled(
             "apiserver_init_events_total",
             "Objects read when the caches were filled.",

@@ -21,7 +21,7 @@ from .core import trees
 from .core.resources import pods
 from .core.watching.entry import Entry
 from .core.watching.selection import Selection
-from .core.writing import scale
+from .core.writing import deletion, scale
 from .reading.computed import Computed
 from .reading.reader import Listed, ListOptions, Reader
 from .reading.selecting import selection
@@ -43,6 +43,7 @@ from .writing.eviction import Evictions
 from .writing.ownership import apply_needs_manager, force_needs_apply
 from .writing.patches import Patch, PatchRequest, PatchType
 from .writing.registry import Options, Registry, Written
+from .writing.removal import UnsafeDeletions
 from .writing.template_cache import TemplateCache
 
 DELETES_MAX = 32
@@ -91,6 +92,7 @@ class Operations:
         evictions: Evictions,
         reviews: Reviews,
         tokens: TokenRequests,
+        unsafe: UnsafeDeletions,
         clock: Clock,
     ) -> None:
         self.resources = resources
@@ -102,6 +104,7 @@ class Operations:
         self._evictions = evictions
         self._reviews = reviews
         self._tokens = tokens
+        self._unsafe = unsafe
         self._clock = clock
 
     async def find(self, group: str, version: str, plural: str) -> ResourceType:
@@ -289,6 +292,11 @@ class Operations:
         """Delete an object. `body` is a DeleteOptions, or empty; `given` wins over it."""
         check_verb(target.served, target.subresource, "delete")
         options = self.delete_options(body, given, media_type)
+        if deletion.is_unsafe(options, dry_run=dry_run):
+            done = await self._unsafe.delete(
+                target.served, target.namespace, target.name, target.user
+            )
+            return Written(orjson.dumps(done))
         return await self._registry.delete(
             target.served,
             target.namespace,
@@ -310,6 +318,7 @@ class Operations:
         """Delete the objects selected; return them as they were."""
         check_verb(target.served, target.subresource, "deletecollection")
         options = self.delete_options(body, given, media_type)
+        deletion.is_unsafe(options, dry_run=dry_run, is_collection=True)
         chosen = self._selection(target, selectors)
         listed = await self._reader.list(target.served, chosen, ListOptions())
         waiting = listed.items

@@ -13,6 +13,7 @@ from .flow_control.admission import FlowControl
 from .flow_control.keeper import Keeper
 from .reading.watching import Watches
 from .served_resources import ServedResources
+from .settling import restarted_on_error
 from .storage import paths
 from .storage.cache import Caches
 from .writing.registry import Registry
@@ -64,5 +65,5 @@ def flow_control(
         control.use(*plain(config.max_requests_inflight, config.max_mutating_requests_inflight))
         return control
     keeper = Keeper(control, served, registry, caches, watches, clock)
-    tasks.create_task(keeper.run(), name="flow-control")
+    tasks.create_task(restarted_on_error("flow-control", keeper.run), name="flow-control")
     return control

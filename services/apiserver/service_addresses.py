@@ -8,13 +8,14 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import conditions, timestamps
-from pybernetes.machinery.errors import AlreadyExists
+from pybernetes.machinery.errors import AlreadyExists, StorageReadError
 from pybernetes.machinery.resource import Json
 
 from .core import trees
 from .core.resources import services
 from .core.watching.selection import Selection
 from .served_resources import ServedResources
+from .settling import skipped_on_error
 from .storage import paths
 from .storage.allocation import (
     IP_ADDRESSES,
@@ -48,8 +49,10 @@ async def settle_addresses(
     resources: ServedResources, registry: Registry, caches: Caches, clock: Clock, cidr: str
 ) -> None:
     """See to it that there are addresses to give, and a record of each one given."""
-    await _offer_default_cidr(resources, registry, caches, clock, cidr)
-    await _record_missing(resources, registry, caches)
+    with skipped_on_error("default ServiceCIDR"):
+        await _offer_default_cidr(resources, registry, caches, clock, cidr)
+    with skipped_on_error("IPAddresses of Services"):
+        await _record_missing(resources, registry, caches)
 
 
 async def _offer_default_cidr(
@@ -106,6 +109,6 @@ async def _record_missing(resources: ServedResources, registry: Registry, caches
             }
             try:
                 await registry.create(served, "", tree, Options())
-            except AlreadyExists:
+            except (AlreadyExists, StorageReadError):
                 continue
             log.warning("address was not recorded", address=address, service=entry.key)

@@ -1,14 +1,43 @@
 """What this server keeps right in its own store: it looks whenever something has changed."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 
 AGAIN_S: Final = 1.0
 """Somebody else has written, or the store is away: so long until the next try."""
+
+RESTART_S: Final = 10.0
+
+
+@contextmanager
+def skipped_on_error(what: str) -> Iterator[None]:
+    """Log a failure of the server's own housekeeping and go on, unless the store is away.
+
+    Whatever is stored, even an object that was damaged in the store, must not stop the server.
+    """
+    try:
+        yield
+    except (Unavailable, Timeout):
+        raise
+    except ApiError as error:
+        get_logger("housekeeping").warning("skipped", what=what, why=error.message)
+    except Exception:
+        get_logger("housekeeping").exception("skipped", what=what)
+
+
+async def restarted_on_error(what: str, run: Callable[[], Awaitable[None]]) -> None:
+    """Run a housekeeping task that reads stored objects; start it again whenever it fails."""
+    while True:
+        try:
+            return await run()
+        except Exception:
+            get_logger(what).exception("failed; starting again", after_s=RESTART_S)
+        await asyncio.sleep(RESTART_S)
 
 
 async def keep_settled(

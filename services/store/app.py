@@ -25,6 +25,9 @@ from .services import register
 from .status_http import StatusPages
 from .watching import Hub
 
+RESPONSE_BYTES_MAX = 2**31 - 1
+"""As etcd: kube-apiserver reads up to 10,000 keys at once."""
+
 log = get_logger("store")
 
 
@@ -36,7 +39,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     disk = HastyDisk() if config.unsafe_no_fsync else SystemDisk()
     replica = await open_replica(config, directory, disk, tls, SystemClock(), rng)
     store, hub = replica.store, replica.hub
-    rpc = RpcServer(config.listen, tls)
+    rpc = RpcServer(config.listen, tls, send_max=RESPONSE_BYTES_MAX)
     tokens = Tokens(store, rng, config.auth_token_ttl)
     candidates = Candidates(store, hub, rng)
     register(rpc, store, hub, replica.peers, replica.transfers, tokens, candidates, rng)

@@ -38,6 +38,7 @@ class LogLimits:
 
     append_entries: int = 256
     window_entries: int = 1_024
+    window_bytes: int = 16 << 20
     """How far a follower is fed ahead of what it has acknowledged."""
 
 

@@ -6,7 +6,9 @@ import json
 import os
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
+from typing import BinaryIO
 
 import grpc
 
@@ -79,11 +81,17 @@ def _save(arguments: argparse.Namespace) -> str:
 async def _download(endpoint: str, tls: TlsFiles | None, path: Path) -> None:
     async with dial(endpoint, tls) as channel:
         stub = rpc_pb2_grpc.MaintenanceStub(channel)
-        with path.open("wb") as file:
+        with _private_file(path) as file:
             async for piece in stub.Snapshot(pb.SnapshotRequest(), timeout=SAVE_S):
                 file.write(piece.blob)
             file.flush()
             os.fsync(file.fileno())
+
+
+def _private_file(path: Path) -> BinaryIO:
+    """Create a file that only its owner can read: a backup contains every Secret."""
+    path.unlink(missing_ok=True)  # an interrupted attempt may have left it with another mode
+    return open(path, "xb", opener=partial(os.open, mode=0o600))
 
 
 def _status(arguments: argparse.Namespace) -> str:

@@ -132,6 +132,8 @@ class Stream:
     def push(self, watcher: Watcher, records: list[KeyValue], shared: "Shared") -> None:
         """Send or queue new writes for a watcher."""
         is_usual = watcher.takes_all and watcher.next_revision <= records[0].mod_revision
+        if watcher.may_fragment and shared.size > FRAGMENT_BYTES:
+            is_usual = False
         if is_usual and not self._outbox:
             self._sent_to.add(watcher.id)
             message = shared.message(watcher.id)
@@ -236,6 +238,7 @@ class Shared:
     def __init__(self, header: bytes, records: list[KeyValue]) -> None:
         self._header = header
         self._records = records
+        self.size = sum([len(record.wire) for record in records])
         self._events: bytes | None = None
         self._messages: dict[int, bytes] = {}
 
@@ -369,13 +372,13 @@ class Hub:
 def _fragments(
     records: Sequence[KeyValue], previous: Sequence[KeyValue | None] | None
 ) -> list[bytes]:
-    parts: list[bytes] = []
+    parts: list[list[bytes]] = []
     size = FRAGMENT_BYTES
     for at, record in enumerate(records):
         part = wire.events((record,), previous and (previous[at],))
         if size + len(part) > FRAGMENT_BYTES:
-            parts.append(b"")
+            parts.append([])
             size = 0
-        parts[-1] += part
+        parts[-1].append(part)
         size += len(part)
-    return parts
+    return [b"".join(events) for events in parts]

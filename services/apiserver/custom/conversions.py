@@ -6,12 +6,13 @@ or watches them.
 """
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from itertools import accumulate
 from typing import Final, Protocol
 
 from pybernetes.component.ids import Ids
 from pybernetes.machinery.errors import ApiError
-from pybernetes.machinery.resource import Json
+from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import trees
@@ -19,10 +20,14 @@ from ..core.custom import conversion
 from ..core.custom.kind import CustomResource
 from ..core.custom.versions import ANSWERS_MAX, Unconverted
 from ..core.watching.entry import Entry
+from ..core.watching.unreadable import KEYS_SHOWN_MAX
 from ..core.writing import versions
 
 CALL_S: Final = 30.0
 """How long a webhook may take. As Kubernetes."""
+
+REVIEW_BYTES: Final = 8 << 20
+"""Objects in one ConversionReview, so that the response stays within its limit."""
 
 
 class Webhooks(Protocol):
@@ -36,7 +41,15 @@ class Webhooks(Protocol):
 class Conversions:
     """Asks the webhooks of definitions."""
 
-    def __init__(self, webhooks: Webhooks, ids: Ids, tasks: asyncio.TaskGroup) -> None:
+    def __init__(
+        self,
+        webhooks: Webhooks,
+        ids: Ids,
+        tasks: asyncio.TaskGroup,
+        report: Callable[[Resource, Sequence[str], str], None] = lambda resource, keys, why: None,
+    ) -> None:
+        """`report` is told the keys of stored objects that could not be converted, and why."""
+        self.report = report
         self._webhooks = webhooks
         self._ids = ids
         self.tasks = tasks
@@ -77,7 +90,10 @@ async def at_hand(entries: Iterable[Entry], served: ResourceType, *, is_list: bo
         if not free:
             await asker.under_way[missing[0][0], served.form].wait()
             continue
-        await _convert(free[:ANSWERS_MAX], served, is_list=is_list)
+        sizes = accumulate(len(entry.raw) for entry, _ in free[:ANSWERS_MAX])
+        count = max(1, sum(size <= REVIEW_BYTES for size in sizes))
+        await _convert(free[:count], served, is_list=is_list)
+        waiting = [entry for entry, _ in missing]
 
 
 def _missing(entries: Iterable[Entry], served: CustomResource) -> list[tuple[Entry, Unconverted]]:
@@ -101,6 +117,14 @@ async def _convert(
         await asker.ask([found for _, found in missing], is_list=is_list)
         for entry, _ in missing:
             versions.json_of(entry, served)  # which keeps it
+    except ApiError as error:
+        keys = [entry.key for entry, _ in missing]
+        asker.report(served.resource, keys, error.message)
+        error.details["causes"] = [
+            {"reason": "UnexpectedServerResponse", "field": key, "message": "conversion failed"}
+            for key in keys[:KEYS_SHOWN_MAX]
+        ]
+        raise
     finally:
         for place in places:
             del asker.under_way[place]

@@ -22,6 +22,7 @@ from ..core.custom.definition import DEFINITIONS, FINALIZER, Definition, Names
 from ..core.custom.kind import stored_by
 from ..core.watching.entry import Entry
 from ..core.watching.selection import Selection
+from ..core.watching.unreadable import StoredVersions
 from ..core.watching.watch_cache import WatchCache
 from ..served_resources import ServedResources
 from ..storage import paths
@@ -102,6 +103,7 @@ class Definitions:
             if definition is not None:
                 self._names.change(definition.group, definition.accepted, by)
         if after is not None:
+            self._use_versions(after)
             is_settled = naming.is_settled(after)
             self._names.settle(after, is_refused=not is_settled)
             if after.is_deleted or not is_settled:
@@ -116,6 +118,15 @@ class Definitions:
         if after is None:
             self._names.settle(before, is_refused=False)
             self._caches.leave(stored_by(before).resource)
+            self._caches.forget_versions(stored_by(before).resource)
+
+    def _use_versions(self, definition: Definition) -> None:
+        if definition.accepted.plural:
+            names = [f"{definition.group}/{version.name}" for version in definition.versions]
+            stored = stored_by(definition).resource
+            if not self._resources.is_built_in(stored.group, stored.plural):
+                versions = StoredVersions(stored.kind, names)
+                self._caches.use_versions(stored, versions, definition.revision)
 
     async def _settle(self, name: str) -> None:
         definition = self._catalogue.definitions.get(name)
@@ -148,15 +159,17 @@ class Definitions:
             return await self._release(definition, ending.NEVER)
         await self._caches.fresh()
         objects = self._caches.of(stored.resource)
-        if not len(objects):
+        unreadable = self._caches.unreadable.of(stored.resource)
+        if not len(objects) and not unreadable:
             return await self._release(definition, ending.DONE)
-        await self._say(definition, ending.BEGUN)
+        await self._say(definition, ending.blocked(unreadable) if unreadable else ending.BEGUN)
         self._caches.listen(
             stored.resource, _Emptying(objects, partial(self._queue.add, definition.name))
         )
         for entry in list(objects.select(paths.prefix(stored.resource), Selection())):
-            if "deletionTimestamp" not in entry.tree()["metadata"]:
+            if entry.key not in unreadable and "deletionTimestamp" not in entry.tree()["metadata"]:
                 await self._registry.delete_if_there(stored, entry.namespace, entry.name, {})
+        self._caches.unreadable.check(stored.resource, "")  # retried until they are repaired
 
     async def _say(self, definition: Definition, said: ending.Said) -> None:
         tree = definition.tree()

@@ -4,6 +4,7 @@ from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json
 from pybernetes.transport.http.query import Query
 
+from ..core.watching.unreadable import OPTION
 from ..operations import Selectors
 from ..wire.decode import field_validation
 from ..writing.ownership import NAME_CHARS_MAX, UNKNOWN, check_manager
@@ -54,6 +55,8 @@ def deletion(query: Query) -> Json:
         given["propagationPolicy"] = policy
     if (orphans := query.optional_flag("orphanDependents")) is not None:
         given["orphanDependents"] = orphans
+    if query.optional_flag(OPTION):
+        given[OPTION] = True
     return given
 
 

@@ -11,6 +11,7 @@ import base64
 import binascii
 from collections import OrderedDict
 from itertools import islice
+from math import inf
 
 import orjson
 
@@ -72,13 +73,28 @@ class Page:
     """Objects behind this page; None: unknown, as a selector is to choose among them."""
 
 
-def page(objects: Ordered, prefix: str, selection: Selection, limit: int, start: str = "") -> Page:
-    """Return at most `limit` objects, from `start` on; 0: all of them."""
+def page(
+    objects: Ordered,
+    prefix: str,
+    selection: Selection,
+    limit: int,
+    start: str = "",
+    size: float = inf,
+) -> Page:
+    """Return at most `limit` objects from `start` on, fewer once they reach `size` bytes.
+
+    With a limit of 0, return all of them.
+    """
     after = prefix + start
     found = selected(objects, prefix, selection, after)
     if limit <= 0:
         return Page(list(found), "", None)
-    items = list(islice(found, limit))
+    items = []
+    for entry in islice(found, limit):
+        items.append(entry)
+        size -= len(entry.raw)
+        if size <= 0:
+            break
     if next(found, None) is None:
         return Page(items, "", None)
     last = items[-1].key

@@ -4,11 +4,13 @@ Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-ve
 """
 
 from collections.abc import Iterator, Sequence
+from contextlib import aclosing
 from dataclasses import replace
+from math import inf
 
 from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import BadRequest, Gone
+from pybernetes.machinery.errors import BadRequest, Gone, RequestEntityTooLarge, StorageReadError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 
@@ -19,13 +21,13 @@ from ..core.watching.selection import Selection
 from ..core.writing import versions
 from ..custom.conversions import at_hand
 from ..storage import paths
-from ..storage.cache import Caches, entry_of
-from ..storage.etcd import CompactedError, Etcd, prefix_end
+from ..storage.cache import Caches
+from ..storage.etcd import CompactedError, Etcd, KeyValue, prefix_end
 from .converted_fields import split
 from .paging import NEWEST, Page, Snapshots, Token, expired, page
 
-STORE_PAGE = 500
-"""Keys read at once when an older revision is listed."""
+PAGE_SHARE = 4
+"""A page fills this part of a message at most: conversion and defaults make objects larger."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,6 +40,13 @@ class ListOptions:
     continue_: str = ""
     send_initial_events: bool | None = None
     """For watches only; a list that has it is refused."""
+    message_bytes: float = inf
+    """The size limit of the response. Pages end early to fit; an unpaged list is refused."""
+
+    @property
+    def page_bytes(self) -> float:
+        """A page ends with the object that reaches this size."""
+        return self.message_bytes / PAGE_SHARE
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +102,7 @@ class Reader:
         """Return one object as it is stored. Raises NotFound."""
         await self._reach(resource_version)
         stored = versions.stored_as(served)
+        self._caches.unreadable.check(stored, namespace, name)
         entry = self._caches.of(stored).get(paths.key(stored, namespace, name))
         if entry is None:
             raise errors.not_found(served.resource, name)
@@ -103,9 +113,12 @@ class Reader:
         self, served: ResourceType, selection: Selection, options: ListOptions
     ) -> Listed:
         """Return the objects selected. Raises Gone if they are wanted as of too long ago."""
-        fields_of = self._caches.fields_of(versions.stored_as(served))
-        selection, fields = split(served, selection, fields_of)
+        stored = versions.stored_as(served)
+        selection, fields = split(served, selection, self._caches.fields_of(stored))
         listed = await self._list(served, selection, options)
+        self._caches.unreadable.check(stored, selection.namespace, selection.name)
+        if options.limit <= 0 and options.message_bytes < inf:
+            _check_size(listed, options.message_bytes)
         await at_hand(listed.items, served)
         if fields is None:
             return listed
@@ -130,7 +143,7 @@ class Reader:
             except CompactedError:
                 raise Gone("The resourceVersion for the provided list is too old.") from None
         await self._reach(version)
-        return self._list_cache(stored, prefix, selection, options.limit)
+        return self._list_cache(stored, prefix, selection, options)
 
     async def _continued(
         self, stored: Resource, prefix: str, selection: Selection, options: ListOptions
@@ -139,10 +152,10 @@ class Reader:
         token = Token.decode(options.continue_)
         if token.revision == NEWEST:
             await self._caches.fresh()
-            return self._list_cache(stored, prefix, selection, options.limit, token.start)
+            return self._list_cache(stored, prefix, selection, options, token.start)
         kept = self._snapshots.find(stored, token.revision)
         if kept is not None:
-            found = page(kept, prefix, selection, options.limit, token.start)
+            found = page(kept, prefix, selection, options.limit, token.start, options.page_bytes)
             return _listed(found, token.revision)
         try:
             return await self._list_store(
@@ -158,13 +171,18 @@ class Reader:
             await self._caches.reached(parse_version(resource_version))
 
     def _list_cache(
-        self, stored: Resource, prefix: str, selection: Selection, limit: int, start: str = ""
+        self,
+        stored: Resource,
+        prefix: str,
+        selection: Selection,
+        options: ListOptions,
+        start: str = "",
     ) -> Listed:
         cache = self._caches.of(stored)
-        if limit <= 0 and selection.takes_all and not start:
+        if options.limit <= 0 and selection.takes_all and not start:
             return Listed(tuple(cache.segments(prefix)), cache.revision)
         objects = cache.snapshot()
-        found = page(objects, prefix, selection, limit, start)
+        found = page(objects, prefix, selection, options.limit, start, options.page_bytes)
         if found.following:
             self._snapshots.keep(stored, cache.revision, objects)
         return _listed(found, cache.revision)
@@ -178,27 +196,41 @@ class Reader:
         selection: Selection,
         options: ListOptions,
     ) -> Listed:
-        fields_of = self._caches.fields_of(stored)
-        limit = options.limit
+        limit, size = options.limit, 0
         items: list[Entry] = []
-        start = prefix + start
-        while True:
-            found = await self._etcd.range(
-                start, prefix_end(prefix), limit=STORE_PAGE, revision=revision
-            )
-            for index, item in enumerate(found.items):
-                entry = entry_of(item, stored, fields_of)
-                if not selection.matches(entry):
-                    continue
-                items.append(entry)
-                left = found.count - index - 1
-                if limit and len(items) == limit and left:
-                    following = item.key[len(prefix) :] + "\0"
-                    remaining = left if selection.takes_all else None
-                    return _listed(Page(items, following, remaining), revision)
-            if not found.has_more:
-                return _listed(Page(items, "", None), revision)
-            start = found.items[-1].key + "\0"
+        async with aclosing(self._etcd.scan(prefix + start, prefix_end(prefix), revision)) as pages:
+            async for found in pages:
+                for index, item in enumerate(found.items):
+                    if selection.name and not item.key.endswith(f"/{selection.name}"):
+                        continue
+                    entry = self._past_entry(item, stored, selection)
+                    if not selection.matches(entry):
+                        continue
+                    items.append(entry)
+                    size += len(entry.raw)
+                    left = found.count - index - 1
+                    if limit > 0 and left and (len(items) == limit or size >= options.page_bytes):
+                        following = item.key[len(prefix) :] + "\0"
+                        remaining = left if selection.takes_all else None
+                        return _listed(Page(items, following, remaining), revision)
+        return _listed(Page(items, "", None), revision)
+
+    def _past_entry(self, item: KeyValue, stored: Resource, selection: Selection) -> Entry:
+        """Return an object of an earlier revision, which has expired if only it is unreadable."""
+        try:
+            return self._caches.entry_of(item, stored)
+        except StorageReadError:
+            self._caches.unreadable.check(stored, selection.namespace, selection.name)
+            raise CompactedError(item.revision) from None
+
+
+def _check_size(listed: Listed, bytes_max: float) -> None:
+    size = sum([len(entry.raw) for entry in listed.items])
+    if size > bytes_max:
+        raise RequestEntityTooLarge(
+            f"the list has {size} bytes, and a gRPC message at most {bytes_max:.0f}:"
+            " set a limit, and request the remaining pages with the continue token"
+        )
 
 
 def _listed(found: Page, revision: int) -> Listed:

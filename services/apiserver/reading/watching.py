@@ -217,6 +217,9 @@ class Watches:
             send_initial_events=options.send_initial_events,
         )
         after, wants_state = await self._beginning(options)
+        if wants_state:
+            stored = versions.stored_as(served)
+            self._caches.unreadable.check(stored, selection.namespace, selection.name)
         length_s = options.timeout_s or WATCH_MIN_S * (1 + self._rng.random())
         make = Watch
         if isinstance(served, CustomResource) and served.definition.asks_webhook:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import orjson
 
-from pybernetes.component.rpc_server import Context, peer_identity
+from pybernetes.component.rpc_server import MESSAGE_BYTES_MAX, Context, peer_identity
 from pybernetes.machinery.errors import NotFound, Unauthorized
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb
@@ -78,6 +78,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             match=request.resource_version_match,
             limit=request.limit,
             continue_=getattr(request, "continue"),
+            message_bytes=MESSAGE_BYTES_MAX,
         )
         listed = await self._operations.list(target, _selectors(request.selection), options)
         reply = pb.ListReply(

@@ -7,7 +7,7 @@ fresh as the store as soon as that revision is reached.
 import asyncio
 import random
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import Protocol
 
 from pybernetes.component.logs import get_logger
@@ -18,13 +18,12 @@ from pybernetes.machinery.resource import Resource
 
 from ..core.watching.entry import Entry, FieldsOf, with_version
 from ..core.watching.selection import Selection
+from ..core.watching.unreadable import StoredVersions, Unreadable, decoding_fault, read_error
 from ..core.watching.watch_cache import Clock, WatchCache
 from . import paths
 from .etcd import CompactedError, Etcd, KeyValue, prefix_end
-from .etcd_watch import Batch, Change, EtcdWatch
-
-LOAD_PAGE = 500
-"""Keys read at once at the start: well below the largest message at 100 KB an object."""
+from .etcd_watch import MARKER, Batch, Change, EtcdWatch
+from .unreadable import UnreadableObjects
 
 RESUMED = 1_000
 """Changes from before its start that a new server learns, too: watches that ended with the last one
@@ -42,6 +41,10 @@ PROGRESS_AFTER_S = 0.02
 
 SILENT_S = 2.0
 """A watch that answers no question for so long is abandoned for another one."""
+
+DECRYPT_AGAIN_S = 2.0
+DECRYPT_AGAIN_MAX = 200
+"""This often, so many of the objects that could not be decrypted are tried again."""
 
 RETRY_INITIAL_S = 0.05
 RETRY_MAX_S = 1.0
@@ -90,8 +93,12 @@ class Caches:
         """Keys of the allocation records that stand in the store."""
         self.loaded = dict.fromkeys(layout.resources(), 0)
         """How many objects of each resource were read when the caches were filled."""
+        self.unreadable = UnreadableObjects()
+        """A cache keeps the last readable state of these, if it had one."""
         self._etcd = etcd
         self._layout = layout
+        self._versions: dict[Owner, StoredVersions] = {}
+        self._is_outdated = False
         self._clock = Clock()
         self._loaded_at = 0
         self._caches = {owner: WatchCache(self._clock) for owner in layout.resources()}
@@ -133,6 +140,40 @@ class Caches:
         """Tell nobody any more."""
         self._listeners.pop((resource.group, resource.plural), None)
 
+    def entry_of(self, item: KeyValue, resource: Resource) -> Entry:
+        """Return a value read from the store as an entry. Raises StorageReadError."""
+        self.of(resource)
+        owner = (resource.group, resource.plural)
+        entry, unreadable = self._read(owner, item)
+        if unreadable is not None:
+            raise read_error(*owner, [unreadable])
+        assert entry is not None
+        return entry
+
+    def use_versions(self, resource: Resource, versions: StoredVersions, revision: int) -> None:
+        """Learn the versions that a CRD has since a revision; objects in others are unreadable."""
+        owner, cache = (resource.group, resource.plural), self.of(resource)
+        before, self._versions[owner] = self._versions.get(owner), versions
+        if before is not None and before.api_versions == versions.api_versions:
+            return
+        expired = cache.last_change_of(lambda entry: versions.fault(entry.raw))
+        for entry in cache.select(paths.prefix(resource), Selection()):
+            known = self.unreadable.of(resource).get(entry.key)
+            if known is not None and not known.is_decoded:
+                continue
+            if why := versions.fault(entry.raw):
+                self.unreadable.add(owner, Unreadable(entry.key, why, is_decoded=True))
+                expired = revision
+            elif self.unreadable.discard(owner, entry.key):
+                expired = revision
+        if expired:
+            cache.expire(expired)
+        self.unreadable.report()
+
+    def forget_versions(self, resource: Resource) -> None:
+        """Learn that a CRD is deleted."""
+        self._versions.pop((resource.group, resource.plural), None)
+
     def counts(self) -> Mapping[tuple[str, str], int]:
         """Return how many objects of each resource there are."""
         return {owner: len(cache) for owner, cache in self._caches.items()}
@@ -152,30 +193,32 @@ class Caches:
 
         Raises Unavailable if there is no store.
         """
-        newest = await self._etcd.current_revision()
+        self.newest = newest = await self._etcd.current_revision()
         try:
             await self._load(newest if self.revision else max(newest - RESUMED, 1))
         except CompactedError:
             await self._load(newest)
-        self.newest = newest
 
     async def _load(self, revision: int) -> None:
-        start, end = paths.ROOT, prefix_end(paths.ROOT)
         loaded: dict[Owner, list[Entry]] = {owner: [] for owner in self._caches}
+        unreadable: list[tuple[Owner, Unreadable]] = []
         claims: set[str] = set()
-        while True:
-            page = await self._etcd.range(start, end, limit=LOAD_PAGE, revision=revision)
+        async for page in self._etcd.scan(paths.ROOT, prefix_end(paths.ROOT), revision):
             for item in page.items:
                 owner = self._layout.owner(item.key)
                 if owner is not None:
                     if owner not in self._caches:
                         self._added(owner)
-                    loaded.setdefault(owner, []).append(self._entry(owner, item))
+                    entry, fault = self._read(owner, item)
+                    if entry is not None:
+                        loaded.setdefault(owner, []).append(entry)
+                    if fault is not None:
+                        unreadable.append((owner, fault))
                 elif item.key.startswith(paths.CLAIMS):
                     claims.add(item.key)
-            if not page.has_more:
-                break
-            start = page.items[-1].key + "\0"
+        self.unreadable.clear()
+        for owner, fault in unreadable:
+            self.unreadable.add(owner, fault)
         self.claims = claims
         self._loaded_at = revision
         for owner, entries in loaded.items():
@@ -198,10 +241,32 @@ class Caches:
                 await self.reload()
                 continue
             except ApiError as error:
+                if self._is_outdated:
+                    await self._reload_decrypted()
+                    continue
                 log.warning("watch of the store ended", why=error.message, revision=self.revision)
             attempt = 0 if self.revision != before else attempt + 1
             wait_s = delay_s(attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng)
             await asyncio.sleep(wait_s)
+
+    async def decrypt_again(self) -> None:
+        """Reload the caches when a missing key or KMS plugin is back; endless with encryption."""
+        while (vault := self._etcd.vault) is not None:
+            await asyncio.sleep(DECRYPT_AGAIN_S)
+            failed = [found for found in self.unreadable if found.ciphertext]
+            for found in self._rng.sample(failed, min(len(failed), DECRYPT_AGAIN_MAX)):
+                _, fault = await vault.open(found.key, found.ciphertext)
+                if not fault and self._watch is not None:
+                    self._is_outdated = True
+                    self._watch.abandon()
+                    break
+
+    async def _reload_decrypted(self) -> None:
+        log.info("unreadable objects can be decrypted now; reloading")
+        with suppress(ApiError):  # if this write fails, so do all others
+            await self._etcd.touch(paths.ROOT + MARKER)  # a revision that no watcher has seen
+        await self.reload()
+        self._is_outdated = False
 
     async def press(self) -> None:
         """Ask for progress while anybody waits for a revision; endless."""
@@ -310,41 +375,58 @@ class Caches:
         for change in batch.changes:
             owner = self._layout.owner(change.key)
             if owner is not None:
-                cache = self._caches.get(owner)
-                cache = self._added(owner) if cache is None else cache
-                entry = None if change.value is None else self._entry(owner, _stored(change))
-                if owner in self._listeners:
-                    self._listeners[owner].changed(change.key, entry)
-                cache.apply(change.key, entry, change.revision)
+                self._change(owner, change)
             elif change.key.startswith(paths.CLAIMS):
                 (self.claims.discard if change.value is None else self.claims.add)(change.key)
         self._advance(batch.revision)
 
+    def _change(self, owner: Owner, change: Change) -> None:
+        cache = self._caches.get(owner)
+        cache = self._added(owner) if cache is None else cache
+        entry, fault = (None, None) if change.value is None else self._read(owner, _stored(change))
+        if fault is not None:  # no event: watchers keep the last state that they saw
+            self.unreadable.add(owner, fault)
+            if entry is not None:
+                cache.replace(change.key, entry)
+            return
+        was_unreadable = self.unreadable.discard(owner, change.key)
+        if owner in self._listeners:
+            self._listeners[owner].changed(change.key, entry)
+        if was_unreadable:  # which state watchers have is unknown, so no event fits
+            cache.replace(change.key, entry)
+            cache.expire(change.revision)
+        else:
+            cache.apply(change.key, entry, change.revision)
+
     def _advance(self, revision: int) -> None:
         if revision > self.revision:
             self.revision = self._clock.revision = revision
+        if self.revision >= self.newest:  # older states may use a key that has been retired
+            self.unreadable.report()
         self._moved.set()
         for waiter in [found for found in self._waiters if found.revision <= self.revision]:
             self._waiters.remove(waiter)
             if not waiter.reached.done():
                 waiter.reached.set_result(None)
 
-    def _entry(self, owner: tuple[str, str], item: KeyValue) -> Entry:
+    def _read(self, owner: Owner, item: KeyValue) -> tuple[Entry | None, Unreadable | None]:
+        """Return the entry, if the value can be decoded, and why it cannot be served, if so."""
+        if item.fault:
+            return None, Unreadable(item.key, item.fault, item.value)
+        stored = self._layout.stored.get(owner)
+        if why := decoding_fault(item.key, item.value, stored.kind if stored else ""):
+            return None, Unreadable(item.key, why)
         namespace = self._layout.namespace_of(item.key, owner)
         raw = with_version(item.value, item.revision)
-        return Entry(item.key, namespace, raw, item.revision, self._fields[owner])
-
-
-def entry_of(item: KeyValue, resource: Resource, fields_of: FieldsOf) -> Entry:
-    """Return a stored object as the cache holds it; what selectors ask is read when they ask."""
-    namespace = item.key.rsplit("/", 2)[-2] if resource.namespaced else ""
-    raw = with_version(item.value, item.revision)
-    return Entry(item.key, namespace, raw, item.revision, fields_of)
+        entry = Entry(item.key, namespace, raw, item.revision, self._fields[owner])
+        if stored is None and owner in self._versions and (why := self._versions[owner].fault(raw)):
+            return entry, Unreadable(item.key, why, is_decoded=True)
+        return entry, None
 
 
 def _stored(change: Change) -> KeyValue:
     assert change.value is not None
-    return KeyValue(change.key, change.value, change.revision)
+    return KeyValue(change.key, change.value, change.revision, fault=change.fault)
 
 
 def _too_large(wanted: int, current: int) -> Timeout:

@@ -28,6 +28,8 @@ async def compact_regularly(etcd: Etcd, interval_s: float, forget: Callable[[int
                 await etcd.compact(revision)
                 forget(revision)
                 log.info("compacted", revision=revision)
+                if await etcd.disarm_no_space():
+                    log.warning("cleared the store's NOSPACE alarm after compaction")
             revision = await etcd.current_revision()
         except ApiError as error:
             log.warning("cannot compact the store", why=error.message)

@@ -9,7 +9,7 @@ what then stands in the store says whose write it was.
 import asyncio
 import random
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import field
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -19,7 +19,7 @@ from pybernetes.component.rpc_channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.backoff import delay_s
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import ApiError, Internal, Unavailable
+from pybernetes.machinery.errors import ApiError, Internal, RequestEntityTooLarge, Unavailable
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 
@@ -38,10 +38,19 @@ ATTEMPT_S = 1.5
 RANGE_ATTEMPT_S = 5.0
 """That of a read of many keys, which may take its time."""
 
+PAGE_KEYS_MAX = 500
+PAGE_BYTES = 4 << 20
+"""A scan asks for as many keys as make this size, judging by the previous page."""
+
+PAGE_KEYS_SAFE = 32
+"""This many values of 1.5 MiB, the store's default limit, fit into one message."""
+
 RETRY_INITIAL_S = 0.02
 RETRY_MAX_S = 0.5
 
 R = TypeVar("R")
+
+_DISK_FULL = "no space left on device"
 
 _TRANSIENT = frozenset(
     {
@@ -62,6 +71,10 @@ class CompactedError(Exception):
         self.revision = revision
 
 
+class ResponseTooLarge(Unavailable):
+    """The store's response exceeds the gRPC message limit."""
+
+
 class LeaseLostError(Exception):
     """The store knows no such lease."""
 
@@ -76,6 +89,8 @@ class KeyValue:
     """Of its last change."""
     created: int = 0
     """The revision at which it began to exist."""
+    fault: str = ""
+    """Why it could not be decrypted; `value` is the ciphertext then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,14 +207,34 @@ class Etcd:
 
         Raises CompactedError if the revision is gone.
         """
-        request = pb.RangeRequest(
-            key=start.encode(), range_end=end.encode(), limit=limit, revision=revision
-        )
+        first = start.encode(errors="surrogateescape")
+        request = pb.RangeRequest(key=first, range_end=end.encode(), limit=limit, revision=revision)
         reply = await self._call(
             lambda member: member.kv.Range, request, ("list", start), attempt_s=RANGE_ATTEMPT_S
         )
         items = await self._key_values(reply.kvs)
         return Page(items, revision or reply.header.revision, reply.more, reply.count)
+
+    async def scan(self, start: str, end: str, revision: int) -> AsyncGenerator[Page, None]:
+        """Yield a range as of a revision, in pages that fit into a message whatever is stored.
+
+        Raises CompactedError if the revision is gone.
+        """
+        limit = PAGE_KEYS_SAFE
+        while True:
+            try:
+                page = await self.range(start, end, limit=limit, revision=revision)
+            except ResponseTooLarge:
+                if limit == 1:
+                    raise
+                limit = min(limit // 2, PAGE_KEYS_SAFE)
+                continue
+            yield page
+            if not page.has_more:
+                return
+            start = page.items[-1].key + "\0"
+            size = sum([len(item.value) for item in page.items]) + 1
+            limit = max(1, min(PAGE_KEYS_MAX, len(page.items) * PAGE_BYTES // size))
 
     async def current_revision(self) -> int:
         """Return a revision at least as new as every write acknowledged before the call."""
@@ -241,15 +276,14 @@ class Etcd:
             return Committed(revision)
         return Refused(current, is_doubtful=tried_before)
 
-    def is_stale(self, key: str) -> bool:
+    async def is_stale(self, key: str) -> bool:
         """Return whether an object should be written again, though nothing of it changes."""
-        return self.vault is not None and self.vault.is_stale(key)
+        return self.vault is not None and await self.vault.is_stale(key)
 
     async def _key_values(self, found: Sequence[Any]) -> list[KeyValue]:
         if self.vault is None:
             return [_key_value(kv, kv.value) for kv in found]
-        values = await self.vault.opened([(kv.key.decode(), kv.value) for kv in found])
-        return [_key_value(kv, value) for kv, value in zip(found, values, strict=True)]
+        return [_key_value(kv, *await self.vault.open(key_text(kv.key), kv.value)) for kv in found]
 
     async def grant(self, ttl_s: int) -> int:
         """Return a new lease, which ends after `ttl_s`. One more, if an answer was lost."""
@@ -266,6 +300,23 @@ class Etcd:
             await self._call(lambda member: member.kv.Compact, request, ("compact", ""))
         except CompactedError:
             return
+
+    async def disarm_no_space(self) -> bool:
+        """Clear the store's NOSPACE alarms; return whether there were any.
+
+        The store raises the alarm again at the next write if it is still over its quota.
+        """
+
+        async def ask(request: pb.AlarmRequest) -> Any:
+            return await self._call(lambda member: member.maintenance.Alarm, request, ("alarm", ""))
+
+        listed = await ask(pb.AlarmRequest(action=pb.AlarmRequest.GET))
+        members = [each.memberID for each in listed.alarms if each.alarm == pb.NOSPACE]
+        for id in members:
+            await ask(
+                pb.AlarmRequest(action=pb.AlarmRequest.DEACTIVATE, memberID=id, alarm=pb.NOSPACE)
+            )
+        return bool(members)
 
     async def _call(
         self,
@@ -289,6 +340,8 @@ class Etcd:
                 return reply
             except grpc.aio.AioRpcError as error:
                 if error.code() not in _TRANSIENT:
+                    if _DISK_FULL in (error.details() or ""):
+                        self.leave(member)  # the next one may have space
                     raise translated(error) from None
                 self.leave(member)
                 wait_s = delay_s(
@@ -319,7 +372,12 @@ def translated(
         return CompactedError(0)
     if error.code() == grpc.StatusCode.NOT_FOUND and "lease not found" in text:
         return LeaseLostError(text)
-    if error.code() in _TRANSIENT or error.code() == grpc.StatusCode.RESOURCE_EXHAUSTED:
+    if "request is too large" in text:
+        return RequestEntityTooLarge(f"the object is larger than the store accepts: {text}")
+    if error.code() == grpc.StatusCode.RESOURCE_EXHAUSTED:
+        failure = ResponseTooLarge if "larger than max" in text else Unavailable
+        return failure(f"the store refused: {text}")
+    if error.code() in _TRANSIENT:
         return Unavailable(f"the store cannot be reached: {text}")
     return Internal(f"the store refused: {text}")
 
@@ -329,8 +387,13 @@ def prefix_end(prefix: str) -> str:
     return prefix[:-1] + chr(ord(prefix[-1]) + 1)
 
 
-def _key_value(kv: Any, value: bytes) -> KeyValue:
-    return KeyValue(kv.key.decode(), value, kv.mod_revision, kv.create_revision)
+def key_text(key: bytes) -> str:
+    """Return a key as text; bytes that are not UTF-8 survive the way back."""
+    return key.decode(errors="surrogateescape")
+
+
+def _key_value(kv: Any, value: bytes, fault: str = "") -> KeyValue:
+    return KeyValue(key_text(kv.key), value, kv.mod_revision, kv.create_revision, fault)
 
 
 def _done_by_us(transaction: Transaction, current: Mapping[str, KeyValue | None]) -> int:

@@ -12,7 +12,7 @@ from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.rpc.etcd import kv_pb2
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 
-from .etcd import CompactedError, Etcd, prefix_end, translated
+from .etcd import CompactedError, Etcd, key_text, prefix_end, translated
 
 if TYPE_CHECKING:
     from .encryption.vault import Vault
@@ -34,6 +34,8 @@ class Change:
     key: str
     value: bytes | None
     revision: int
+    fault: str = ""
+    """Why it could not be decrypted; `value` is the ciphertext then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +67,9 @@ class EtcdWatch:
             range_end=prefix_end(self._prefix).encode(),
             start_revision=self._start,
             progress_notify=True,
+            fragment=True,
         )
+        held: list[Change] = []  # of a revision that the next fragment may continue
         try:
             self._is_orderly = tells_progress_in_order(await self._member.version())
             self._call = self._member.watch.Watch(metadata=_REQUIRE_LEADER)
@@ -78,7 +82,9 @@ class EtcdWatch:
                     raise _ended(response)
                 if response.created:
                     continue
-                batch = _batch(response)
+                batch, held = _batch(response, held)
+                if held and not batch.changes:
+                    continue
                 yield batch if self._etcd.vault is None else await _opened(batch, self._etcd.vault)
         except grpc.aio.AioRpcError as error:
             self._etcd.leave(self._member)
@@ -118,15 +124,14 @@ class EtcdWatch:
 
 async def _opened(batch: Batch, vault: "Vault") -> Batch:
     """Return a batch with values as they were before they were encrypted."""
-    written = [(each.key, each.value) for each in batch.changes if each.value is not None]
-    values = iter(await vault.opened(written))
     changes = []
     for each in batch.changes:
         if each.value is None:
             vault.forget(each.key)
             changes.append(each)
         else:
-            changes.append(Change(each.key, next(values), each.revision))
+            value, fault = await vault.open(each.key, each.value)
+            changes.append(Change(each.key, value, each.revision, fault))
     return Batch(changes, batch.revision)
 
 
@@ -148,14 +153,19 @@ def _ended(response: Any) -> Exception:
     return Unavailable(f"the store ended the watch: {response.cancel_reason or 'no reason given'}")
 
 
-def _batch(response: Any) -> Batch:
-    changes = [
+def _batch(response: Any, held: list[Change]) -> tuple[Batch, list[Change]]:
+    """Return the complete revisions so far, and the changes that wait for the next fragment."""
+    changes = held + [
         Change(
-            event.kv.key.decode(),
+            key_text(event.kv.key),
             None if event.type == kv_pb2.Event.DELETE else event.kv.value,
             int(event.kv.mod_revision),
         )
         for event in response.events
     ]
+    held = []
+    if response.fragment and changes:
+        held = [change for change in changes if change.revision == changes[-1].revision]
+        del changes[-len(held) :]
     # A response with events may lag behind the header's revision: more of them may follow.
-    return Batch(changes, changes[-1].revision if changes else int(response.header.revision))
+    return Batch(changes, changes[-1].revision if changes else int(response.header.revision)), held

@@ -51,6 +51,8 @@ class Layout:
         Only groups have dots: what is not built in belongs to a custom resource.
         """
         parts = key[len(ROOT) :].split("/", 2)
+        if len(parts) < 2 or not (key.isascii() or _is_utf8(key)):
+            return None
         owner = (parts[0], parts[1]) if parts[0] in self._groups else ("", parts[0])
         if owner in self.stored:
             return owner
@@ -66,3 +68,7 @@ class Layout:
     def resources(self) -> list[tuple[str, str]]:
         """Return (group, plural) of every stored resource."""
         return sorted(self.stored)
+
+
+def _is_utf8(key: str) -> bool:
+    return not any("\udc80" <= character <= "\udcff" for character in key)

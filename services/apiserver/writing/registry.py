@@ -19,7 +19,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 
 from ..admission.chain import Attributes, Chain, Stages
-from ..core import strategies, trees
+from ..core import trees
 from ..core.custom import finalizers
 from ..core.custom.kind import CustomResource
 from ..core.resource import Asker
@@ -31,6 +31,7 @@ from .apply_configurations import check_made, inconvertible
 from .patches import Patch, PatchRequest
 from .preparing import Options as Options
 from .preparing import Preparer
+from .removal import deleting
 from .reviewing import Review, Want
 from .transact import Decision, Leave, Outcome, Remove, Store, Transactor
 
@@ -324,7 +325,6 @@ class Registry:
     ) -> Written:
         """Delete an object, or begin to; answer with a Status once it is gone."""
         resource = served.resource
-        strategy = strategies.of(served)
         asked = Attributes(
             user=user,
             verb="delete",
@@ -335,31 +335,19 @@ class Registry:
             dry_run=dry_run,
         )
         review = Review(self._admission, asked, served)
-
-        def decide(old: Json | None) -> Decision:
-            if old is None:
-                raise errors.not_found(resource, name)
-            review.see(versions.from_storage(old, served), None)
-            now = self._clock.now()
-            match deletion.decide(old, delete_options, strategy, resource, now):
-                case deletion.Remove(last):
-                    return Remove(last)
-                case deletion.Mark(obj):
-                    return Store(obj)
-                case _:
-                    return Leave()
-
         outcome = await self._transactor.write(
             versions.stored_as(served),
             namespace,
             name,
-            decide,
+            deleting(served, name, delete_options, review, self._clock),
             dry_run=dry_run,
             review=review.judgement,
         )
+        warnings = deletion.warnings(delete_options, resource)
         if outcome.is_removed and not deletion.answers_with_object(resource):
-            return Written(orjson.dumps(deletion.success(resource, orjson.loads(outcome.raw))))
-        return Written(await _written(outcome, served))
+            status = deletion.success(resource, orjson.loads(outcome.raw))
+            return Written(orjson.dumps(status), warnings=warnings)
+        return Written(await _written(outcome, served), warnings=warnings)
 
     async def delete_if_there(
         self,
@@ -410,6 +398,8 @@ class Registry:
                 return Store(versions.to_storage(decided[version], served))
             seen = None if old is None else versions.from_storage(old, served)
             decision = change.decide(seen, review.wanted(seen, change.want))
+            if isinstance(decision, Leave) and seen and versions.needs_migration(old, served):
+                decision = Store(seen)
             match decision:
                 case Store(tree):
                     review.see(change.shown(seen), change.shown(tree))

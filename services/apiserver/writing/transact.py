@@ -18,11 +18,12 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Timeout
 from pybernetes.machinery.resource import Json, Resource
 
-from ..core import strategies, trees
+from ..core import trees
 from ..core.watching.entry import Entry, value_of, with_version
+from ..core.watching.unreadable import decoding_fault
 from ..storage import paths
 from ..storage.allocation import IP_ADDRESSES, Allocation
-from ..storage.cache import Caches, entry_of
+from ..storage.cache import Caches
 from ..storage.etcd import Committed, Etcd, KeyValue, LeaseLostError, Refused, Transaction
 from ..storage.expiry import Leases
 from ..unhurried import decided
@@ -133,8 +134,9 @@ class Transactor:
                 decision = await decided(partial(_decided, decide, seen.found))
                 if review is not None:
                     await review()
-                if isinstance(decision, Leave) and seen.found and self._etcd.is_stale(seen.key):
-                    decision = Store(seen.found.tree())  # so it gets the newest key
+                unchanged = seen.found if isinstance(decision, Leave) else None
+                if unchanged is not None and await self._etcd.is_stale(seen.key):
+                    decision = Store(unchanged.tree())  # so it gets the newest key
                 transaction = self._transaction(seen, decision)
                 if charge is not None:
                     _join(transaction, charge)
@@ -243,10 +245,8 @@ class Transactor:
         return transaction
 
     def _entry(self, resource: Resource, item: KeyValue | None) -> Entry | None:
-        if item is None:
-            return None
-        strategy = strategies.for_resource(resource.group, resource.plural)
-        return entry_of(item, resource, strategy.selectable_fields)
+        """Raises StorageReadError."""
+        return None if item is None else self._caches.entry_of(item, resource)
 
 
 def _join(transaction: Transaction, charge: Charge) -> None:
@@ -273,6 +273,8 @@ def _made_by_us(seen: _Seen, transaction: Transaction, answer: Refused) -> int:
             return 0
         raise Timeout("the store did not say in time whether the change was made")
     if found is None or seen.key not in transaction.puts:
+        return 0
+    if found.fault or decoding_fault(found.key, found.value, ""):
         return 0
     ours, there = (orjson.loads(raw) for raw in (transaction.puts[seen.key], found.value))
     is_ours = trees.text(ours, "metadata.uid") == trees.text(there, "metadata.uid")

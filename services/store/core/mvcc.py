@@ -121,14 +121,27 @@ class Mvcc:
         then = (self.at(name, revision) for name in names)
         return (record for record in then if record is not None)
 
-    def count(self, key: bytes, end: bytes) -> int:
-        """Return how many keys of a range live now, without looking at them."""
+    def count(self, key: bytes, end: bytes, revision: int = 0) -> int:
+        """Return how many keys of a range live at a revision (0: now).
+
+        For the past this reads the range or the later writes, whichever is shorter.
+        """
         if not end:
-            return int(self.get(key) is not None)
+            return sum(1 for _ in self.living(key, end, revision))
         last = _last(end)
         if last is not None and last <= key:
             return 0
-        return _between(self._keys, key, last) - _between(self._dead, key, last)
+        known = _between(self._keys, key, last)
+        count = known - _between(self._dead, key, last)
+        if not 0 < revision < self.revision:
+            return count
+        later = self._index(revision + 1)
+        if known < len(self._history) - later:
+            return sum(1 for _ in self.living(key, end, revision))
+        for record in self._history[later:]:
+            if record.version <= 1 and covers(key, end, record.key):
+                count += -1 if record.version else 1  # undo a creation or a deletion
+        return count
 
     def events(self, start: int) -> Iterator[KeyValue]:
         """Yield every write from a revision on, in order; Compacted if they are forgotten."""

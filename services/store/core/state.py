@@ -154,11 +154,7 @@ class State:
         mvcc = self.mvcc
         mvcc.check(request.revision)
         living = mvcc.living(request.key, request.end, request.revision)
-        if 0 < request.revision < mvcc.revision:
-            then = list(living)
-            living, count = iter(then), len(then)
-        else:
-            count = mvcc.count(request.key, request.end)
+        count = mvcc.count(request.key, request.end, request.revision)
         if request.count_only or not count:
             return RangeResult([], count, more=False)
         limit = request.limit if request.limit > 0 else count

@@ -19,6 +19,9 @@ from .mvcc import ALL_FROM, Mvcc, covers
 SCAN_RECORDS = 2_000
 """How much history one slice looks at: well below a millisecond or two."""
 
+SLICE_BYTES = 1 << 20
+"""A slice ends with the revision that reaches this size."""
+
 
 @dataclass(slots=True, eq=False)
 class Watcher:
@@ -40,8 +43,7 @@ class Watcher:
 
     def __post_init__(self) -> None:
         """Decide once what is asked for every write."""
-        wants_more = self.with_previous or self.may_fragment
-        self.takes_all = self.want_puts and self.want_deletes and not wants_more
+        self.takes_all = self.want_puts and self.want_deletes and not self.with_previous
 
     def wants(self, record: KeyValue) -> bool:
         """Say whether it is told of a write in its range."""
@@ -143,13 +145,14 @@ def catch_up(mvcc: Mvcc, watcher: Watcher) -> list[KeyValue]:
     if watcher.next_revision < mvcc.compact_revision:
         raise Compacted
     found: list[KeyValue] = []
-    last = 0
+    last = size = 0
     for scanned, record in enumerate(mvcc.events(watcher.next_revision)):
-        if scanned >= SCAN_RECORDS and record.mod_revision != last:
+        if (scanned >= SCAN_RECORDS or size >= SLICE_BYTES) and record.mod_revision != last:
             watcher.next_revision = record.mod_revision
             return found
         last = record.mod_revision
         if covers(watcher.key, watcher.end, record.key) and watcher.wants(record):
             found.append(record)
+            size += len(record.wire)
     watcher.next_revision = mvcc.revision + 1
     return found

@@ -1,6 +1,8 @@
 """What a leader knows of the others, and what it sends them next. Pure, but for `send`."""
 
+from collections import deque
 from collections.abc import Callable, Iterable
+from dataclasses import field
 
 from pybernetes.machinery.dataclass import dataclass
 
@@ -24,6 +26,16 @@ class Progress:
     """Up to here its log is ours, and durable."""
     is_probing: bool = True
     """Where its log meets ours is not known yet: nothing is sent ahead."""
+    sent_bytes: int = 0
+    unacknowledged: deque[tuple[int, int]] = field(default_factory=deque)
+    """For each message under way: its last index, and `sent_bytes` before it."""
+
+    def bytes_in_flight(self) -> int:
+        """Return the size of the entries that were sent ahead and are not acknowledged."""
+        waiting = self.unacknowledged
+        while waiting and waiting[0][0] <= self.match_index:
+            waiting.popleft()
+        return self.sent_bytes - waiting[0][1] if waiting else 0
 
 
 class Followers:
@@ -125,6 +137,9 @@ class Followers:
             room = limits.window_entries - (following - 1 - progress.match_index)
             if progress.is_probing:
                 room = limits.append_entries
+                progress.unacknowledged.clear()
+            elif progress.bytes_in_flight() >= limits.window_bytes:
+                room = 0
             count = max(0, min(room, limits.append_entries))
             entries = _bounded(journal.entries(following, count), limits.append_bytes)
             if not entries and not is_heartbeat:
@@ -137,6 +152,8 @@ class Followers:
             if not entries or progress.is_probing:
                 return
             progress.next_index = following + len(entries)
+            progress.unacknowledged.append((progress.next_index - 1, progress.sent_bytes))
+            progress.sent_bytes += sum([len(entry[0]) for entry in entries])
             is_heartbeat = False
 
 

@@ -4,7 +4,7 @@ Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/controller/fin
 pkg/registry/customresourcedefinition/etcd.go.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import datetime
 from typing import Final
 
@@ -30,6 +30,12 @@ OVERLAPS: Final = (
     "OverlappingBuiltInResource",
     "instances overlap with built-in resources in storage",
 )
+
+
+def blocked(unreadable: Collection[str]) -> Said:
+    """Return the condition of a CRD whose deletion waits for objects at these keys."""
+    message = f"could not delete {len(unreadable)} unreadable objects, such as {min(unreadable)}"
+    return "True", "InstanceDeletionFailed", message
 
 
 def say(status: Mapping[str, object], said: Said, now: datetime) -> Json:

@@ -14,10 +14,12 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import orjson
 
+from pybernetes.machinery.errors import StorageReadError
 from pybernetes.machinery.resource import Json
 
 from .. import trees
 from ..lacking import Lacking
+from ..watching.unreadable import INVALID_VERSION
 
 if TYPE_CHECKING:
     from .schema import Structural
@@ -40,6 +42,11 @@ class Asker(Protocol):
     @property
     def under_way(self) -> Any:
         """What is being converted."""
+        ...
+
+    @property
+    def report(self) -> Any:
+        """Takes note of stored objects that could not be converted."""
         ...
 
     async def ask(self, missing: "Sequence[Unconverted]", *, is_list: bool = False) -> None:
@@ -111,6 +118,8 @@ class Versions:
         """Return an object in the version `group/name`. Raises Unconverted."""
         if obj["apiVersion"] == wanted:
             return obj
+        if _version(obj["apiVersion"]) not in self._schemas:
+            raise StorageReadError(f"{INVALID_VERSION}: {obj['apiVersion']}")
         if not self.asks_webhook:
             made = {**obj, "apiVersion": wanted}
             if self.is_renamed(_version(obj["apiVersion"]), _version(wanted)):

@@ -222,6 +222,27 @@ class WatchCache:
                 for watcher in list(group.watchers.values()):
                     watcher.offer(delivery, revision)
 
+    def expire(self, revision: int) -> None:
+        """End every watch; those that have not seen a revision get Gone and must list again."""
+        history = self._history
+        while history and history[0].revision <= revision:
+            self._history_bytes -= history.popleft().size
+        self._floor = max(self._floor, revision)
+        self.cut_all()
+
+    def replace(self, key: str, entry: Entry | None) -> None:
+        """Change an object without an event. Watchers learn of it only after `expire`."""
+        self._objects.remove(key) if entry is None else self._objects.put(entry)
+        for listener in self._listeners:
+            listener()
+
+    def last_change_of(self, matches: Callable[[Entry], object]) -> int:
+        """Return the newest revision in the history from or to a matching object; 0 if none."""
+        for event in reversed(self._history):
+            if any(entry and matches(entry) for entry in (event.entry, event.previous)):
+                return event.revision
+        return 0
+
     def listen(self, listener: Callable[[], None]) -> None:
         """Have somebody told, for as long as we live, that some object is another one now."""
         self._listeners.append(listener)

@@ -13,11 +13,18 @@ from pybernetes.machinery.resource import Json, Resource
 
 from .. import trees
 from ..resource import Strategy
+from ..watching.unreadable import OPTION
 from . import meta
 
 FINALIZER_FOREGROUND = "foregroundDeletion"
 FINALIZER_ORPHAN = "orphan"
 _POLICIES = ("Orphan", "Background", "Foreground")
+_JOBS = ("batch", "jobs")
+_ORPHANING = (_JOBS, ("", "replicationcontrollers"))
+"""Without a propagation policy these leave their pods behind, as their v1 APIs always have."""
+_NOT_WITH_UNSAFE = (
+    *("dryRun", "propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions"),
+)
 _RETURNED = frozenset(
     {"persistentvolumeclaims", "persistentvolumes", "pods", "podtemplates", "resourcequotas"}
     | {"serviceaccounts", "services"}
@@ -59,12 +66,13 @@ def decide(
     grace_s = max(0, strategy.graceful_delete(obj, options))
     marked: Json = {**obj, "metadata": {**trees.members(obj, "metadata")}}
     metadata = marked["metadata"]
-    finalizers = _finalizers(metadata.get("finalizers") or [], options)
+    has_begun = bool(metadata.get("deletionTimestamp"))
+    orphans = not has_begun and (resource.group, resource.plural) in _ORPHANING
+    finalizers = _finalizers(metadata.get("finalizers") or [], options, orphans_by_default=orphans)
     if finalizers:
         metadata["finalizers"] = finalizers
     else:
         metadata.pop("finalizers", None)
-    has_begun = bool(metadata.get("deletionTimestamp"))
     if has_begun:
         grace_s = min(grace_s, trees.count(obj, "metadata.deletionGracePeriodSeconds"))
     _mark(metadata, grace_s, now)
@@ -100,13 +108,14 @@ def _mark(metadata: Json, grace_s: int, now: datetime) -> None:
     metadata["deletionGracePeriodSeconds"] = grace_s
 
 
-def _finalizers(present: list[str], options: Json) -> list[str]:
+def _finalizers(present: list[str], options: Json, *, orphans_by_default: bool) -> list[str]:
     """Return the finalizers with the one that the propagation policy asks for."""
     policy = options.get("propagationPolicy")
     if policy is None and options.get("orphanDependents") is not None:
         policy = "Orphan" if options["orphanDependents"] else "Background"
     if policy is None:
-        return present
+        is_chosen = FINALIZER_FOREGROUND in present or FINALIZER_ORPHAN in present
+        return [*present, FINALIZER_ORPHAN] if orphans_by_default and not is_chosen else present
     others = [name for name in present if name not in (FINALIZER_FOREGROUND, FINALIZER_ORPHAN)]
     match policy:
         case "Foreground":
@@ -135,6 +144,41 @@ def _checked(options: Json) -> Json:
         # As Kubernetes: a negative period means the shortest possible one.
         return {**options, "gracePeriodSeconds": 1}
     return options
+
+
+def warnings(options: Json, resource: Resource) -> list[str]:
+    """Return the warnings for a DELETE with these options."""
+    has_policy = any(
+        options.get(it) is not None for it in ("propagationPolicy", "orphanDependents")
+    )
+    if has_policy or (resource.group, resource.plural) != _JOBS:
+        return []
+    return [
+        "child pods are preserved by default when jobs are deleted; set"
+        " propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress"
+        " this warning"
+    ]
+
+
+def is_unsafe(options: Json, *, dry_run: bool, is_collection: bool = False) -> bool:
+    """Return whether options ask to delete an unreadable object. Raises Invalid."""
+    if not options.get(OPTION):
+        return False
+    if is_collection:
+        raise _invalid_option("is not allowed with DELETECOLLECTION, try again after removing it")
+    for name in _NOT_WITH_UNSAFE:
+        if options.get(name) not in (None, []) or (dry_run and name == "dryRun"):
+            raise _invalid_option(f"cannot be set together with .{name}")
+    return True
+
+
+def not_unreadable() -> Invalid:
+    """Return the error for an unsafe deletion of an object that can be read."""
+    return _invalid_option("only deletes unreadable objects, try again after removing it")
+
+
+def _invalid_option(why: str) -> Invalid:
+    return Invalid(f"DeleteOptions.meta.k8s.io is invalid: {OPTION}: Invalid value: true: {why}")
 
 
 def answers_with_object(resource: Resource) -> bool:

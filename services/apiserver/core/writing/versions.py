@@ -33,6 +33,13 @@ def from_storage(obj: Json, served: ResourceType) -> Json:
     return convert.from_storage(obj, served.resource)
 
 
+def needs_migration(stored: Json | None, served: ResourceType) -> bool:
+    """Return whether a custom resource is stored in an earlier storage version."""
+    if stored is None or not isinstance(served, CustomResource):
+        return False
+    return bool(stored["apiVersion"] != served.storage.api_version)
+
+
 def to_version(served: ResourceType, obj: Json, version: str) -> tuple[Type, Json] | None:
     """Return an object in another version, and its type there; None if there is no such version."""
     if isinstance(served, CustomResource):

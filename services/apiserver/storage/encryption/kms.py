@@ -9,7 +9,6 @@ encrypt/aes/aes_extended_nonce.go.
 
 import asyncio
 import os
-from collections.abc import Iterable
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -17,6 +16,7 @@ import grpc
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
+from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc_channel import dial
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Internal
@@ -31,8 +31,18 @@ INFO_BYTES: Final = 32
 ASKED_AGAIN_S: Final = 60.0
 """So often the service is asked whether it has another key."""
 
+SEED_VALID_S: Final = 180.0
+"""Writes go on with the last seed this long after the plugin was last healthy. As Kubernetes."""
+
+RETRY_S: Final = 2.0
+"""After a failed call, others fail at once for this long instead of each waiting for a timeout."""
+
+_UNREACHABLE: Final = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
+
 Source = tuple[int, bytes, str, tuple[tuple[str, bytes], ...]]
 """What tells one encrypted seed from another."""
+
+log = get_logger("kms")
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +66,9 @@ class Kms:
         self._stub = pb_grpc.KeyManagementServiceStub(self._channel)
         self._seeds: dict[Source, bytes] = {}
         self._current: _Current | None = None
-        self._asked_s = float("-inf")
+        self._healthy_s = float("-inf")
+        self._failures: dict[Source | None, tuple[float, str]] = {}
+        """When and why a seed could not be decrypted; for None, why the plugin is unusable."""
         self._lock = asyncio.Lock()
 
     @property
@@ -69,40 +81,61 @@ class Kms:
         await self._channel.close()
 
     async def prepare_writing(self) -> None:
-        """See to it that there is a seed, of the key that the service has now. Raises Internal."""
+        """Make sure of a seed, encrypted with the plugin's current key. Raises Internal."""
+        if self._age_s() < (SEED_VALID_S if self._lock.locked() else ASKED_AGAIN_S):
+            return
         async with self._lock:
-            now_s = self._clock.monotonic_s()
-            if self._current is not None and now_s - self._asked_s < ASKED_AGAIN_S:
-                return
-            try:
-                status = await self._stub.Status(pb.StatusRequest(), timeout=self._timeout_s)
-                if status.healthz != "ok":
-                    raise self._failed(f"got unexpected healthz status: {status.healthz}")
-                if self._current is None or self._current.head.key_id != status.key_id:
-                    self._current = await self._new_seed()
-            except grpc.aio.AioRpcError as error:
-                raise self._failed(error.details() or error.code().name) from None
-            self._asked_s = now_s
+            if self._age_s() >= ASKED_AGAIN_S and not self._recent_failure(None):
+                await self._refresh()
+        if self._age_s() >= SEED_VALID_S:
+            raise self._failed(self._failures[None][1])
 
-    async def prepare_reading(self, stored: Iterable[bytes]) -> None:
-        """Have the seeds of objects decrypted. Raises Internal."""
-        for data in stored:
-            found = _parsed(data)
-            source = _source(found)
-            if source in self._seeds:
-                continue
-            request = pb.DecryptRequest(
-                ciphertext=found.encrypted_dek_source,
-                uid=self._ids.uid(),
-                key_id=found.key_id,
-                annotations=found.annotations,
-            )
-            try:
-                reply = await self._stub.Decrypt(request, timeout=self._timeout_s)
-            except grpc.aio.AioRpcError as error:
-                why = error.details() or error.code().name
-                raise self._failed(f"failed to decrypt DEK, error: {why}") from None
-            self._seeds[source] = reply.plaintext
+    async def prepare_reading(self, data: bytes) -> None:
+        """Have the seed of an object decrypted. Raises Internal, ValueError."""
+        found = _parsed(data)
+        source = _source(found)
+        if source in self._seeds:
+            return
+        if why := self._recent_failure(source) or self._recent_failure(None):
+            raise self._failed(why)
+        request = pb.DecryptRequest(
+            ciphertext=found.encrypted_dek_source,
+            uid=self._ids.uid(),
+            key_id=found.key_id,
+            annotations=found.annotations,
+        )
+        try:
+            reply = await self._stub.Decrypt(request, timeout=self._timeout_s)
+        except grpc.aio.AioRpcError as error:
+            why = f"failed to decrypt DEK, error: {error.details() or error.code().name}"
+            self._note_failure(None if error.code() in _UNREACHABLE else source, why)
+            raise self._failed(why) from None
+        self._seeds[source] = reply.plaintext
+
+    async def _refresh(self) -> None:
+        """Ask the plugin for its key, and make a new seed if the key has changed."""
+        try:
+            status = await self._stub.Status(pb.StatusRequest(), timeout=self._timeout_s)
+            if status.healthz != "ok":
+                self._note_failure(None, f"got unexpected healthz status: {status.healthz}")
+                return
+            if self._current is None or self._current.head.key_id != status.key_id:
+                self._current = await self._new_seed()
+        except grpc.aio.AioRpcError as error:
+            self._note_failure(None, error.details() or error.code().name)
+        else:
+            self._healthy_s = self._clock.monotonic_s()
+
+    def _age_s(self) -> float:
+        return self._clock.monotonic_s() - self._healthy_s
+
+    def _note_failure(self, source: Source | None, why: str) -> None:
+        self._failures[source] = (self._clock.monotonic_s(), why)
+        log.warning("KMS plugin failed", provider=self._name, why=why)
+
+    def _recent_failure(self, source: Source | None) -> str:
+        at_s, why = self._failures.get(source, (float("-inf"), ""))
+        return why if self._clock.monotonic_s() - at_s < RETRY_S else ""
 
     def seal(self, value: bytes, path: str) -> bytes:
         """Return what is stored of a value; `prepare_writing` comes first."""

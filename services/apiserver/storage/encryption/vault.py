@@ -2,7 +2,7 @@
 back. Which resources, and how, may change while the server runs.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from pybernetes.component.clock import Clock
@@ -11,7 +11,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Internal
 
 from ...core.encryption_settings import Encrypted, Provider
-from .ciphers import Cipher, Identity, cipher_of
+from .ciphers import SEALED, Cipher, Identity, cipher_of
 from .kms import Kms
 
 Owner = tuple[str, str]
@@ -70,17 +70,12 @@ class Vault:
             found[path] = way.prefix + way.cipher.seal(value, path) if way.prefix else value
         return found
 
-    async def opened(self, stored: Iterable[tuple[str, bytes]]) -> list[bytes]:
-        """Return the values of keys. Raises Internal if one cannot be read."""
-        return [await self._opened(path, data) for path, data in stored]
-
-    def is_stale(self, path: str) -> bool:
-        """Return whether an object would be stored in another way now."""
+    async def is_stale(self, path: str) -> bool:
+        """Return whether an object would be stored in another way now. Raises Internal."""
         way = self._ways_of(path)[0]
         wanted = way.prefix
         if isinstance(way.cipher, Kms):
-            if not way.cipher.key_id:
-                return False  # nobody knows yet
+            await way.cipher.prepare_writing()
             wanted += way.cipher.key_id.encode()
         return self._written.get(path, b"") != wanted
 
@@ -88,8 +83,9 @@ class Vault:
         """Know that there is nothing at a key any more."""
         self._written.pop(path, None)
 
-    async def _opened(self, path: str, data: bytes) -> bytes:
-        why = "the provided value does not match any of the supported transformers"
+    async def open(self, path: str, data: bytes) -> tuple[bytes, str]:
+        """Return the plaintext and "", or the stored data and why it cannot be decrypted."""
+        why = ""
         for way in self._ways_of(path):
             if not data.startswith(way.prefix):
                 continue
@@ -97,18 +93,18 @@ class Vault:
             mark = way.prefix
             try:
                 if isinstance(way.cipher, Kms):
-                    await way.cipher.prepare_reading([rest])
+                    await way.cipher.prepare_reading(rest)
                     mark += way.cipher.key_of(rest).encode()
                 value = way.cipher.open(rest, path)
-            except ValueError as error:
-                why = str(error)
+            except (ValueError, Internal) as error:
+                why = why or (str(error) if way.prefix else "")
                 continue
             if mark:
                 self._written[path] = mark
             else:
                 self.forget(path)
-            return value
-        raise Internal(f'Internal error occurred: unable to transform key "{path}": {why}')
+            return value, ""
+        return data, f"unable to decrypt: {why or _no_provider(data)}"
 
     def _ways_of(self, path: str) -> Sequence[_Way]:
         """Return how the resource of a key is encrypted; the first way is for writing."""
@@ -131,3 +127,10 @@ class Vault:
         if service is None:
             service = self._services[provider] = Kms(provider, self._clock, self._ids)
         return _Way(f"k8s:enc:kms:v2:{provider.name}:".encode(), service)
+
+
+def _no_provider(data: bytes) -> str:
+    if not data.startswith(SEALED):
+        return "the value is not encrypted, and the identity provider is not configured"
+    prefix = b":".join(data[:200].split(b":")[:5]).decode(errors="replace")
+    return f"no configured provider has the key {prefix!r}"

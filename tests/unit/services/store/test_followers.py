@@ -184,3 +184,14 @@ def test_an_answer_counts_for_so_long(known: World) -> None:
     assert known.followers.answered("b", NOW_S + 5)
     assert known.followers.has_answered("b", NOW_S + 4)
     assert not known.followers.has_answered("b", NOW_S + 5)
+
+
+def test_large_entries_are_sent_ahead_only_up_to_the_window_in_bytes() -> None:
+    world = World()
+    world.ack(1)
+    world.grow(100, bytes(1 << 20))
+    world.followers.feed("b")
+    assert world.taken() == [[index] for index in range(2, 18)]
+    world.ack(4)
+    world.followers.feed("b")
+    assert world.taken() == [[18], [19], [20]]

@@ -21,11 +21,11 @@ PLAIN = Provider("identity")
 OLD, NEW = Provider("aesgcm", "old", bytes(32)), Provider("aesgcm", "new", b"1" * 32)
 
 
-def vault(*providers: Provider) -> Vault:
+def vault(*providers: Provider, clock: FakeClock | None = None) -> Vault:
     return Vault(
         [Encrypted(["secrets"], providers)] if providers else [],
         lambda path: ("", path.split("/")[2]),
-        FakeClock(),
+        clock or FakeClock(),
         SequentialIds(),
     )
 
@@ -34,13 +34,17 @@ async def stored(by: Vault, path: str = PATH) -> bytes:
     return (await by.sealed({path: b"value"}))[path]
 
 
+async def opened(by: Vault, items: list[tuple[str, bytes]]) -> list[bytes]:
+    return [(await by.open(path, data))[0] for path, data in items]
+
+
 @pytest.mark.parametrize("kind", ["aesgcm", "aescbc", "secretbox"])
 async def test_what_is_stored_can_be_read_again(kind: str) -> None:
     found = vault(Provider(kind, "a", bytes(32)))
     data = await stored(found)
     assert data.startswith(f"k8s:enc:{kind}:v1:a:".encode())
     assert b"value" not in data
-    assert await found.opened([(PATH, data)]) == [b"value"]
+    assert await opened(found, [(PATH, data)]) == [b"value"]
     assert await stored(found) != data
 
 
@@ -58,19 +62,22 @@ async def test_others_read_it_with_the_same_key() -> None:
 
 async def test_a_secret_that_was_moved_is_not_read() -> None:
     found = vault(NEW)
-    with pytest.raises(Internal, match="unable to transform key.*authentication failed"):
-        await found.opened([(OTHER, await stored(found))])
+    _, fault = await found.open(OTHER, await stored(found))
+    assert fault == "unable to decrypt: cipher: message authentication failed"
 
 
 async def test_keys_are_changed_one_write_at_a_time() -> None:
     old, both = vault(OLD, PLAIN), vault(NEW, OLD, PLAIN)
-    assert await both.opened([(PATH, await stored(old)), (OTHER, b"plain")]) == [b"value", b"plain"]
-    assert both.is_stale(PATH)
-    assert both.is_stale(OTHER)
-    await both.opened([(PATH, await stored(both))])
-    assert not both.is_stale(PATH)
+    assert await opened(both, [(PATH, await stored(old)), (OTHER, b"plain")]) == [
+        b"value",
+        b"plain",
+    ]
+    assert await both.is_stale(PATH)
+    assert await both.is_stale(OTHER)
+    await opened(both, [(PATH, await stored(both))])
+    assert not await both.is_stale(PATH)
     both.use([Encrypted(["secrets"], [PLAIN, NEW])])
-    assert both.is_stale(PATH)
+    assert await both.is_stale(PATH)
     assert await stored(both) == b"value"
 
 
@@ -78,10 +85,10 @@ async def test_other_resources_stay_as_they_are() -> None:
     found = vault(NEW)
     path = "/registry/pods/default/a"
     assert await stored(found, path) == b"value"
-    assert await found.opened([(path, b"value")]) == [b"value"]
-    assert not found.is_stale(path)
-    with pytest.raises(Internal, match="identity transformer tried to read encrypted data"):
-        await found.opened([(path, await stored(found))])
+    assert await opened(found, [(path, b"value")]) == [b"value"]
+    assert not await found.is_stale(path)
+    _, fault = await found.open(path, await stored(found))
+    assert fault == "unable to decrypt: no configured provider has the key 'k8s:enc:aesgcm:v1:new'"
 
 
 class Plugin(pb_grpc.KeyManagementServiceServicer):
@@ -89,9 +96,10 @@ class Plugin(pb_grpc.KeyManagementServiceServicer):
 
     key_id = "1"
     decrypted = 0
+    healthz = "ok"
 
     async def Status(self, request: pb.StatusRequest, context: object) -> pb.StatusResponse:
-        return pb.StatusResponse(version="v2", healthz="ok", key_id=self.key_id)
+        return pb.StatusResponse(version="v2", healthz=self.healthz, key_id=self.key_id)
 
     async def Encrypt(self, request: pb.EncryptRequest, context: object) -> pb.EncryptResponse:
         return pb.EncryptResponse(ciphertext=request.plaintext[::-1], key_id=self.key_id)
@@ -122,10 +130,43 @@ async def test_a_service_guards_the_keys(plugin: tuple[Plugin, str]) -> None:
             stack.push_async_callback(each.close)
         items = [(path, await stored(writer, path)) for path in (PATH, OTHER)]
         assert items[0][1].startswith(b"k8s:enc:kms:v2:it:")
-        assert await reader.opened(items) == [b"value"] * 2
+        assert await opened(reader, items) == [b"value"] * 2
         assert servicer.decrypted == 1
         servicer.key_id = "2"
-        await reader.sealed({PATH: b""})
-        assert reader.is_stale(PATH)
-        assert await reader.opened([(PATH, await stored(reader))]) == [b"value"]
-        assert not reader.is_stale(PATH)
+        assert await reader.is_stale(PATH)
+        assert await opened(reader, [(PATH, await stored(reader))]) == [b"value"]
+        assert not await reader.is_stale(PATH)
+
+
+async def test_writes_survive_three_minutes_of_a_failing_kms_plugin(
+    plugin: tuple[Plugin, str],
+) -> None:
+    servicer, address = plugin
+    clock = FakeClock()
+    writer = vault(Provider("kms", "it", endpoint=address), clock=clock)
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(writer.close)
+        await stored(writer)
+        servicer.healthz = "updating"
+        clock.advance(179)
+        assert await writer.open(PATH, await stored(writer)) == (b"value", "")
+        clock.advance(1)
+        with pytest.raises(Internal, match="KMS provider it: .*updating"):
+            await stored(writer)
+        servicer.healthz = "ok"
+        clock.advance(2)
+        assert await writer.open(PATH, await stored(writer)) == (b"value", "")
+
+
+async def test_an_absent_kms_plugin_makes_objects_unreadable(
+    plugin: tuple[Plugin, str], tmp_path: Path
+) -> None:
+    writer = vault(Provider("kms", "it", endpoint=plugin[1]))
+    reader = vault(Provider("kms", "it", endpoint=f"unix:{tmp_path}/absent.sock"))
+    async with AsyncExitStack() as stack:
+        for each in (writer, reader):
+            stack.push_async_callback(each.close)
+        data = await stored(writer)
+        kept, fault = await reader.open(PATH, data)
+    assert kept == data
+    assert "KMS provider it: failed to decrypt DEK" in fault

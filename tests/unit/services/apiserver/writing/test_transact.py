@@ -13,11 +13,11 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.errors import Conflict, Forbidden, Invalid, NotFound, Timeout
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.services.apiserver.core.allocators import NodePorts
+from pybernetes.services.apiserver.core.watching.entry import Entry, with_version
 from pybernetes.services.apiserver.core.watching.selection import Selection
 from pybernetes.services.apiserver.core.watching.watch_cache import WatchCache
 from pybernetes.services.apiserver.storage import paths
 from pybernetes.services.apiserver.storage.allocation import IP_ADDRESSES, Allocation, address_key
-from pybernetes.services.apiserver.storage.cache import entry_of
 from pybernetes.services.apiserver.storage.etcd import (
     Committed,
     KeyValue,
@@ -57,7 +57,7 @@ class FakeStore:
         self.leases.append(len(self.leases) + 1)
         return self.leases[-1]
 
-    def is_stale(self, key: str) -> bool:
+    async def is_stale(self, key: str) -> bool:
         return False
 
     async def commit(self, transaction: Transaction) -> Committed | Refused:
@@ -93,6 +93,11 @@ class FakeCaches:
 
     def of(self, resource: Resource) -> WatchCache:
         return self._caches.setdefault(resource.plural, WatchCache())
+
+    def entry_of(self, item: KeyValue, resource: Resource) -> Entry:
+        namespace = "default" if resource.namespaced else ""
+        raw = with_version(item.value, item.revision)
+        return Entry(item.key, namespace, raw, item.revision, lambda tree: {})
 
 
 class World:
@@ -130,7 +135,7 @@ class World:
         for key, item in self.store.data.items():
             plural = key.split("/")[2]
             if plural in layout:
-                entry = entry_of(item, layout[plural], lambda tree: {})
+                entry = self.caches.entry_of(item, layout[plural])
                 self.caches.of(layout[plural]).apply(key, entry, item.revision)
             else:
                 self.caches.claims.add(key)

@@ -1,0 +1,133 @@
+"""Decides whether a stored value is an object that can be served, and words the error if not.
+
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/errors.go (KEP-3926).
+"""
+
+from collections.abc import Collection, Sequence
+from typing import Annotated, Final
+
+import msgspec
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import StorageReadError, qualified
+
+KEYS_SHOWN_MAX: Final = 5
+"""Keys named in one error, which has to fit into gRPC's trailers."""
+
+OPTION: Final = "ignoreStoreReadErrorWithClusterBreakingPotential"
+"""The field of DeleteOptions that deletes an unreadable object."""
+
+INVALID_VERSION: Final = "request to convert CR from an invalid group/version"
+
+_ENCRYPTED: Final = b"k8s:enc:"
+_PROTOBUF: Final = b"k8s\0"
+
+
+@dataclass(frozen=True, slots=True)
+class Unreadable:
+    """A key whose value cannot be served."""
+
+    key: str
+    why: str
+    ciphertext: bytes = b""
+    """The stored value if decryption failed, which may succeed later."""
+    is_decoded: bool = False
+    """The object is intact and cached, but stored in a version that its CRD no longer has."""
+
+
+class _Metadata(msgspec.Struct, gc=False):
+    name: str
+    labels: dict[str, str] | None = None
+
+
+class _Object(msgspec.Struct, rename="camel", gc=False):
+    """The fields that the caches rely on."""
+
+    kind: str
+    api_version: str
+    metadata: _Metadata
+
+
+class _Names(msgspec.Struct, gc=False):
+    plural: str
+    kind: str
+
+
+class _Version(msgspec.Struct, gc=False):
+    name: str
+    storage: bool = False
+
+
+class _DefinitionSpec(msgspec.Struct, gc=False):
+    group: str
+    scope: str
+    names: _Names
+    versions: Annotated[list[_Version], msgspec.Meta(min_length=1)]
+
+    def __post_init__(self) -> None:
+        if not any(version.storage for version in self.versions):
+            raise ValueError("no version is the storage version")
+
+
+class _Definition(_Object, gc=False):
+    spec: _DefinitionSpec
+
+
+_OBJECT: Final = msgspec.json.Decoder(_Object)
+_DEFINITION: Final = msgspec.json.Decoder(_Definition)
+
+
+def decoding_fault(key: str, value: bytes, kind: str) -> str:
+    """Return why a value is not the object that its key names; "" if it is.
+
+    `kind` is empty for custom resources.
+    """
+    try:
+        found = (_DEFINITION if kind == "CustomResourceDefinition" else _OBJECT).decode(value)
+        if not value.isascii():
+            value.decode()  # the decoder does not check the strings that it skips
+    except (ValueError, RecursionError) as error:
+        if value.startswith(_ENCRYPTED):
+            return "the value is encrypted, but --encryption-provider-config is not set"
+        if value.startswith(_PROTOBUF):
+            return "the value is protobuf; this server stores JSON"
+        return f"the value is not a valid object: {str(error)[:200]}"
+    if (kind and found.kind != kind) or found.metadata.name != key[key.rfind("/") + 1 :]:
+        return f"the value is another object: {found.kind[:63]} {found.metadata.name[:253]!r}"
+    return ""
+
+
+class StoredVersions:
+    """The versions of a CRD. Objects stored in any other version cannot be converted."""
+
+    def __init__(self, kind: str, api_versions: Collection[str]) -> None:
+        self.api_versions = frozenset(api_versions)
+        self._heads = tuple(
+            f'{{"kind":"{kind}","apiVersion":"{version}",'.encode() for version in api_versions
+        )
+
+    def fault(self, raw: bytes) -> str:
+        """Return why an object cannot be converted; "" if it can."""
+        if raw.startswith(self._heads):
+            return ""
+        version = _OBJECT.decode(raw).api_version
+        if version in self.api_versions:
+            return ""
+        return f"{INVALID_VERSION}: {version[:317]}"
+
+
+def read_error(group: str, plural: str, found: Sequence[Unreadable]) -> StorageReadError:
+    """Return the error for a request that needs unreadable objects."""
+    shown = found[:KEYS_SHOWN_MAX]
+    listed = "; ".join(f"{each.key}: {each.why}" for each in shown)
+    if len(found) > len(shown):
+        listed += f"; and {len(found) - len(shown)} more"
+    causes = [
+        {"reason": "UnexpectedServerResponse", "field": each.key, "message": each.why}
+        for each in shown
+    ]
+    return StorageReadError(
+        f"failed to read one or more {qualified(group, plural)} from the storage: {listed}"
+        f" (restore what is missing, or delete with the option {OPTION})",
+        details={"group": group, "kind": plural, "causes": causes},
+    )

@@ -1,0 +1,94 @@
+"""The stored objects that cannot be read.
+
+A list that would contain one fails, as in Kubernetes: clients would take an object that is left
+out for deleted, and delete what depends on it.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.resource import Resource
+
+from ..core.watching.unreadable import Unreadable, read_error
+from . import paths
+
+LOGGED_MAX = 100
+"""Keys logged at once: a missing encryption key affects every Secret."""
+
+Owner = tuple[str, str]
+
+log = get_logger("storage")
+
+
+class UnreadableObjects:
+    """Unreadable objects by resource and key."""
+
+    def __init__(self) -> None:
+        self.errors: Counter[Owner] = Counter()
+        """How often an object could not be decrypted, decoded or converted."""
+        self._found: dict[Owner, dict[str, Unreadable]] = {}
+        self._unreported: dict[str, tuple[Owner, Unreadable]] = {}
+
+    def __iter__(self) -> Iterator[Unreadable]:
+        for found in self._found.values():
+            yield from found.values()
+
+    def of(self, resource: Resource) -> Mapping[str, Unreadable]:
+        """Return those of a resource."""
+        return self._found.get((resource.group, resource.plural), {})
+
+    def counts(self) -> Mapping[Owner, int]:
+        """Return how many there are of each resource that ever had one."""
+        return {owner: len(found) for owner, found in self._found.items()}
+
+    def add(self, owner: Owner, found: Unreadable) -> None:
+        """Record that a key is unreadable; `report` logs it."""
+        self._found.setdefault(owner, {})[found.key] = found
+        self._unreported[found.key] = (owner, found)
+
+    def discard(self, owner: Owner, key: str) -> bool:
+        """Forget a key; return whether it was unreadable."""
+        found = self._found.get(owner)
+        if not found or found.pop(key, None) is None:
+            return False
+        self._unreported.pop(key, None)
+        return True
+
+    def clear(self) -> None:
+        """Forget all keys."""
+        self._found = {owner: {} for owner in self._found}
+        self._unreported.clear()
+
+    def report(self) -> None:
+        """Log and count the keys that were added and are still unreadable."""
+        if not self._unreported:
+            return
+        for number, (owner, found) in enumerate(self._unreported.values()):
+            self.errors[owner] += 1
+            if number < LOGGED_MAX:
+                log.error("unreadable object", key=found.key, why=found.why)
+        if len(self._unreported) > LOGGED_MAX:
+            log.error("more unreadable objects", count=len(self._unreported) - LOGGED_MAX)
+        self._unreported.clear()
+
+    def unconverted(self, resource: Resource, keys: Sequence[str], why: str) -> None:
+        """Log and count a failure of a conversion webhook. Every request tries again."""
+        self.errors[resource.group, resource.plural] += len(keys)
+        log.error("conversion failed", key=keys[0], objects=len(keys), why=why)
+
+    def check(self, resource: Resource, namespace: str, name: str = "") -> None:
+        """Raise StorageReadError if an object is unreadable. Empty arguments match everything."""
+        known = self._found.get((resource.group, resource.plural))
+        if not known:
+            return
+        if name and (namespace or not resource.namespaced):
+            only = known.get(paths.key(resource, namespace, name))
+            found = [] if only is None else [only]
+        else:
+            prefix, suffix = paths.collection(resource, namespace), f"/{name}" if name else ""
+            found = [
+                it for key, it in known.items() if key.startswith(prefix) and key.endswith(suffix)
+            ]
+        if found:
+            raise read_error(resource.group, resource.plural, found)

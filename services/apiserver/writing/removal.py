@@ -1,0 +1,90 @@
+"""DELETE of one object: the normal way, and the unsafe way for an unreadable one.
+
+Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/generic/registry/store.go and
+corrupt_obj_deleter.go.
+"""
+
+from functools import partial
+
+from pybernetes.component.clock import Clock
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery import errors
+from pybernetes.machinery.errors import StorageReadError, Unexplained
+from pybernetes.machinery.resource import Json
+from pybernetes.schema.scheme import ResourceType
+
+from ..auth.authz import Authorizers
+from ..core import strategies
+from ..core.auth.accesses import access_to
+from ..core.resource import Asker
+from ..core.writing import deletion, versions
+from ..storage import paths
+from ..storage.cache import Caches
+from ..storage.etcd import Committed, Etcd, KeyValue, Transaction
+from ..unhurried import decided
+from .reviewing import Review
+from .transact import Decide, Decision, Leave, Remove, Store
+
+UNSAFE_VERB = "unsafe-delete-ignore-read-errors"
+"""The RBAC verb that an unsafe deletion needs in addition to `delete`."""
+
+log = get_logger("storage")
+
+
+def deleting(
+    served: ResourceType, name: str, options: Json, review: Review, clock: Clock
+) -> Decide:
+    """Return the decision of a normal deletion. `options` is a DeleteOptions."""
+    resource, strategy = served.resource, strategies.of(served)
+
+    def decide(old: Json | None) -> Decision:
+        if old is None:
+            raise errors.not_found(resource, name)
+        review.see(versions.from_storage(old, served), None)
+        match deletion.decide(old, options, strategy, resource, clock.now()):
+            case deletion.Remove(last):
+                return Remove(last)
+            case deletion.Mark(obj):
+                return Store(obj)
+            case _:
+                return Leave()
+
+    return decide
+
+
+class UnsafeDeletions:
+    """Removes unreadable objects from the store, without admission, finalizers or grace period."""
+
+    def __init__(self, etcd: Etcd, caches: Caches, authorizers: Authorizers) -> None:
+        self._etcd = etcd
+        self._caches = caches
+        self._authorizers = authorizers
+
+    async def delete(
+        self, served: ResourceType, namespace: str, name: str, user: Asker | None
+    ) -> Json:
+        """Delete an object and return a Status. Raises Forbidden, Invalid if it is readable."""
+        resource = served.resource
+        if user is not None:
+            place = (resource.group, resource.version, resource.plural, namespace, name)
+            await self._authorizers.check(user, access_to(UNSAFE_VERB, *place))
+        key = paths.key(versions.stored_as(served), namespace, name)
+        item = await self._etcd.get(key)
+        if item is None:
+            raise errors.not_found(resource, name)
+        await self._caches.fresh()  # the CRD's versions must be current, too
+        if await self._is_readable(served, item):
+            raise deletion.not_unreadable()
+        answer = await self._etcd.commit(Transaction(guards={key: item.revision}, deletes=[key]))
+        if not isinstance(answer, Committed):
+            raise errors.conflict(resource, name, "the object was modified during its deletion")
+        log.warning("unreadable object deleted", key=key, user=user.name if user else "")
+        return deletion.success(resource, {"metadata": {"name": name}})
+
+    async def _is_readable(self, served: ResourceType, item: KeyValue) -> bool:
+        try:
+            entry = self._caches.entry_of(item, versions.stored_as(served))
+            await decided(partial(versions.json_of, entry, served))
+        except (StorageReadError, Unexplained):  # the latter: the conversion webhook failed
+            return False
+        return True

@@ -1,0 +1,107 @@
+"""The limits of docs/limits.md: what is allowed works in any amount, the rest is refused."""
+
+import base64
+from collections.abc import Iterator
+
+import grpc
+import orjson
+import pytest
+
+from pybernetes.api.core_v1 import Secret
+from pybernetes.client.calls import api_error
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.rpc_channel import dial
+from pybernetes.machinery import errors
+from pybernetes.rpc.etcd import rpc_pb2 as etcd
+from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
+from pybernetes.rpc.objects import v1_pb2 as pb
+from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
+from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
+
+MIB = 1 << 20
+COUNT = 50
+"""Secrets of 1 MiB, 1.33 MiB as JSON: together more than one gRPC message."""
+PATH = "/api/v1/namespaces/default/secrets"
+SECRETS = pb.ResourceRef(version="v1", resource="secrets", namespace="default")
+
+
+def secret(name: str, size: int) -> dict[str, object]:
+    data = {"a": base64.b64encode(bytes(size)).decode()}
+    return {"kind": "Secret", "apiVersion": "v1", "metadata": {"name": name}, "data": data}
+
+
+@pytest.fixture(scope="module", params=["h2", "grpcio"])
+def server(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[ApiServerProcess]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYBERNETES_TRANSPORT", request.param)
+        with running_apiserver(tmp_path_factory.mktemp("limits"), "pybernetes") as found:
+            yield found
+
+
+async def test_more_large_objects_than_fit_into_a_message(server: ApiServerProcess) -> None:
+    with grpc.insecure_channel(
+        f"127.0.0.1:{server.store_port}", [("grpc.max_receive_message_length", 2**31 - 1)]
+    ) as store:
+        for number in range(COUNT):
+            name = f"s{number:02}"
+            put = etcd.PutRequest(
+                key=f"/registry/secrets/default/{name}".encode(),
+                value=orjson.dumps(secret(name, MIB)),
+            )
+            revision = KVStub(store).Put(put, timeout=60).header.revision
+        server.kill("apiserver")
+        server.start_apiserver()  # from the history
+        KVStub(store).Compact(etcd.CompactionRequest(revision=revision), timeout=60)
+        server.kill("apiserver")
+        server.start_apiserver()  # from pages
+        like_kube_apiserver = etcd.RangeRequest(
+            key=b"/registry/secrets/", range_end=b"/registry/secrets0", limit=10_000
+        )
+        assert len(KVStub(store).Range(like_kube_apiserver, timeout=60).kvs) == COUNT
+
+    async with dial(f"127.0.0.1:{server.grpc_port}", server.certificates[ADMIN]) as channel:
+        with pytest.raises(grpc.aio.AioRpcError) as raised:
+            await ObjectsStub(channel).List(pb.ListRequest(ref=SECRETS))
+        assert "set a limit" in api_error(raised.value).message
+        exact = pb.ListRequest(
+            ref=SECRETS, limit=COUNT, resource_version=str(revision), resource_version_match="Exact"
+        )
+        page = await ObjectsStub(channel).List(exact)
+        assert (len(page.items), page.remaining_item_count) == (12, COUNT - 12)
+        client = ObjectsClient(channel, field_manager="test", timeout_s=60)
+        listed = await client.list(Secret, "default")
+        assert [each.metadata.name for each in listed.items] == [f"s{n:02}" for n in range(COUNT)]
+        await client.delete_collection(Secret, "default")
+        assert not (await client.list(Secret, "default")).items
+
+
+async def test_objects_at_and_beyond_each_limit(server: ApiServerProcess) -> None:
+    def annotated(name: str, data_bytes: int, annotation_bytes: int) -> dict[str, object]:
+        metadata = {"name": name, "annotations": {"a": "x" * (annotation_bytes - 1)}}
+        return {**secret(name, data_bytes), "metadata": metadata}
+
+    cases = (
+        (lambda name: annotated(name, MIB, 160 << 10), 201, ""),
+        (lambda name: annotated(name, 1, 256 << 10), 201, ""),
+        (lambda name: secret(name, MIB + 1), 422, "1048576 bytes"),
+        (lambda name: annotated(name, 1, (256 << 10) + 1), 422, "262144 bytes"),
+        (lambda name: annotated(name, MIB, 256 << 10), 413, "larger than the store accepts"),
+        (lambda name: secret(name, 3 * MIB * 3 // 4), 413, str(3 * MIB)),
+    )
+    server.add_namespace("edges")
+    ref = pb.ResourceRef(version="v1", resource="secrets", namespace="edges")
+    async with dial(f"127.0.0.1:{server.grpc_port}", server.certificates[ADMIN]) as channel:
+        for number, (make, code, text) in enumerate(cases):
+            if text != str(3 * MIB):  # the server closes the connection while we still send
+                path = "/api/v1/namespaces/edges/secrets"
+                status, answer = server.request("POST", path, make(f"rest-{number}"))
+                assert (status, text in answer.get("message", "")) == (code, True)
+            request = pb.CreateRequest(ref=ref, object=orjson.dumps(make(f"grpc-{number}")))
+            refusal: errors.ApiError | None = None
+            try:
+                await ObjectsStub(channel).Create(request)
+            except grpc.aio.AioRpcError as error:
+                refusal = api_error(error)
+            assert (refusal.http_code if refusal else 201, text in str(refusal)) == (code, True)

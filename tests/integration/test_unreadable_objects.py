@@ -1,0 +1,323 @@
+"""An unreadable object is reported and can be deleted by an admin; everything else is served."""
+
+import base64
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import grpc
+import orjson
+import pytest
+import yaml
+
+from pybernetes.client.calls import api_error
+from pybernetes.component.rpc_channel import dial
+from pybernetes.machinery import errors
+from pybernetes.rpc.etcd import rpc_pb2 as etcd
+from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
+from pybernetes.rpc.objects import v1_pb2 as pb
+from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
+from pybernetes.testing.apiserver_process import ADMIN, BOB, ApiServerProcess, running_apiserver
+
+OPTION = "ignoreStoreReadErrorWithClusterBreakingPotential"
+UNSAFE = {OPTION: True}
+CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+MERGE = {"Content-Type": "application/merge-patch+json"}
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[ApiServerProcess]:
+    with running_apiserver(tmp_path, "pybernetes") as found:
+        yield found
+
+
+def put(server: ApiServerProcess, values: dict[bytes, bytes]) -> None:
+    with grpc.insecure_channel(f"127.0.0.1:{server.store_port}") as channel:
+        for key, value in values.items():
+            KVStub(channel).Put(etcd.PutRequest(key=key, value=value), timeout=30)
+
+
+def stored(server: ApiServerProcess, prefix: bytes) -> dict[bytes, bytes]:
+    with grpc.insecure_channel(f"127.0.0.1:{server.store_port}") as channel:
+        request = etcd.RangeRequest(key=prefix, range_end=prefix + b"\xff")
+        return {kv.key: kv.value for kv in KVStub(channel).Range(request, timeout=30).kvs}
+
+
+def ok(server: ApiServerProcess, method: str, path: str, body: Any = None) -> Any:
+    status, answer = server.request(method, path, body, headers=MERGE if method == "PATCH" else {})
+    assert status < 300, answer
+    return answer
+
+
+def read_error(server: ApiServerProcess, method: str, path: str, body: Any = None) -> str:
+    status, answer = server.request(method, path, body)
+    assert (status, answer.get("reason")) == (500, "StorageReadError"), answer
+    return answer["message"]
+
+
+def eventually(holds: Callable[[], bool], what: str) -> None:
+    deadline = time.monotonic() + 60
+    while not holds():
+        assert time.monotonic() < deadline, what
+        time.sleep(0.05)
+
+
+def restart(server: ApiServerProcess) -> None:
+    server.kill("apiserver")
+    server.start_apiserver()
+
+
+def config_maps(server: ApiServerProcess, namespace: str, *names: str) -> str:
+    server.add_namespace(namespace)
+    path = f"/api/v1/namespaces/{namespace}/configmaps"
+    for name in names:
+        ok(server, "POST", path, {"metadata": {"name": name}})
+    return path
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("garbage", b"\xff\x00 garbage"),
+        ("empty", b""),
+        ("array", b"[]"),
+        ("cut", b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"bad"'),
+        ("no-metadata", b'{"kind":"ConfigMap","apiVersion":"v1"}'),
+        ("kind", b'{"kind":"Pod","apiVersion":"v1","metadata":{"name":"bad"}}'),
+        ("utf-8", b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"bad"},"x":"\xff"}'),
+        ("encrypted", b"k8s:enc:aesgcm:v1:lost:1234"),
+    ],
+)
+def test_an_unreadable_object_is_named_and_never_looks_deleted(
+    kube: ApiServerProcess, name: str, value: bytes
+) -> None:
+    path, key = config_maps(kube, name, "bad", "good"), f"/registry/configmaps/{name}/bad"
+    version = ok(kube, "GET", path)["metadata"]["resourceVersion"]
+    with kube.watch(f"{path}?watch=1&resourceVersion={version}") as events:
+        put(kube, {key.encode(): value})
+        ok(kube, "PATCH", f"{path}/good", {"data": {"a": "b"}})
+        kind, changed = next(events)
+        assert (kind, changed["metadata"]["name"]) == ("MODIFIED", "good")
+    body = {"metadata": {"name": "bad"}}
+    for request in (
+        *(("GET", f"{path}/bad"), ("GET", path), ("GET", "/api/v1/configmaps")),
+        *(("DELETE", f"{path}/bad"), ("DELETE", path), ("PUT", f"{path}/bad", body)),
+        ("GET", f"{path}?watch=1"),
+    ):
+        assert key in read_error(kube, *request)
+    assert len(ok(kube, "GET", f"{path}?fieldSelector=metadata.name=good")["items"]) == 1
+    ok(kube, "GET", "/api/v1/namespaces/kube-system/configmaps")
+    gauge = 'apiserver_storage_unreadable_objects{group="",resource="configmaps"}'
+    assert f"{gauge} 1.0" in ok(kube, "GET", "/metrics")
+    assert key in kube.log("apiserver")
+
+    ok(kube, "DELETE", f"{path}/bad?{OPTION}=true")
+    assert [each["metadata"]["name"] for each in ok(kube, "GET", path)["items"]] == ["good"]
+    assert f"{gauge} 0.0" in ok(kube, "GET", "/metrics")
+    with kube.watch(f"{path}?watch=1&resourceVersion={version}") as events:
+        kind, status = next(events)
+        assert (kind, status["code"]) == ("ERROR", 410)  # the client lists again
+
+
+async def test_unsafe_deletion_needs_its_own_verb(kube: ApiServerProcess) -> None:
+    path = config_maps(kube, "rights", "readable")
+    put(kube, {b"/registry/configmaps/rights/%b" % name: b"?" for name in (b"rest", b"grpc")})
+    rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/rights"
+
+    def grant(name: str, verb: str) -> None:
+        rule = {"apiGroups": [""], "resources": ["configmaps"], "verbs": [verb]}
+        ok(kube, "POST", f"{rbac}/roles", {"metadata": {"name": name}, "rules": [rule]})
+        binding = {
+            "metadata": {"name": name},
+            "roleRef": {"kind": "Role", "name": name},
+            "subjects": [{"kind": "User", "name": BOB}],
+        }
+        ok(kube, "POST", f"{rbac}/rolebindings", binding)
+
+    ref = pb.ResourceRef(version="v1", resource="configmaps", namespace="rights", name="grpc")
+    request = pb.DeleteRequest(ref=ref, options=orjson.dumps(UNSAFE))
+    address = f"127.0.0.1:{kube.grpc_port}"
+    async with dial(address, kube.certificates[ADMIN]) as channel:
+        with pytest.raises(grpc.aio.AioRpcError) as raised:
+            await ObjectsStub(channel).Get(pb.GetRequest(ref=ref))
+        assert isinstance(api_error(raised.value), errors.StorageReadError)
+    async with dial(address, kube.certificates[BOB]) as channel:
+        grant("delete", "delete")
+        status, answer = kube.request("DELETE", f"{path}/rest", UNSAFE, user=BOB)
+        assert status == 403
+        assert "cannot unsafe-delete-ignore-read-errors" in answer["message"]
+        with pytest.raises(grpc.aio.AioRpcError) as raised:
+            await ObjectsStub(channel).Delete(request)
+        assert isinstance(api_error(raised.value), errors.Forbidden)
+        for place, options in (
+            (f"{path}/readable", UNSAFE),
+            (f"{path}/rest", {**UNSAFE, "dryRun": ["All"]}),
+            (f"{path}/rest?dryRun=All", UNSAFE),
+            (f"{path}/rest", {**UNSAFE, "gracePeriodSeconds": 0}),
+            (path, UNSAFE),
+        ):
+            assert kube.request("DELETE", place, options)[0] == 422
+
+        grant("unsafe", "unsafe-delete-ignore-read-errors")
+        assert kube.request("DELETE", f"{path}/rest", UNSAFE, user=BOB)[0] == 200
+        await ObjectsStub(channel).Delete(request)
+    assert list(stored(kube, b"/registry/configmaps/rights/")) == [
+        b"/registry/configmaps/rights/readable"
+    ]
+
+
+@pytest.mark.parametrize("damage", ["garbage", "wrong types"])
+def test_the_server_starts_with_every_object_damaged(server: ApiServerProcess, damage: str) -> None:
+    server.flags = ("--enable-priority-and-fairness=true",)
+    restart(server)
+    schemas = b"/registry/flowcontrol.apiserver.k8s.io/flowschemas/"
+    eventually(lambda: bool(stored(server, schemas)), "there are FlowSchemas")
+    ok(server, "POST", CRDS, crd("all", "v1"))
+    config_maps(server, "other", "a")
+
+    def damaged(value: bytes) -> bytes:
+        if damage == "garbage" or not value.startswith(b"{"):
+            return b"\xff"
+        tree = orjson.loads(value)
+        kept = ("kind", "apiVersion", "metadata")
+        return orjson.dumps({name: part if name in kept else 5 for name, part in tree.items()})
+
+    values = {key: damaged(value) for key, value in stored(server, b"/registry/").items()}
+    odd_keys = (b"/registry/apps", b"/registry/pods", b"/registry/pods/x", b"/registry/pods/a/\xff")
+    put(server, {**values, **dict.fromkeys(odd_keys, b"?")})
+    assert ok(server, "GET", "/readyz") == "ok"
+    restart(server)
+    assert ok(server, "GET", "/readyz") == "ok"
+    path = config_maps(server, "new", "a")
+    assert len(ok(server, "GET", path)["items"]) == 1
+    ok(server, "GET", "/metrics")
+
+
+def encrypt_with(server: ApiServerProcess, *keys: str) -> None:
+    listed = [{"name": key, "secret": base64.b64encode(key.encode() * 16).decode()} for key in keys]
+    tree = {
+        "kind": "EncryptionConfiguration",
+        "apiVersion": "apiserver.config.k8s.io/v1",
+        "resources": [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": listed}}]}],
+    }
+    file = server.directory / "encryption.yaml"
+    file.write_text(yaml.safe_dump(tree))
+    server.flags = (
+        f"--encryption-provider-config={file}",
+        "--encryption-provider-config-automatic-reload",
+    )
+
+
+def test_key_rotation_and_a_key_that_was_removed_too_early(server: ApiServerProcess) -> None:
+    path = "/api/v1/namespaces/default/secrets"
+    encrypt_with(server, "k1")
+    restart(server)
+    rotated, _ = (
+        ok(server, "POST", path, {"metadata": {"name": name}, "data": {"a": "Yg=="}})
+        for name in ("rotated", "forgotten")
+    )
+    encrypt_with(server, "k2", "k1")
+    restart(server)
+    ok(server, "PUT", f"{path}/rotated", rotated)
+    encrypt_with(server, "k2")
+    restart(server)
+    assert ok(server, "GET", f"{path}/rotated")["data"] == {"a": "Yg=="}
+    message = read_error(server, "GET", path)
+    assert "/registry/secrets/default/forgotten" in message
+    assert "k8s:enc:aescbc:v1:k1" in message
+    assert "default/rotated" not in message + server.log("apiserver")
+
+    encrypt_with(server, "k2", "k1")
+    eventually(lambda: server.request("GET", path)[0] == 200, "the key is used again")
+    assert [each["data"] for each in ok(server, "GET", path)["items"]] == [{"a": "Yg=="}] * 2
+    version = rotated["metadata"]["resourceVersion"]
+    old = f"{path}?resourceVersionMatch=Exact&resourceVersion={version}"
+    assert len(ok(server, "GET", old)["items"]) == 1
+
+
+def crd(group: str, *versions: str) -> dict[str, Any]:
+    """Return a CRD whose last version is the storage version."""
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"depth": {"type": "integer"}}}}
+    return {
+        "metadata": {"name": f"wells.{group}.example.com"},
+        "spec": {
+            "group": f"{group}.example.com",
+            "scope": "Namespaced",
+            "names": {"plural": "wells", "kind": "Well"},
+            "versions": [
+                {"name": name, "served": True, "storage": name == versions[-1], "schema": schema}
+                for name in versions
+            ],
+        },
+    }
+
+
+def wells(server: ApiServerProcess, group: str, *names: str) -> tuple[str, str]:
+    """Store objects in v1, then make v2 the storage version; return the paths of CRD and v2."""
+    definition = f"{CRDS}/wells.{group}.example.com"
+    path = f"/apis/{group}.example.com/%s/namespaces/default/wells"
+    ok(server, "POST", CRDS, crd(group, "v1"))
+    eventually(lambda: server.request("GET", path % "v1")[0] == 200, "the CRD is served")
+    for name in names:
+        well = {"apiVersion": f"{group}.example.com/v1", "kind": "Well", "depth": 12}
+        ok(server, "POST", path % "v1", {**well, "metadata": {"name": name}})
+    ok(server, "PATCH", definition, crd(group, "v1", "v2"))
+    eventually(lambda: server.request("GET", path % "v2")[0] == 200, "v2 is served")
+    return definition, path % "v2"
+
+
+def test_crd_versions_are_migrated_and_a_removed_one_stops_nothing(
+    server: ApiServerProcess,
+) -> None:
+    definition, path = wells(server, "gone", "put", "patched", "left", "lost")
+    before = ok(server, "GET", f"{path}/put")
+    migrated = ok(server, "PUT", f"{path}/put", before)
+    assert migrated["metadata"]["generation"] == before["metadata"]["generation"]
+    assert ok(server, "PUT", f"{path}/put", migrated) == migrated
+    ok(server, "PATCH", f"{path}/patched", {})
+    ok(server, "PATCH", f"{definition}/status", {"status": {"storedVersions": ["v2"]}})
+    ok(server, "PATCH", definition, crd("gone", "v2"))
+    for _ in range(2):
+        assert [ok(server, "GET", f"{path}/{it}")["depth"] for it in ("put", "patched")] == [12, 12]
+        for request in (("GET", f"{path}/left"), ("GET", path), ("DELETE", f"{path}/left")):
+            message = read_error(server, *request)
+            assert "/registry/gone.example.com/wells/default/left" in message
+            assert "invalid group/version: gone.example.com/v1" in message
+        since = before["metadata"]["resourceVersion"]
+        with server.watch(f"{path}?watch=1&resourceVersion={since}") as events:
+            assert next(events)[1]["code"] == 410
+        restart(server)
+
+    ok(server, "DELETE", f"{path}/lost", UNSAFE)
+    ok(server, "DELETE", definition)
+    prefix = b"/registry/gone.example.com/"
+    eventually(lambda: len(stored(server, prefix)) == 1, "the readable objects are deleted")
+    condition = ok(server, "GET", definition)["status"]["conditions"][-1]
+    assert condition["reason"] == "InstanceDeletionFailed"
+    assert "wells/default/left" in condition["message"]
+    restart(server)
+    ok(server, "PATCH", definition, crd("gone", "v1", "v2"))
+    eventually(lambda: server.request("GET", definition)[0] == 404, "the CRD is deleted")
+    assert stored(server, prefix) == {}
+
+
+def test_an_object_whose_conversion_fails_can_be_deleted(kube: ApiServerProcess) -> None:
+    definition, path = wells(kube, "hooked", "old")
+    service = {"namespace": "default", "name": "absent"}
+    webhook = {"conversionReviewVersions": ["v1"], "clientConfig": {"service": service}}
+    ok(
+        kube,
+        "PATCH",
+        definition,
+        {"spec": {"conversion": {"strategy": "Webhook", "webhook": webhook}}},
+    )
+    key = "/registry/hooked.example.com/wells/default/old"
+    status, answer = kube.request("GET", path)
+    assert (status, answer["details"]["causes"][0]["field"]) == (500, key)
+    assert key in kube.log("apiserver")
+    counter = 'apiserver_storage_decode_errors_total{group="hooked.example.com",resource="wells"}'
+    assert f"{counter} 1.0" in ok(kube, "GET", "/metrics")
+    assert kube.request("DELETE", f"{path}/old")[0] == 500
+    ok(kube, "DELETE", f"{path}/old", UNSAFE)
+    assert ok(kube, "GET", path)["items"] == []
