@@ -26,7 +26,7 @@ def skipped_on_error(what: str) -> Iterator[None]:
         raise
     except ApiError as error:
         get_logger("housekeeping").warning("skipped", what=what, why=error.message)
-    except Exception:
+    except Exception:  # boundary: a damaged object must not stop the server
         get_logger("housekeeping").exception("skipped", what=what)
 
 
@@ -35,7 +35,7 @@ async def restarted_on_error(what: str, run: Callable[[], Awaitable[None]]) -> N
     while True:
         try:
             return await run()
-        except Exception:
+        except Exception:  # boundary: a damaged object must not stop the server
             get_logger(what).exception("failed; starting again", after_s=RESTART_S)
         await asyncio.sleep(RESTART_S)
 
