@@ -15,6 +15,16 @@ BACKOFF_MAX_S = 5.0
 STABLE_AFTER_S = 10.0
 """A process that ran for so long is started again without delay."""
 
+CHECK_INTERVAL_S = 1.0
+"""Between two liveness checks. Limits count checks, not seconds, so that neither a suspended
+machine nor a frozen supervisor makes services look hung."""
+UNRESPONSIVE_CHECKS = 3
+"""Without a heartbeat for so long, a ready process is shown as unresponsive."""
+HUNG_IDLE_CHECKS = 5
+"""A process that sends no heartbeat and does no work for so long is frozen or deadlocked."""
+HUNG_BUSY_CHECKS = 120
+"""The same for one that uses the CPU or the disk, as when it loads gigabytes."""
+
 START_ORDER = ("store-", "apiserver", "node-", "simulated", "proxy", "controller", "scheduler")
 """By name: those with the longest way to being ready first."""
 
@@ -43,18 +53,55 @@ class Child:
     """When a waiting one is started."""
     is_leaving: bool = False
     """Whether it has been told to end, and is not to come back."""
+    silent_checks: int = 0
+    """Liveness checks since its last heartbeat."""
+    idle_checks: int = 0
+    """How many of the latest of these found it doing nothing."""
+    is_paused: bool = False
+    """Whether a user or a debugger holds it on purpose."""
+
+    @property
+    def shown_state(self) -> str:
+        """Its state for users: also `paused` or `unresponsive`."""
+        if self.is_paused:
+            return "paused"
+        is_silent = self.state == "ready" and self.silent_checks > UNRESPONSIVE_CHECKS
+        return "unresponsive" if is_silent else self.state
+
+    @property
+    def is_hung(self) -> bool:
+        """Whether it must be killed and restarted."""
+        return self.idle_checks >= HUNG_IDLE_CHECKS or self.silent_checks >= HUNG_BUSY_CHECKS
+
+    def heartbeat(self) -> None:
+        """Note that its event loop runs."""
+        self.silent_checks, self.idle_checks, self.is_paused = 0, 0, False
+
+    def check(self, *, is_busy: bool, is_paused: bool) -> None:
+        """Count one liveness check."""
+        self.is_paused = is_paused
+        self.silent_checks = 0 if is_paused else self.silent_checks + 1
+        self.idle_checks = 0 if is_busy or self.silent_checks <= 1 else self.idle_checks + 1
 
     def start(self, pid: int, now_s: float) -> None:
         """Note that it runs."""
         self.state, self.pid, self.started_s = "starting", pid, now_s
 
-    def end(self, detail: str, now_s: float) -> None:
-        """Note that it ended by itself, and decide when it is started again."""
+    def end(self, detail: str, now_s: float, *, was_killed: bool = False) -> None:
+        """Note that it ended, and decide when it is started again.
+
+        One that crashes backs off. One that was killed would work if started, so it is not kept
+        waiting, however often that happens.
+        """
         self.pid = 0
         self.restarts += 1
         self.detail = detail
-        if now_s - self.started_s > STABLE_AFTER_S:
+        self.heartbeat()
+        ran_s = now_s - self.started_s
+        if ran_s > STABLE_AFTER_S:
             self.delay_s = 0.0
+        elif was_killed:
+            self.delay_s = max(0.0, BACKOFF_FIRST_S - ran_s)
         else:
             self.delay_s = min(max(BACKOFF_FIRST_S, self.delay_s * 2), BACKOFF_MAX_S)
         self.state, self.due_s = "waiting", now_s + self.delay_s
@@ -99,7 +146,7 @@ class Processes:
             "processes": [
                 {
                     "name": child.plan.name,
-                    "state": child.state,
+                    "state": child.shown_state,
                     "pid": child.pid,
                     "restarts": child.restarts,
                     "detail": child.detail,

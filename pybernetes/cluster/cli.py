@@ -14,7 +14,7 @@ import orjson
 from pybernetes import __version__
 from pybernetes.machinery.errors import ApiError
 
-from . import control, leftovers, places
+from . import control, leftovers, places, plan, status
 from .spec import CLUSTERS, CONTAINERD, ClusterError, ClusterSpec, load
 from .up import bring_up, prepare, stop, supervise
 
@@ -31,9 +31,18 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = _parser().parse_args(given or ["--help"])
     try:
         command: Callable[[argparse.Namespace], int] = arguments.command
-        return command(arguments)
+        code = command(arguments)
+        sys.stdout.flush()
+        return code
     except ClusterError as error:
         print(f"pybernetes: {error}", file=sys.stderr)
+        return 1
+    except BrokenPipeError:  # as in `pybernetes list | head -1`
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return 1
+    except OSError as error:  # a full disk, another user's directory, too many processes
+        where = error.filename or (_directory(arguments) if "data_dir" in arguments else "")
+        print(f"pybernetes: {where}: {error.strerror or error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         print("pybernetes: interrupted", file=sys.stderr)
@@ -72,17 +81,19 @@ def _parser() -> argparse.ArgumentParser:
     )
     loading.add_argument("--as", dest="tag", default="", help="its name, if the archive has none")
     of_one("images", _images, "Show the images that nodes without Docker have.")
-    status = of_one("status", _status, "Show the processes of a cluster.")
+    showing = of_one("status", _status, "Show the processes of a cluster.")
     why = of_one("why", _why, "Say why a pod is on its node, or on none.")
     why.add_argument("pod", metavar="pod/NAME")
     why.add_argument("-n", "--namespace", default="default")
     why.add_argument("--node", default="", help="say only what there is about this one")
+    _add_chaos(of_one("chaos", _chaos, "Kill and freeze a cluster's processes; report the impact."))
     listing = command("list", _list, "Show all clusters.")
-    for sub in (status, listing):
+    for sub in (showing, listing):
         sub.add_argument("--json", action="store_true", help="for programs")
     of_one("kubeconfig", _kubeconfig, "Print the administrator's kubeconfig.")
     of_one("token", _token, "Print a kubeconfig with which another node joins within a day.")
-    of_one("env", _env, 'Print the environment in which test suites find it: eval "$(…)".')
+    env = of_one("env", _env, 'Print the environment in which test suites find it: eval "$(…)".')
+    env.add_argument("--store", action="store_true", help="for etcdctl and backups instead")
     of_one("supervise", _supervise, "Run a cluster in the foreground; `up` does it for you.")
     return parser
 
@@ -127,6 +138,16 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
     up.add_argument("--owner", type=int, help="pid of a process with which the cluster ends")
 
 
+def _add_chaos(chaos: argparse.ArgumentParser) -> None:
+    chaos.add_argument("--seed", type=int, help="selects the schedule of faults (default: random)")
+    chaos.add_argument("--seconds", type=float, default=60, help="duration (default 60)")
+    chaos.add_argument(
+        "--faults", default="kill,freeze", help="any of kill, freeze, disk (default kill,freeze)"
+    )
+    chaos.add_argument("--targets", default="", help="processes, as proxy,node-1 (default: all)")
+    chaos.add_argument("--url", default="", help="of your application: failed GETs are counted")
+
+
 def _whole_path(text: str) -> str:
     """Return where a file is, whoever looks from where; empty for none."""
     return text and str(Path(text).expanduser().resolve())
@@ -148,7 +169,7 @@ def _existing(arguments: argparse.Namespace) -> ClusterSpec:
 
 def _running(arguments: argparse.Namespace) -> ClusterSpec:
     spec = _existing(arguments)
-    if leftovers.locked_by(spec.run) is None:
+    if leftovers.locked_by(spec.run) is None and not leftovers.living(spec.run):
         raise ClusterError(f"{spec.data_dir}: this cluster is down; `pybernetes up` brings it up")
     return spec
 
@@ -224,17 +245,24 @@ def _images(arguments: argparse.Namespace) -> int:
 
 def _status(arguments: argparse.Namespace) -> int:
     spec = _existing(arguments)
-    if leftovers.locked_by(spec.run) is None:
+    found = status.observe(spec)
+    if found is None:
         print("The cluster is down.")
         return 1
-    status = next(control.statuses(spec, 5.0))
     if arguments.json:
-        print(orjson.dumps(status).decode())
+        print(orjson.dumps(found).decode())
         return 0
-    print(f"{'PROCESS':<14}{'STATE':<10}{'PID':<9}RESTARTS")
-    for each in status["processes"]:
-        print(f"{each['name']:<14}{each['state']:<10}{each['pid'] or '-':<9}{each['restarts']}")
-    return 0 if not control.unready(spec, status) else 1
+    print(status.format_status(found))
+    return 0 if not control.unready(spec, found) else 1
+
+
+def _chaos(arguments: argparse.Namespace) -> int:
+    from .chaos.command import run
+
+    seed = int.from_bytes(os.urandom(2)) if arguments.seed is None else arguments.seed
+    kinds = arguments.faults.split(",")
+    targets = arguments.targets.split(",") if arguments.targets else []
+    return run(_running(arguments), seed, arguments.seconds, kinds, targets, arguments.url)
 
 
 def _why(arguments: argparse.Namespace) -> int:
@@ -251,7 +279,7 @@ def _list(arguments: argparse.Namespace) -> int:
     rows = [
         {
             "name": found.name,
-            "state": "up" if found.supervisor else "down" if found.spec else "damaged",
+            "state": found.state,
             "nodes": found.spec.nodes if found.spec else 0,
             "simulated_nodes": found.spec.simulated_nodes if found.spec else None,
             "api": f"{found.spec.api_address}:{found.spec.api_port}" if found.spec else "",
@@ -262,11 +290,11 @@ def _list(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print(orjson.dumps(rows).decode())
         return 0
-    print(f"{'NAME':<14}{'STATE':<9}{'NODES':<7}{'API':<17}DATA DIRECTORY")
+    print(f"{'NAME':<14}{'STATE':<14}{'NODES':<7}{'API':<17}DATA DIRECTORY")
     for row in rows:
         nodes = "+".join(str(each) for each in (row["nodes"], row["simulated_nodes"]) if each)
         print(
-            f"{row['name'] or '-':<14}{row['state']:<9}{nodes or 0:<7}{row['api'] or '-':<17}"
+            f"{row['name'] or '-':<14}{row['state']:<14}{nodes or 0:<7}{row['api'] or '-':<17}"
             f"{row['data_dir']}"
         )
     return 0
@@ -296,8 +324,9 @@ def _token(arguments: argparse.Namespace) -> int:
 def _env(arguments: argparse.Namespace) -> int:
     """Print what kubectl, client libraries and controller-runtime's envtest read."""
     spec = _existing(arguments)
-    print(f"export KUBECONFIG={shlex.quote(str(spec.kubeconfig))}")
-    print("export USE_EXISTING_CLUSTER=true")
+    variables = {"KUBECONFIG": str(spec.kubeconfig), "USE_EXISTING_CLUSTER": "true"}
+    for name, value in (plan.store_environment(spec) if arguments.store else variables).items():
+        print(f"export {name}={shlex.quote(value)}")
     return 0
 
 

@@ -29,7 +29,13 @@ def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
     deadline_s = time.monotonic() + timeout_s
     waiting_for = "the supervisor"
     with socket.socket(socket.AF_UNIX) as control:
-        control.connect(spec.control_address)
+        control.settimeout(timeout_s)
+        try:
+            control.connect(spec.control_address)
+        except OSError as error:  # it has just exited, or runs in another network namespace
+            raise ClusterError(
+                f"{spec.data_dir}: cannot reach the supervisor: {error.strerror or error}"
+            ) from error
         buffer = b""
         while True:
             control.settimeout(max(0.01, deadline_s - time.monotonic()))

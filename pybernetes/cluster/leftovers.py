@@ -10,6 +10,7 @@ import signal
 import time
 from collections.abc import Iterable
 from contextlib import suppress
+from itertools import product
 from pathlib import Path
 
 from pybernetes.component.pids import pidfd_open, start_time, told
@@ -18,6 +19,10 @@ from .spec import ClusterError
 
 SUPERVISE = "pybernetes supervise --data-dir "
 """How a supervisor's command line begins; its directory follows."""
+
+LINE_BYTES = 32
+"""Every pid file has this size."""
+KILL_TIMEOUT_S = 60.0
 
 _held: list[int] = []
 """Lock descriptors of this process; they must live as long as it."""
@@ -35,9 +40,13 @@ def lock(run: Path) -> None:
             if locked_by(run) is not None:  # or it was somebody who only looked, for a moment
                 os.close(descriptor)
                 raise ClusterError(f"{run.parent}: this cluster is up already") from error
-    os.ftruncate(descriptor, 0)
-    os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
+    _overwrite(descriptor, str(os.getpid()))
     _held.append(descriptor)
+
+
+def _overwrite(descriptor: int, line: str) -> None:
+    """Replace a file's line in place, which needs no free space."""
+    os.pwrite(descriptor, f"{line:<{LINE_BYTES - 1}}\n".encode(), 0)
 
 
 def let_go() -> None:
@@ -56,45 +65,65 @@ def locked_by(run: Path) -> int | None:
     try:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
-        return int(os.pread(descriptor, 32, 0) or b"0")
+        return int(os.pread(descriptor, LINE_BYTES, 0) or b"0")
     finally:
         os.close(descriptor)
     return None
 
 
 def remember(run: Path, name: str, pid: int) -> None:
-    """Note that `pid` is the process `name`."""
+    """Note that `pid` is the process `name`. Raises OSError."""
     started = start_time(pid)
     if started is not None:
-        (run / f"{name}.pid").write_text(f"{pid} {started}\n")
+        descriptor = os.open(run / f"{name}.pid", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        try:
+            _overwrite(descriptor, f"{pid} {started}")
+        finally:
+            os.close(descriptor)
 
 
 def forget(run: Path, name: str) -> None:
-    """Note that the process `name` is gone."""
+    """Note that the process `name` is gone for good."""
     (run / f"{name}.pid").unlink(missing_ok=True)
+
+
+def pid_of(run: Path, name: str) -> int | None:
+    """Return the pid of the process `name`; None if it does not run."""
+    try:
+        pid, _, started = (run / f"{name}.pid").read_text().strip().partition(" ")
+    except FileNotFoundError:
+        return None
+    return int(pid) if pid.isdigit() and start_time(int(pid)) == started else None
 
 
 def living(run: Path) -> dict[str, int]:
     """Return the remembered processes that still run, by name."""
-    found = {}
-    for file in sorted(run.glob("*.pid")):
-        pid, _, started = file.read_text().strip().partition(" ")
-        if pid and start_time(int(pid)) == started:
-            found[file.stem] = int(pid)
-    return found
+    found = {file.stem: pid_of(run, file.stem) for file in sorted(run.glob("*.pid"))}
+    return {name: pid for name, pid in found.items() if pid is not None}
+
+
+def end(pids: Iterable[int], grace_s: float) -> None:
+    """End processes, frozen ones too: SIGTERM, and SIGKILL after `grace_s`, or at once for 0."""
+    left = set(pids)
+    steps = [((signal.SIGTERM, signal.SIGCONT), grace_s)] if grace_s else []
+    for numbers, wait_s in (*steps, ((signal.SIGKILL,), KILL_TIMEOUT_S)):
+        for pid, number in product(left, numbers):
+            with suppress(ProcessLookupError):
+                os.kill(pid, number)
+        until_s = time.monotonic() + wait_s
+        left = {pid for pid in left if not wait_gone(pid, max(0.0, until_s - time.monotonic()))}
 
 
 def end_all(run: Path, grace_s: float) -> None:
-    """End every process that a killed supervisor left behind: SIGTERM, then SIGKILL."""
-    left = set(living(run).values())
-    for number in (signal.SIGTERM, signal.SIGKILL):
-        for pid in left:
-            with suppress(ProcessLookupError):
-                os.kill(pid, number)
-        until_s = time.monotonic() + grace_s
-        left = {pid for pid in left if not wait_gone(pid, max(0.0, until_s - time.monotonic()))}
+    """End and forget every process that a killed supervisor left behind."""
+    end(living(run).values(), grace_s)
     for file in run.glob("*.pid"):
         file.unlink()
+
+
+def pause_marker(run: Path, name: str) -> Path:
+    """Return the file that tells the supervisor not to restart a frozen process."""
+    return run / f"{name}.paused"
 
 
 def supervised() -> set[Path]:

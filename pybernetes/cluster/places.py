@@ -28,6 +28,15 @@ class Found:
     supervisor: int | None
     """The pid of the process that runs it; None: it is down."""
 
+    @property
+    def state(self) -> str:
+        """`up`, `unsupervised` (services run, their supervisor is dead), `down` or `damaged`."""
+        if self.supervisor:
+            return "up"
+        if leftovers.living(self.directory / "run"):
+            return "unsupervised"
+        return "down" if self.spec else "damaged"
+
 
 def home() -> Path:
     """Return the home directory: $PYBERNETES_DATA_DIR or ~/.pybernetes."""

@@ -181,17 +181,34 @@ def _tls(pki: Path, certificate: str, prefix: str = "tls") -> tuple[str, ...]:
     )
 
 
+def store_environment(spec: ClusterSpec) -> dict[str, str]:
+    """Return the variables with which etcdctl and `pybernetes-store snapshot` reach the store."""
+    pki = spec.pki / STORE_AUTHORITY
+    return {
+        "ETCDCTL_ENDPOINTS": _store_endpoints(spec),
+        "ETCDCTL_CACERT": str(pki / "ca.crt"),
+        "ETCDCTL_CERT": str(pki / f"{STORE_PROBE}.crt"),
+        "ETCDCTL_KEY": str(pki / f"{STORE_PROBE}.key"),
+        "STORE_MEMBERS": _members(spec),
+    }
+
+
+def _store_endpoints(spec: ClusterSpec) -> str:
+    return ",".join(_address(spec, f"store-{i}") for i in _count(spec.stores))
+
+
+def _members(spec: ClusterSpec) -> str:
+    return ",".join(f"store-{i}={_address(spec, f'store-{i}-peer')}" for i in _count(spec.stores))
+
+
 def _stores(spec: ClusterSpec) -> Iterator[Process]:
-    members = ",".join(
-        f"store-{i}={_address(spec, f'store-{i}-peer')}" for i in _count(spec.stores)
-    )
     for i in _count(spec.stores):
         name = f"store-{i}"
         flags = (
             f"--name={name}",
             f"--listen={_address(spec, name)}",
             f"--peer-listen={_address(spec, name + '-peer')}",
-            f"--initial-cluster={members}",
+            f"--initial-cluster={_members(spec)}",
             f"--data-dir={spec.data_dir / name}",
             *_tls(spec.pki / STORE_AUTHORITY, name),
         )
@@ -199,12 +216,11 @@ def _stores(spec: ClusterSpec) -> Iterator[Process]:
 
 
 def _apiserver(spec: ClusterSpec) -> Process:
-    stores = ",".join(_address(spec, f"store-{i}") for i in _count(spec.stores))
     components = ",".join(f"{name}={_address(spec, each)}" for name, each in COMPONENTS.items())
     flags = (
         f"--listen={spec.api_address}:{spec.api_port}",
         f"--grpc-listen={_address(spec, 'apiserver-grpc')}",
-        f"--etcd-servers={stores}",
+        f"--etcd-servers={_store_endpoints(spec)}",
         f"--service-cidr={spec.service_cidr}",
         f"--advertise-address={spec.api_address}",
         f"--advertise-port={spec.api_port}",

@@ -5,6 +5,7 @@ import ipaddress
 import shutil
 import socket
 import sys
+from collections.abc import Collection
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError
@@ -25,12 +26,12 @@ def is_privileged() -> bool:
     return False
 
 
-def check(spec: ClusterSpec) -> None:
-    """Raise ClusterError with every problem found."""
+def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
+    """Raise ClusterError with every problem found. Those `listening` hold their own ports."""
     problems = [
         *_programs(),
         *_directory(spec),
-        *_ports(spec),
+        *_ports(spec, listening),
         *_networks(spec),
         *_simulated(spec),
     ]
@@ -58,11 +59,11 @@ def _directory(spec: ClusterSpec) -> list[str]:
     return []
 
 
-def _ports(spec: ClusterSpec) -> list[str]:
+def _ports(spec: ClusterSpec, listening: Collection[str]) -> list[str]:
     problems = []
     wanted = {"--api-port": spec.api_port, **spec.ports}
     for name, port in wanted.items():
-        if name.startswith("node-"):
+        if name.startswith("node-") or name in listening:
             continue
         address = spec.api_address if name == "--api-port" else LOOPBACK
         with socket.socket() as probe:

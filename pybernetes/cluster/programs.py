@@ -2,14 +2,18 @@
 
 import gc
 import importlib
+import io
 import os
 import signal
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 from types import ModuleType
+from typing import Any
 
 from pybernetes.component.process_title import set_process_title
+
+from .log_file import LogFile, last_line
 
 MODULES = {
     f"pybernetes-{service}": f"pybernetes.services.{service}.__main__"
@@ -38,21 +42,19 @@ def run(name: str, program: str, flags: Sequence[str], directory: Path, log: Pat
 
 
 def write_to(log: Path) -> None:
-    """Read from nowhere, write to a log."""
-    output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
-    nowhere = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
-    for target, source in ((0, nowhere), (1, output), (2, output)):
-        os.dup2(source, target)
-    os.close(output)
+    """Read standard input from /dev/null; write standard output and error to a log."""
+    nowhere = os.open(os.devnull, os.O_RDWR | os.O_CLOEXEC)
+    for standard in (0, 1, 2):
+        os.dup2(nowhere, standard)
     os.close(nowhere)
+    file: Any = LogFile(log)
+    sys.stdout = sys.stderr = io.TextIOWrapper(
+        file, encoding="utf-8", errors="backslashreplace", line_buffering=True
+    )
 
 
 def last_words(log: Path, code: int) -> str:
     """Return why a process ended: its exit code or signal, and the last line it wrote."""
     how = f"killed by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
-    if code <= 0:
-        return how
-    with log.open("rb") as file:
-        file.seek(max(0, os.fstat(file.fileno()).st_size - 4096))
-        lines = file.read().decode(errors="replace").strip().splitlines()
-    return f"{how}: {lines[-1]}" if lines else how
+    line = last_line(log) if code > 0 else ""
+    return f"{how}: {line}" if line else how

@@ -5,10 +5,12 @@ is a plain loop over `poll`: no event loop, no thread, no TLS, nothing that woul
 fork. The services' listening sockets are made here and stay open here, so no client of a service
 that is started again is refused; services say through a pipe how they are (`activation`).
 
-Crash-only: a supervisor that was killed leaves its processes behind; the next one ends them first.
+A service that sends no heartbeat through that pipe is killed and restarted. Nothing here needs free
+disk space.
+
+Crash-only: a supervisor that was killed leaves its processes behind; the next one replaces them.
 Everybody who connects to the control socket gets a status line (JSON) now and at every change.
-SIGUSR1 means: look again into cluster.json, nodes may have come or gone. After an upgrade of the
-package a process that is started again runs the old code until the next `up`.
+SIGUSR1 means: read cluster.json again, nodes may have been added or removed.
 """
 
 import gc
@@ -22,12 +24,12 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from pybernetes.component import unused_memory
-from pybernetes.component.pids import pidfd_open
+from pybernetes.component.pids import pidfd_open, thread_states
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 
-from . import cleaning, forks, leftovers, programs, shared
-from .children import Child, Processes
+from . import cleaning, forks, launch, leftovers, programs, shared, store_data
+from .children import CHECK_INTERVAL_S, Child, Processes
 from .listeners import Listeners
 from .plan import processes
 from .spec import ClusterError, ClusterSpec, load
@@ -36,6 +38,7 @@ STOP_GRACE_S = 8.0
 """Between SIGTERM and SIGKILL; longer than a service's own drain."""
 CLOSED_FROM_S = 0.5
 """Clients of a process that is away for longer are refused, and try another, instead of waiting."""
+PIPE_BYTES = 65_536
 STATES = {activation.SERVING: "ready", activation.NOT_SERVING: "starting"}
 
 
@@ -55,6 +58,7 @@ class Supervisor:
         self._told = b""
         self._must_end = False
         self._must_resize = False
+        self._check_due_s = 0.0
 
     def run(self, before_first: Callable[[], None], owner: int | None = None) -> None:
         """Start everything, keep it running until SIGTERM or `owner`'s end, end everything.
@@ -82,23 +86,34 @@ class Supervisor:
                 self._must_resize = False
                 self._resize()
             else:
-                self._turn(None)
+                self._turn(CHECK_INTERVAL_S)
         self._stop_all()
 
     # --- the loop ---
 
-    def _turn(self, wait_s: float | None) -> None:
+    def _turn(self, wait_s: float) -> None:
         """Wait for something to happen, and see to it."""
-        due_s = self._processes.next_due_s()
-        if due_s is not None:
-            in_s = max(0.0, due_s - time.monotonic())
-            wait_s = in_s if wait_s is None else min(wait_s, in_s)
+        due_s = min(self._check_due_s, self._processes.next_due_s() or self._check_due_s)
+        wait_s = min(wait_s, max(0.0, due_s - time.monotonic()))
         for key, _ in self._selector.select(wait_s):
             if key.fd in self._selector.get_map():  # not closed in this very turn
                 key.data(key.fileobj)
         for child in self._processes.due(time.monotonic()):
             self._start(child)
+        if time.monotonic() >= self._check_due_s:
+            self._check_due_s = time.monotonic() + CHECK_INTERVAL_S
+            self._check_liveness()
         self._publish()
+
+    def _check_liveness(self) -> None:
+        for name, child in self._processes.children.items():
+            if not child.pid or child.is_leaving:
+                continue
+            states = thread_states(child.pid) if child.silent_checks or child.is_paused else set()
+            is_held = "T" in states and leftovers.pause_marker(self._spec.run, name).exists()
+            child.check(is_busy=bool(states & {"R", "D"}), is_paused=is_held or "t" in states)
+            if child.is_hung:
+                os.kill(child.pid, signal.SIGKILL)
 
     def _listen_to_signals(self) -> None:
         wake, notify = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
@@ -132,32 +147,45 @@ class Supervisor:
 
     def _start(self, child: Child) -> None:
         plan = child.plan
+        if previous := leftovers.pid_of(self._spec.run, plan.name):
+            leftovers.end([previous], 0)  # a proxy that outlived its supervisor
+        leftovers.pause_marker(self._spec.run, plan.name).unlink(missing_ok=True)
         try:
             sockets = self._listeners.of(plan)
         except ClusterError as error:  # somebody took a port while it was closed
             child.start(0, time.monotonic())
             self._ended(child, str(error))
             return
-        ours, theirs = os.pipe2(os.O_CLOEXEC)
+        ours, theirs = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         gc.freeze()  # forks share what is not looked at,
         _clear_type_cache()  # nor let go: it holds thousands of names
         given = Activation(sockets, lambda state: _say(theirs, state))
-        pid = forks.fork(lambda: self._become(child, given))
-        os.close(theirs)
-        os.set_blocking(ours, False)
+        try:
+            pid = forks.fork(lambda: self._become(child, given))
+        except OSError as error:  # out of memory or processes
+            os.close(ours)
+            child.start(0, time.monotonic())
+            self._ended(child, f"cannot fork: {error.strerror}")
+            return
+        finally:
+            os.close(theirs)
         self._pipes[plan.name] = ours
         self._selector.register(ours, selectors.EVENT_READ, lambda _: self._hear(child))
         ended = pidfd_open(pid)
         self._selector.register(ended, selectors.EVENT_READ, lambda _: self._reap(child, ended))
         child.start(pid, time.monotonic())
-        leftovers.remember(self._spec.run, plan.name, pid)
 
     def _become(self, child: Child, given: Activation) -> int:
         spec, plan = self._spec, child.plan
+        try:  # while this fork still shares the lock, so the next supervisor finds every process
+            leftovers.remember(spec.run, plan.name, os.getpid())
+        except OSError as error:
+            print(f"{plan.name}: cannot write its pid file: {error.strerror}")
         self._let_go(plan.name)
         activation.activate(given)
         log = spec.logs / f"{plan.name}.log"
-        return programs.run(plan.name, plan.program, plan.flags, spec.data_dir, log)
+        flags = store_data.flags(spec, plan)
+        return programs.run(plan.name, plan.program, flags, spec.data_dir, log)
 
     def _let_go(self, name: str) -> None:
         """Close in a fork all that is the supervisor's own, or another service's."""
@@ -173,10 +201,13 @@ class Supervisor:
     def _hear(self, child: Child) -> None:
         """Learn how a service is."""
         pipe = self._pipes[child.plan.name]
-        states = os.read(pipe, 4096).decode().split()
+        states = os.read(pipe, PIPE_BYTES).decode().split()
         if not states:
             self._close(pipe)
         for state in states:
+            child.heartbeat()
+            if state == activation.SERVING:
+                store_data.note_ready(self._spec, child.plan.name)
             if state in STATES:
                 child.state = STATES[state]
             elif state == activation.NODE_READY:
@@ -192,19 +223,22 @@ class Supervisor:
         pipe = self._pipes.pop(name)
         if pipe in self._selector.get_map():
             self._close(pipe)
-        leftovers.forget(self._spec.run, name)
         self._processes.nodes_ready.discard(name)
         if child.is_leaving or self._processes.stopping:
-            child.pid, child.state = 0, "stopped"
+            leftovers.forget(self._spec.run, name)
+            child.pid, child.state, child.is_paused = 0, "stopped", False
             return
-        log = self._spec.logs / f"{name}.log"
-        self._ended(child, programs.last_words(log, os.waitstatus_to_exitcode(status)))
+        code = os.waitstatus_to_exitcode(status)
+        why = programs.last_words(self._spec.logs / f"{name}.log", code)
+        if child.is_hung:
+            why = "hung: killed by the supervisor"
+        self._ended(child, why, was_killed=code == -signal.SIGKILL)
 
-    def _ended(self, child: Child, why: str) -> None:
-        child.end(why, time.monotonic())
+    def _ended(self, child: Child, why: str, *, was_killed: bool = False) -> None:
+        child.end(why, time.monotonic(), was_killed=was_killed)
         if child.delay_s >= CLOSED_FROM_S:
             self._listeners.close(child.plan.name)
-        print(f"{child.plan.name}: {why}; again in {child.delay_s} s", flush=True)
+        print(f"{child.plan.name}: {why}; restart in {child.delay_s:.1f} s", flush=True)
 
     def _close(self, descriptor: int) -> None:
         self._selector.unregister(descriptor)
@@ -238,6 +272,7 @@ class Supervisor:
         for group in self._processes.to_stop():
             self._stop(group)
         cleaning.clean(self._spec, lambda: self._let_go(""))
+        launch.forget(self._spec)
 
     def _stop(self, group: Sequence[Child]) -> None:
         """End some processes, and look after the others meanwhile."""
@@ -248,6 +283,7 @@ class Supervisor:
             running = [child for child in group if child.pid]
             for child in running:
                 os.kill(child.pid, number)
+                os.kill(child.pid, signal.SIGCONT)
             until_s = time.monotonic() + grace_s
             while any(child.pid for child in running) and time.monotonic() < until_s:
                 self._turn(max(0.0, until_s - time.monotonic()))
@@ -281,7 +317,7 @@ class Supervisor:
 
 
 def _say(pipe: int, state: str) -> None:
-    with suppress(BrokenPipeError):  # the supervisor is gone, and its successor will not ask
+    with suppress(BrokenPipeError, BlockingIOError):  # the supervisor is dead, or frozen for hours
         os.write(pipe, state.encode() + b"\n")
 
 

@@ -1,7 +1,6 @@
 """`pybernetes up`: becomes two, of which one waits, and the other is the cluster's supervisor."""
 
 import os
-import signal
 import socket
 import sys
 import time
@@ -17,6 +16,7 @@ from . import (
     cleaning,
     control,
     forks,
+    launch,
     leftovers,
     networks,
     places,
@@ -24,10 +24,14 @@ from . import (
     preflight,
     programs,
     resizing,
+    store_data,
 )
+from .log_file import last_line
 from .spec import CHANGEABLE, ClusterError, ClusterSpec, load, reconcile, save, validate
 
 STOP_TIMEOUT_S = 60
+TAKEOVER_GRACE_S = 2.0
+"""How long the services of a previous supervisor may drain."""
 ATTEMPTS_MAX = 3
 """A process that ends so often before it is ready makes `up` give up."""
 
@@ -48,19 +52,41 @@ def bring_up(
     saved = load(directory)
     spec = _wanted(directory, name, given, saved)
     supervisor = leftovers.locked_by(spec.run)
-    if supervisor is None:
-        spec, held = prepare(spec, saved, given)
-        supervisor = _fork(spec, held, owner)
-    elif saved is not None:
-        _refuse_too_late(spec, saved)
-        running = control.nodes(spec, timeout_s)
-        if spec.nodes != running:
-            spec = resizing.resize(spec, running, supervisor)
-            _wait_ready(spec, supervisor, timeout_s, started_s)
-            resizing.remove_nodes(spec, range(spec.nodes + 1, running + 1))
-            return spec
-    _wait_ready(spec, supervisor, timeout_s, started_s)
+    previous = launch.read(spec, supervisor)
+    if supervisor is None or saved is None:
+        was_down = not leftovers.living(spec.run)
+        spec, supervisor = _start(spec, saved, given, previous, owner)
+        _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
+        return spec
+    _refuse_too_late(spec, saved)
+    launch.refuse_other_settings(previous, os.environ)
+    store_data.check(spec)
+    if previous.code != launch.code_version():
+        print("The package has changed: restarting the services. Pods keep running.", flush=True)
+        leftovers.end([supervisor], 0)  # on SIGTERM it would stop the pods
+        saved, supervisor = _start(saved, saved, {}, previous, None)
+        spec = replace(spec, ports=saved.ports)
+    running = control.nodes(spec, timeout_s)
+    if spec.nodes != running:
+        spec = resizing.resize(spec, running, supervisor)
+    _wait_ready(spec, timeout_s, started_s)
+    resizing.remove_nodes(spec, range(spec.nodes + 1, running + 1))
     return spec
+
+
+def _start(
+    spec: ClusterSpec,
+    saved: ClusterSpec | None,
+    given: Mapping[str, Any],
+    previous: launch.Launch,
+    owner: int | None,
+) -> tuple[ClusterSpec, int]:
+    """Start a supervisor, with the settings of a previous one; return the cluster and its pid."""
+    for name, value in previous.settings.items():
+        os.environ.setdefault(name, value)
+    owner = previous.living_owner if owner is None else owner
+    spec, held = prepare(spec, saved, given, owner)
+    return spec, _fork(spec, held, owner)
 
 
 def _refuse_too_late(spec: ClusterSpec, saved: ClusterSpec) -> None:
@@ -85,13 +111,19 @@ def _wanted(
 
 
 def prepare(
-    spec: ClusterSpec, saved: ClusterSpec | None, given: Mapping[str, Any]
+    spec: ClusterSpec,
+    saved: ClusterSpec | None,
+    given: Mapping[str, Any],
+    owner: int | None = None,
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Make way for a cluster, and decide its addresses and ports: they are kept in cluster.json.
 
     Returns it with what reserves its networks and its port. Raises ClusterError.
     """
-    leftovers.end_all(spec.run, STOP_TIMEOUT_S)  # of a supervisor that was killed
+    is_new = saved is None or not spec.pki.exists()
+    if not is_new:
+        store_data.check(spec)
+    listening = _take_over(spec)
     if saved is None:
         others = [each.spec for each in places.find() if each.spec is not None]
         kept = [cidr for other in others for cidr in (other.pod_cidr, other.service_cidr)]
@@ -103,12 +135,30 @@ def prepare(
         held.append(claimed)
     elif saved is None and "api_port" not in given:
         spec = replace(spec, api_port=ports.free_port())
-    spec = replace(spec, ports=ports.choose(spec))
-    preflight.check(spec)
-    save(spec)
+    spec = replace(spec, ports=ports.choose(spec, listening))
+    preflight.check(spec, listening)
+    spec.data_dir.chmod(0o700)  # it may have been made by hand
+    if spec != saved:
+        save(spec)
+    if is_new:
+        store_data.allow_first_start(spec)
     for directory in (spec.run, spec.logs, spec.pki):
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+    launch.record(spec, owner)
     return spec, held
+
+
+def _take_over(spec: ClusterSpec) -> list[str]:
+    """End the services of a previous supervisor, not the pods; return the names of those left.
+
+    The proxy forwards traffic until its successor starts.
+    """
+    living = leftovers.living(spec.run)
+    agents = [pid for name, pid in living.items() if name.startswith("node-")]
+    leftovers.end(agents, 0)  # on SIGTERM they may be configured to stop their pods
+    others = [pid for name, pid in leftovers.living(spec.run).items() if name != "proxy"]
+    leftovers.end(others, TAKEOVER_GRACE_S)
+    return list(leftovers.living(spec.run))
 
 
 def _fork(spec: ClusterSpec, held: list[socket.socket], owner: int | None) -> int:
@@ -144,8 +194,16 @@ def supervise(spec: ClusterSpec, held: list[socket.socket], owner: int | None = 
     return 0
 
 
-def _wait_ready(spec: ClusterSpec, supervisor: int, timeout_s: float, started_s: float) -> None:
+def _wait_ready(
+    spec: ClusterSpec, timeout_s: float, started_s: float, started: int | None = None
+) -> None:
+    """Wait until all is ready. Raises ClusterError.
+
+    `started` is the supervisor of a cluster that was down: a failure stops that cluster again.
+    Any other keeps running, with its pods.
+    """
     told: set[str] = set()
+    restarts_before: dict[str, int] = {}
 
     def tell(name: str, text: str) -> None:
         if name not in told:
@@ -154,35 +212,38 @@ def _wait_ready(spec: ClusterSpec, supervisor: int, timeout_s: float, started_s:
 
     for status in control.statuses(spec, timeout_s):
         for process in status["processes"]:
+            name = process["name"]
+            attempts = process["restarts"] - restarts_before.setdefault(name, process["restarts"])
             if process["state"] == "ready":
-                tell(process["name"], f"{process['name']} is ready")
-            elif process["restarts"] >= ATTEMPTS_MAX and process["name"] not in told:
-                stop(spec, supervisor)
-                raise ClusterError(
-                    f"{process['name']} does not start: {process['detail']}\n"
-                    f"Its log: {spec.logs / process['name']}.log"
-                )
+                tell(name, f"{name} is ready")
+            elif attempts >= ATTEMPTS_MAX and name not in told:
+                raise _failure(spec, process, started)
         for node in status["nodes_ready"]:
             tell(f"Node {node}", f"node {node} is Ready")
         if not control.unready(spec, status):
             return
-    raise ClusterError(_last_line(spec.logs / "supervisor.log"))
+    if started is not None:
+        launch.forget(spec)
+    log = spec.logs / "supervisor.log"
+    raise ClusterError(last_line(log).removeprefix("pybernetes: ") or "the supervisor has exited")
+
+
+def _failure(spec: ClusterSpec, process: Mapping[str, Any], started: int | None) -> ClusterError:
+    name = process["name"]
+    text = f"{name} does not start: {process['detail']}\nIts log: {spec.logs / name}.log"
+    if name in store_data.lost(spec):  # replacing it needs the other members
+        text += f"\nThe other members keep the cluster running. See {store_data.GUIDE}."
+    elif started is not None:
+        stop(spec, started)
+    return ClusterError(text)
 
 
 def stop(spec: ClusterSpec, supervisor: int | None) -> None:
     """End a cluster's processes, then what they made on this machine. Raises ClusterError."""
     if supervisor is not None:
-        os.kill(supervisor, signal.SIGTERM)
-        if leftovers.wait_gone(supervisor, STOP_TIMEOUT_S):
+        leftovers.end([supervisor], STOP_TIMEOUT_S)
+        if not any(spec.run.glob("*.pid")) and not launch.exists(spec):
             return  # it has cleaned up itself
-        os.kill(supervisor, signal.SIGKILL)
-        leftovers.wait_gone(supervisor, STOP_TIMEOUT_S)
     leftovers.end_all(spec.run, STOP_TIMEOUT_S)
     cleaning.clean(spec)
-
-
-def _last_line(log: Path) -> str:
-    lines = log.read_text(errors="replace").strip().splitlines()
-    return (
-        lines[-1].removeprefix("pybernetes: ") if lines else f"{log}: the supervisor said nothing"
-    )
+    launch.forget(spec)

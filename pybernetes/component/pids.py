@@ -35,6 +35,16 @@ def start_time(pid: int) -> str | None:
     return None if state == "Z" else rest[18]
 
 
+def thread_states(pid: int) -> set[str]:
+    """Return the states of a process's threads as in proc(5): R, S, D, T, t or Z."""
+    try:
+        threads = os.listdir(f"/proc/{pid}/task")
+    except (FileNotFoundError, ProcessLookupError):
+        return set()
+    stats = (told(pid, f"task/{thread}/stat") for thread in threads)
+    return {stat.rpartition(")")[2].split()[0] for stat in stats if stat}
+
+
 def pidfd_open(pid: int) -> int:
     """Return a descriptor that can be read once a process has ended. Raises OSError.
 

@@ -12,6 +12,7 @@ from typing import TypeVar
 import uvloop
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport import activation
 
 from . import config as configuration
 from . import logs, unused_memory
@@ -20,6 +21,8 @@ C = TypeVar("C")
 
 DRAIN_GRACE_S = 5.0
 """How long calls in flight may take once we are told to stop."""
+HEARTBEAT_S = 1.0
+"""Between two heartbeats to the supervisor, which restarts a service that sends none."""
 
 
 async def _nothing() -> None:
@@ -85,6 +88,7 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stop.set)
+        _send_heartbeats(loop)
         await serve(_sparing_the_collector(start), settings, stop)
 
     try:
@@ -96,6 +100,11 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
         return 1
     log.info("stopped")
     return 0
+
+
+def _send_heartbeats(loop: asyncio.AbstractEventLoop) -> None:
+    activation.notify(activation.ALIVE)
+    loop.call_later(HEARTBEAT_S, _send_heartbeats, loop)
 
 
 def _sparing_the_collector(start: Start[C]) -> Start[C]:

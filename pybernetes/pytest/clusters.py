@@ -2,16 +2,14 @@
 
 import asyncio
 import os
-import subprocess
-import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextlib import AsyncExitStack, ExitStack, suppress
+from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, suppress
 from itertools import count
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from pybernetes.cluster import places
+from pybernetes.cluster import faults, places
 from pybernetes.cluster.in_process import running
 from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import IMAGES, NODES_MAX, ClusterError, ClusterSpec, load
@@ -100,6 +98,36 @@ class Cluster:
         if self._components is None:
             self._components = await components_of(self.spec, self._held)
         await settle(self._components, timeout_s)
+
+    def kill(self, name: str) -> None:
+        """Kill a process, named as in `pybernetes status` or `"supervisor"`, with SIGKILL.
+
+        The supervisor restarts a service at once; `resume("supervisor")` replaces the supervisor.
+        """
+        __tracebackhide__ = True
+        faults.kill(self._of_processes("kill"), name)
+
+    def pause(self, name: str) -> AbstractContextManager[object]:
+        """Freeze a process until `resume`, or until the end of a `with` block."""
+        __tracebackhide__ = True
+        faults.pause(self._of_processes("pause"), name)
+        block = ExitStack()
+        block.callback(self.resume, name)
+        return block
+
+    def resume(self, name: str) -> None:
+        """Let a paused process continue."""
+        __tracebackhide__ = True
+        faults.resume(self._of_processes("resume"), name)
+
+    def _of_processes(self, verb: str) -> ClusterSpec:
+        __tracebackhide__ = True
+        if self.spec is None or self._life is not None:
+            raise ValueError(
+                f"{verb}: needs a cluster of separate processes on this machine: the shared one,"
+                " or pyb_factory.in_processes()"
+            )
+        return self.spec
 
     @property
     def authority(self) -> Path | None:
@@ -264,10 +292,10 @@ class Clusters:
             more.append(f"--images={images}")
             if simulated_nodes is not None:
                 more.append(f"--simulated-nodes={simulated_nodes}")
-        _pybernetes("up", where, f"--timeout={UP_TIMEOUT_S}", *more)
+        faults.run("up", where, f"--timeout={UP_TIMEOUT_S}", *more)
 
         async def end() -> None:
-            await asyncio.to_thread(_pybernetes, "down", where)
+            await asyncio.to_thread(faults.run, "down", where)
 
         spec = load(data_dir)
         assert spec is not None  # `up` has made it
@@ -305,10 +333,3 @@ def _forget(spec: ClusterSpec) -> None:
                 remove(each)
         else:
             each.unlink()
-
-
-def _pybernetes(*arguments: str) -> None:
-    command = (sys.executable, "-m", "pybernetes", *arguments)
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise ClusterError(done.stderr.strip() or f"`pybernetes {arguments[0]}` failed")

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from pybernetes.client.settle import Components, components
-from pybernetes.cluster import leftovers, plan
+from pybernetes.cluster import faults, leftovers, plan
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.dataclass import dataclass
@@ -113,7 +113,12 @@ class LocalCluster:
         return {name: memory_mib(pid) for name, pid in pids.items()}
 
     def kill(self, name: str, number: int = signal.SIGKILL) -> int:
-        """Send a signal to a process of the control plane; return its pid."""
+        """Send a signal to a process of the control plane; return its pid.
+
+        After SIGSTOP the supervisor leaves it paused.
+        """
+        if number == signal.SIGSTOP:
+            return faults.pause(self.spec, name)
         pid = int(self.processes()[name]["pid"])
         assert pid > 0, f"{name} does not run"  # 0 would be the test itself, and its shell
         os.kill(pid, number)
@@ -177,6 +182,22 @@ def run(
     words = " ".join(map(str, command))
     assert done.returncode == 0, f"{words}: exit {done.returncode}\n{done.stdout}{done.stderr}"
     return done.stdout
+
+
+def failing(*arguments: str, env: dict[str, str] | None = None) -> str:
+    """Run a command of `pybernetes` that must fail without a traceback; return its output."""
+    done = subprocess.run(
+        [PYBERNETES, *arguments],
+        capture_output=True,
+        text=True,
+        env=env,
+        timeout=COMMAND_TIMEOUT_S,
+        check=False,
+    )
+    output = done.stdout + done.stderr
+    assert done.returncode == 1, output
+    assert "Traceback" not in output, output
+    return output
 
 
 @contextmanager

@@ -20,6 +20,8 @@ NOT_SERVING = "not-serving"
 NODE_READY = "node-ready"
 """The API server knows this node as Ready."""
 NODE_NOT_READY = "node-not-ready"
+ALIVE = "alive"
+"""A heartbeat: the event loop runs."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,15 +11,16 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster import leftovers
-from pybernetes.cluster.spec import ClusterSpec, save
-from pybernetes.component.pids import told
+from pybernetes.cluster.spec import save
 from pybernetes.component.rpc_pair import VARIABLE, Pair
 from pybernetes.testing.local_cluster import (
     PYBERNETES,
     LocalCluster,
+    failing,
     run,
     running,
 )
+from pybernetes.testing.traces import interfaces, traces
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -27,40 +28,8 @@ IDLE_MIB_MAX = 170
 """It is 150 once the services have given back what only their start needed."""
 
 
-def failing(*arguments: str) -> str:
-    """Run a command that must fail; return its message."""
-    done = subprocess.run(
-        [PYBERNETES, *arguments], capture_output=True, text=True, timeout=120, check=False
-    )
-    assert done.returncode == 1, done.stdout + done.stderr
-    assert "Traceback" not in done.stderr
-    return done.stderr
-
-
 def pids_of(cluster: LocalCluster) -> dict[str, int]:
     return {name: process["pid"] for name, process in cluster.processes().items()}
-
-
-def interfaces(spec: ClusterSpec) -> set[str]:
-    ports = Path(f"/sys/class/net/{spec.bridge}/brif").glob("*")  # without root there is none
-    return {spec.bridge, *(port.name for port in ports)}
-
-
-def traces(spec: ClusterSpec, interfaces: set[str]) -> list[str]:
-    """Return what there is of a cluster on the machine, outside its directory."""
-    routes = subprocess.run(
-        ["ip", "route", "show", "table", "all"], capture_output=True, text=True, check=True
-    ).stdout.splitlines()
-    networks = [f" {cidr.removesuffix('0.0/16')}" for cidr in (spec.pod_cidr, spec.service_cidr)]
-    mounts = Path("/proc/self/mounts").read_text().splitlines()
-    directory = str(spec.data_dir)
-    pids = [int(each.name) for each in Path("/proc").glob("[0-9]*")]
-    return [
-        *(interfaces & set(os.listdir("/sys/class/net"))),
-        *(route for route in routes if any(each in f" {route}" for each in networks)),
-        *(mount for mount in mounts if directory in mount),
-        *(words for pid in pids if directory in (words := told(pid, "cmdline") or "")),
-    ]
 
 
 @pytest.mark.needs("ip")

@@ -9,7 +9,7 @@ from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
 
 from ..config import Config
-from ..core.node.settings import Settings, settings_of
+from ..core.node.settings import Seconds, Settings, settings_of
 
 LOCAL: Final = Settings(
     eviction_hard={
@@ -18,9 +18,11 @@ LOCAL: Final = Settings(
         "imagefs.available": "1Gi",
         "nodefs.inodesFree": "1%",
     },
+    eviction_pressure_transition_period=Seconds(5),
     image_gc_high=100,
 )
-"""Differs: a kubelet keeps 15 % of a disk free, which people's own machines often have not."""
+"""Differs: a kubelet keeps 15 % of a disk free, which people's own machines often have not. It also
+takes no pod for five minutes after a shortage, which is an outage where all nodes share a disk."""
 
 log = get_logger("settings")
 

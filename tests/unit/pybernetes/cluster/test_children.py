@@ -2,7 +2,7 @@
 
 import orjson
 
-from pybernetes.cluster.children import BACKOFF_MAX_S, Processes
+from pybernetes.cluster.children import BACKOFF_MAX_S, HUNG_BUSY_CHECKS, Processes
 from pybernetes.cluster.plan import Process
 
 NAMES = ("store-1", "apiserver", "scheduler", "controller", "proxy", "node-1")
@@ -46,6 +46,47 @@ def test_a_process_that_ran_for_long_is_back_at_once() -> None:
     child.start(7, 0.0)
     child.end("killed by SIGKILL", 11.0)
     assert found.due(11.0) == [child]
+
+
+def test_a_process_that_is_killed_again_and_again_is_back_at_once_each_time() -> None:
+    child = cluster().children["proxy"]
+    for now_s in range(8):
+        child.start(7, now_s)
+        child.end("killed by SIGKILL", now_s + 0.5, was_killed=True)
+        assert child.due_s == now_s + 0.5
+    child.start(7, 10.0)
+    child.end("killed by SIGKILL", 10.0, was_killed=True)
+    assert child.due_s == 10.1
+
+
+def checks_until_hung(*, is_busy=False, is_paused=False, sends_heartbeats=False) -> int | None:
+    child = cluster().children["proxy"]
+    child.start(7, 0.0)
+    for number in range(1, 1_000):
+        if sends_heartbeats:
+            child.heartbeat()
+        child.check(is_busy=is_busy, is_paused=is_paused)
+        if child.is_hung:
+            return number
+    return None
+
+
+def test_a_silent_process_is_hung_after_seconds_if_idle_and_after_minutes_if_busy() -> None:
+    assert checks_until_hung() == 6
+    assert checks_until_hung(is_busy=True) == HUNG_BUSY_CHECKS
+    assert checks_until_hung(is_paused=True) is None
+    assert checks_until_hung(sends_heartbeats=True) is None
+
+
+def test_a_ready_process_without_heartbeats_is_shown_as_unresponsive() -> None:
+    child = cluster().children["proxy"]
+    child.state = "ready"
+    shown = []
+    for _ in range(4):
+        child.check(is_busy=True, is_paused=False)
+        shown.append(child.shown_state)
+    child.heartbeat()
+    assert [*shown, child.shown_state] == ["ready", "ready", "ready", "unresponsive", "ready"]
 
 
 def test_nothing_is_started_while_all_stops() -> None:

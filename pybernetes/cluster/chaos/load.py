@@ -1,0 +1,41 @@
+"""Requests at a steady rate while faults are injected, each with its outcome."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+
+import aiohttp
+
+from pybernetes.machinery.errors import ApiError
+
+from .report import Request
+
+INTERVAL_S = 0.05
+TIMEOUT_S = 3.0
+
+
+async def repeat(
+    call: Callable[[], Awaitable[object]], made: list[Request], interval_s: float = INTERVAL_S
+) -> None:
+    """Make one request after the other until cancelled, and append each to `made`."""
+    while True:
+        began_s, problem = time.monotonic(), ""
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                await call()
+        except (OSError, aiohttp.ClientError, ApiError) as error:
+            problem = f"{type(error).__name__}: {error}"
+        made.append(Request(began_s, time.monotonic(), problem))
+        await asyncio.sleep(interval_s)
+
+
+def session() -> aiohttp.ClientSession:
+    """Return a session that opens a new connection for each request and raises from 400 on."""
+    connector = aiohttp.TCPConnector(force_close=True)
+    return aiohttp.ClientSession(connector=connector, raise_for_status=True)
+
+
+async def fetch(http: aiohttp.ClientSession, url: str, body: bytes | None = None) -> bytes:
+    """GET a URL, or POST a body to it; return the response's body."""
+    async with http.request("GET" if body is None else "POST", url, data=body) as response:
+        return await response.read()

@@ -1,0 +1,68 @@
+"""Which faults hit which processes when. A pure function of the seed."""
+
+import random
+from collections.abc import Sequence
+
+from pybernetes.machinery.dataclass import dataclass
+
+from ..faults import SUPERVISOR
+
+KILL, FREEZE, DISK = "kill", "freeze", "disk"
+KINDS = (KILL, FREEZE, DISK)
+WEIGHTS = {KILL: 12, FREEZE: 6, DISK: 1}
+
+GAP_S = (1.0, 4.0)
+"""Between two bursts of faults."""
+BURST_SIZES = (1, 1, 2, 2, 3, 4)
+FREEZE_S = (0.5, 1.0, 2.0, 3.0, 5.0, 10.0)
+"""The longest outlasts the supervisor's liveness check and the grace period of a node."""
+DISK_S = (1.0, 5.0)
+SUPERVISOR_DOWN_S = (0.5, 2.0)
+"""Until `pybernetes up` replaces a killed supervisor."""
+REST_S = 1.0
+"""A target is left alone for so long after its fault."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """One fault."""
+
+    at_s: float
+    kind: str
+    target: str
+    """The name of a process; empty for the disk."""
+    duration_s: float = 0.0
+
+    @property
+    def label(self) -> str:
+        """For example `kill store-2`."""
+        return "fill disk" if self.kind == DISK else f"{self.kind} {self.target}"
+
+
+def schedule(
+    seed: int, seconds: float, targets: Sequence[str], kinds: Sequence[str]
+) -> list[Fault]:
+    """Return faults in bursts. All are over after `seconds`; those of one target never overlap."""
+    rng = random.Random(seed)
+    weights = [WEIGHTS[kind] for kind in kinds]
+    faults: list[Fault] = []
+    free_at_s: dict[str, float] = {}
+    at_s = min(rng.uniform(*GAP_S), seconds / 2)
+    while at_s < seconds:
+        for _ in range(rng.choice(BURST_SIZES)):
+            (kind,) = rng.choices(kinds, weights)
+            target = "" if kind == DISK else rng.choice(targets)
+            duration_s = min(_duration_s(rng, kind, target), seconds - at_s)
+            if free_at_s.get(target, 0.0) <= at_s:
+                faults.append(Fault(at_s, kind, target, duration_s))
+                free_at_s[target] = at_s + duration_s + REST_S
+        at_s += rng.uniform(*GAP_S)
+    return faults
+
+
+def _duration_s(rng: random.Random, kind: str, target: str) -> float:
+    if kind == FREEZE:
+        return rng.choice(FREEZE_S)
+    if kind == DISK:
+        return rng.uniform(*DISK_S)
+    return rng.uniform(*SUPERVISOR_DOWN_S) if target == SUPERVISOR else 0.0

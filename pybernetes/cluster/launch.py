@@ -1,0 +1,110 @@
+"""What a running cluster was started with: code, settings from the environment, and owner.
+
+The record exists from `up` until `down`. With it a later `up` detects a package upgrade, and
+replaces the supervisor without losing a setting such as the encryption configuration.
+"""
+
+import hashlib
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import asdict, field
+from pathlib import Path
+
+import orjson
+
+from pybernetes.component.pids import start_time, told
+from pybernetes.machinery.dataclass import dataclass
+
+from .spec import ClusterError, ClusterSpec
+
+FILE = "launch.json"
+PREFIXES = (
+    "PYBERNETES_TRANSPORT",
+    *(
+        f"PYBERNETES_{service}_"
+        for service in (
+            *("STORE", "APISERVER", "SCHEDULER", "CONTROLLER", "NODEAGENT", "PROXY"),
+            "SIMULATED_NODES",
+        )
+    ),
+)
+"""Of the environment variables that configure services."""
+
+
+@dataclass(frozen=True, slots=True)
+class Launch:
+    """The record."""
+
+    code: str = ""
+    """The result of `code_version`; empty for releases that kept no record."""
+    settings: dict[str, str] = field(default_factory=dict)
+    owner: int | None = None
+    owner_start_time: str | None = None
+
+    @property
+    def living_owner(self) -> int | None:
+        """The pid of the owner, unless that process has exited."""
+        is_alive = self.owner is not None and start_time(self.owner) == self.owner_start_time
+        return self.owner if is_alive else None
+
+
+def code_version() -> str:
+    """Return a digest that changes whenever the installed package does."""
+    package = str(Path(__file__).parents[1])
+    return hashlib.sha256(repr(sorted(_sources(package))).encode()).hexdigest()
+
+
+def _sources(directory: str) -> Iterator[tuple[str, int, int]]:
+    for entry in os.scandir(directory):
+        if entry.name.endswith(".py"):
+            stat = entry.stat()
+            yield entry.path, stat.st_size, stat.st_mtime_ns
+        elif entry.name != "__pycache__" and entry.is_dir():
+            yield from _sources(entry.path)
+
+
+def settings_of(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that configure services."""
+    return {name: value for name, value in environ.items() if name.startswith(PREFIXES)}
+
+
+def record(spec: ClusterSpec, owner: int | None) -> None:
+    """Record that this process starts the cluster. Raises OSError."""
+    started = None if owner is None else start_time(owner)
+    launch = Launch(code_version(), settings_of(os.environ), owner, started)
+    if launch != read(spec):  # so that a supervisor can be replaced on a full disk
+        partial = spec.run / f"{FILE}.partial"
+        partial.touch(mode=0o600)
+        partial.write_bytes(orjson.dumps(asdict(launch)))
+        partial.replace(spec.run / FILE)
+
+
+def read(spec: ClusterSpec, supervisor: int | None = None) -> Launch:
+    """Return the record. Without one, take the settings from the supervisor's environment."""
+    with suppress(FileNotFoundError, orjson.JSONDecodeError):  # empty after a power loss
+        found = orjson.loads((spec.run / FILE).read_bytes())
+        return Launch(found["code"], found["settings"], found["owner"], found["owner_start_time"])
+    environ = "" if supervisor is None else told(supervisor, "environ") or ""
+    return Launch(settings=settings_of(dict(x.partition("=")[::2] for x in environ.split("\0"))))
+
+
+def exists(spec: ClusterSpec) -> bool:
+    """Say whether there is a record: the cluster was started and not completely stopped."""
+    return (spec.run / FILE).exists()
+
+
+def forget(spec: ClusterSpec) -> None:
+    """Delete the record: the cluster is down."""
+    (spec.run / FILE).unlink(missing_ok=True)
+
+
+def refuse_other_settings(launch: Launch, environ: Mapping[str, str]) -> None:
+    """Raise ClusterError for a setting that the running services do not have."""
+    for name, value in settings_of(environ).items():
+        if launch.settings.get(name) != value:
+            how = "with another value" if name in launch.settings else "without it"
+            raise ClusterError(
+                f"{name}: this cluster is up {how}; `pybernetes down` first, then `up` with this"
+                " variable"
+            )

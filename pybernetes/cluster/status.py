@@ -1,0 +1,63 @@
+"""`pybernetes status`: a cluster's processes, also if its supervisor is dead or frozen."""
+
+from . import control, launch, leftovers
+from .control import Status
+from .plan import processes
+from .spec import ClusterError, ClusterSpec
+
+RESPONSE_TIMEOUT_S = 5.0
+
+PROBLEMS = {
+    "dead": "The supervisor is dead: nothing restarts a service that fails. `pybernetes up`"
+    " replaces it; pods keep running.",
+    "unresponsive": "The supervisor does not respond: nothing restarts a service that fails. Kill"
+    " it (pid {pid}) and run `pybernetes up`; pods keep running.",
+    "outdated": "The package has changed since the services started. `pybernetes up` restarts them"
+    " on the new code; pods keep running.",
+}
+"""By the state of the supervisor. The state without a problem is `running`."""
+
+
+def observe(spec: ClusterSpec) -> Status | None:
+    """Return the supervisor's status with its own state and pid; None if the cluster is down."""
+    pid = leftovers.locked_by(spec.run)
+    status = None if pid is None else _ask(spec)
+    if status is not None:
+        state = "running" if launch.read(spec).code == launch.code_version() else "outdated"
+        return {**status, "supervisor": {"state": state, "pid": pid}}
+    pid, living = leftovers.locked_by(spec.run), leftovers.living(spec.run)
+    if pid is None and not living:
+        return None
+    rows = [
+        {
+            "name": each.name,
+            "state": "unsupervised" if each.name in living else "stopped",
+            "pid": living.get(each.name, 0),
+            "restarts": 0,
+            "detail": "",
+        }
+        for each in processes(spec)
+    ]
+    supervisor = {"state": "dead" if pid is None else "unresponsive", "pid": pid or 0}
+    return {"stopping": False, "processes": rows, "nodes_ready": [], "supervisor": supervisor}
+
+
+def _ask(spec: ClusterSpec) -> Status | None:
+    try:
+        return next(control.statuses(spec, RESPONSE_TIMEOUT_S), None)
+    except ClusterError:
+        return None
+
+
+def format_status(status: Status) -> str:
+    """Return the table of processes, followed by what is wrong."""
+    lines = [f"{'PROCESS':<14}{'STATE':<14}{'PID':<9}{'RESTARTS':<10}LAST EXIT"]
+    lines += [
+        f"{each['name']:<14}{each['state']:<14}{each['pid'] or '-':<9}{each['restarts']:<10}"
+        f"{each['detail']}".rstrip()
+        for each in status["processes"]
+    ]
+    supervisor = status["supervisor"]
+    if supervisor["state"] in PROBLEMS:
+        lines.append(PROBLEMS[supervisor["state"]].format(pid=supervisor["pid"]))
+    return "\n".join(lines)

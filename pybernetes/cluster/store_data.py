@@ -1,0 +1,60 @@
+"""Keeps a cluster that has lost its store's data from starting empty.
+
+Only a member with a marker file may create its data. The first `up` writes the markers, and the
+supervisor deletes each when its member is ready. Any other member without data must join a quorum.
+"""
+
+from pathlib import Path
+
+from .plan import Process
+from .spec import ClusterError, ClusterSpec
+
+MEMBER_FILE = "member.json"
+"""Every data directory of a store member has it."""
+GUIDE = 'docs/operations.md, "Lost store data"'
+
+
+def allow_first_start(spec: ClusterSpec) -> None:
+    """Let every member of a new cluster create its data."""
+    for name in _members(spec):
+        _marker(spec, name).touch()
+
+
+def note_ready(spec: ClusterSpec, name: str) -> None:
+    """Note that a process is ready: if it is a store member, it has data from now on."""
+    _marker(spec, name).unlink(missing_ok=True)
+
+
+def flags(spec: ClusterSpec, process: Process) -> tuple[str, ...]:
+    """Return the flags to start a process with."""
+    if process.name in lost(spec):
+        return (*process.flags, "--initial-cluster-state=existing")
+    return process.flags
+
+
+def lost(spec: ClusterSpec) -> list[str]:
+    """Return the members that had data and have none now."""
+    return [
+        name
+        for name in _members(spec)
+        if not (_marker(spec, name).exists() or (spec.data_dir / name / MEMBER_FILE).exists())
+    ]
+
+
+def check(spec: ClusterSpec) -> None:
+    """Raise ClusterError if the members that still have data are no quorum."""
+    missing = lost(spec)
+    if len(missing) > spec.stores // 2:
+        directories = ", ".join(str(spec.data_dir / name) for name in missing)
+        raise ClusterError(
+            f"the store's data is missing from {directories}. Put it back or restore a backup"
+            f" ({GUIDE}); to start with an empty cluster, run `pybernetes down --purge` first"
+        )
+
+
+def _members(spec: ClusterSpec) -> list[str]:
+    return [f"store-{number}" for number in range(1, spec.stores + 1)]
+
+
+def _marker(spec: ClusterSpec, name: str) -> Path:
+    return spec.data_dir / f"{name}.new"

@@ -1,0 +1,38 @@
+"""What there is of a cluster on the machine outside its directory: `down` must leave nothing."""
+
+import shutil
+import socket
+import subprocess
+from pathlib import Path
+
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.component.pids import told
+
+
+def interfaces(spec: ClusterSpec) -> set[str]:
+    """Return the names of a running cluster's bridge and of its ports."""
+    ports = _ip("-brief", "link", "show", "master", spec.bridge)  # without root there is none
+    return {spec.bridge, *(line.split()[0].partition("@")[0] for line in ports)}
+
+
+def traces(spec: ClusterSpec, interfaces: set[str]) -> list[str]:
+    """Return those of the interfaces that exist, and the cluster's routes, mounts and processes."""
+    routes = [*_ip("route", "show", "table", "all"), *_ip("rule", "show")]
+    networks = [f" {cidr.removesuffix('0.0/16')}" for cidr in (spec.pod_cidr, spec.service_cidr)]
+    mounts = Path("/proc/self/mounts").read_text().splitlines()
+    directory = str(spec.data_dir)
+    pids = [int(each.name) for each in Path("/proc").glob("[0-9]*")]
+    return [
+        *(interfaces & {name for _, name in socket.if_nameindex()}),
+        *(route for route in routes if any(each in f" {route}" for each in networks)),
+        *(mount for mount in mounts if directory in mount),
+        *(words for pid in pids if directory in (words := told(pid, "cmdline") or "")),
+    ]
+
+
+def _ip(*arguments: str) -> list[str]:
+    """Return the lines of iproute2's `ip`; none where it is not installed."""
+    if shutil.which("ip") is None:
+        return []
+    done = subprocess.run(["ip", *arguments], capture_output=True, text=True, check=False)
+    return done.stdout.splitlines()

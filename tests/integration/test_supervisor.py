@@ -1,0 +1,174 @@
+"""A cluster that is left alone: hung services, a dead supervisor, upgrades, a full disk."""
+
+import os
+import shutil
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import pybernetes
+from pybernetes.cluster import control, faults, leftovers
+from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from pybernetes.testing.small_disk import small_disk
+
+pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
+
+
+def until(cluster, name, **wanted):
+    """Return the states that a process goes through until its status has these values."""
+    states = []
+    for status in control.statuses(cluster.spec, 90):
+        (found,) = (each for each in status["processes"] if each["name"] == name)
+        states.append(found["state"])
+        if found.items() >= wanted.items():
+            return states
+    raise AssertionError(f"the supervisor has exited; {name} was {states}")
+
+
+def start_pod(cluster):
+    cluster.kubectl("run", "bare", "--image=none", "--command", "--", "sleep", "900")
+    cluster.kubectl("wait", "pod/bare", "--for=condition=Ready", "--timeout=60s")
+    return container_of(cluster)
+
+
+def container_of(cluster):
+    assert cluster.kubectl("exec", "bare", "--", "echo", "alive") == "alive\n"
+    (status,) = cluster.kubectl_json("get", "pod", "bare")["status"]["containerStatuses"]
+    return status["containerID"], status["restartCount"]
+
+
+def test_a_frozen_service_is_restarted_and_a_paused_one_is_left_alone(tmp_path):
+    with running(LocalCluster(tmp_path / "c")) as cluster:
+        paused = faults.pause(cluster.spec, "scheduler")
+        faults.freeze(cluster.spec, "proxy")
+        assert "unresponsive" in until(cluster, "proxy", state="ready", restarts=1)
+        found = cluster.processes()
+        assert found["proxy"]["detail"] == "hung: killed by the supervisor"
+        assert (found["scheduler"]["state"], found["scheduler"]["pid"]) == ("paused", paused)
+        faults.resume(cluster.spec, "scheduler")
+        until(cluster, "scheduler", state="ready", pid=paused)
+
+
+def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_settings(tmp_path):
+    cluster = LocalCluster(tmp_path / "c")
+    cluster.data_dir.mkdir(mode=0o755)
+    where = f"--data-dir={cluster.data_dir}"
+    setting = "PYBERNETES_APISERVER_DISABLE_ADMISSION_PLUGINS"
+    run(*cluster.up_command, env={**os.environ, setting: "ServiceAccount"})
+    try:
+        assert cluster.data_dir.stat().st_mode & 0o777 == 0o700
+        container = start_pod(cluster)
+        before = cluster.processes()
+        assert f"{setting}: this cluster is up with another value" in failing(
+            "up", where, env={**os.environ, setting: "LimitRanger"}
+        )
+        faults.kill(cluster.spec, "supervisor")
+        faults.kill(cluster.spec, "scheduler")
+        faults.freeze(cluster.spec, "controller")
+        assert "The supervisor is dead" in failing("status", where)
+        assert {name: (x["state"], x["pid"]) for name, x in cluster.processes().items()} == {
+            **{name: ("unsupervised", x["pid"]) for name, x in before.items()},
+            "scheduler": ("stopped", 0),
+        }
+        cluster.up()
+        assert all(leftovers.wait_gone(each["pid"], 0) for each in before.values())
+        assert container_of(cluster) == container
+        tried = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
+        assert "volumes" not in tried["spec"]  # no token: the plugin is still disabled
+        faults.freeze(cluster.spec, "supervisor")
+        assert "The supervisor does not respond" in failing("status", where)
+    finally:
+        cluster.down()
+    assert failing("status", where) == "The cluster is down.\n"
+
+
+def test_after_a_package_upgrade_up_runs_the_new_code_and_pods_keep_running(tmp_path):
+    installed = tmp_path / "site-packages" / "pybernetes"
+    shutil.copytree(Path(pybernetes.__file__).parent, installed)
+    command = (sys.executable, "-P", "-m", "pybernetes")
+    env = {**os.environ, "PYTHONPATH": str(installed.parent)}
+    cluster = LocalCluster(tmp_path / "c")
+    run(*command, *cluster.up_command[1:], env=env)
+    try:
+        container = start_pod(cluster)
+        assert "has changed" not in run(*command, *cluster.up_command[1:], env=env)
+        source = installed / "services" / "proxy" / "__main__.py"
+        source.write_text(source.read_text().replace("    try:", "    print('new code')\n    try:"))
+        status = run(*command, "status", f"--data-dir={cluster.data_dir}", env=env)
+        assert "The package has changed" in status
+        said = run(*command, *replace(cluster, nodes=2).up_command[1:], env=env)
+        assert "restarting the services" in said
+        assert "node node-2 is Ready" in said
+        assert "new code" in (cluster.spec.logs / "proxy.log").read_text()
+        assert container_of(cluster) == container
+    finally:
+        cluster.down()
+
+
+@pytest.mark.needs("root")
+def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
+    with (
+        small_disk(tmp_path / "disk", 128) as disk,
+        running(LocalCluster(disk / "c", runtime="fake")) as cluster,
+    ):
+        cluster.kubectl("create", "configmap", "kept")
+        supervisor = leftovers.locked_by(cluster.spec.run)
+        with faults.DiskFiller(disk) as filler:
+            filler.fill()
+            for log in cluster.spec.logs.iterdir():  # not even the rest of a block is left
+                os.truncate(log, 4_096)
+            filler.fill()
+            for name in cluster.processes():
+                killed = faults.kill(cluster.spec, name)
+                assert cluster.processes()[name]["pid"] != killed
+            assert "No space left on device" in failing("up", f"--data-dir={disk / 'other'}")
+        assert leftovers.locked_by(cluster.spec.run) == supervisor
+        for name in cluster.processes():
+            until(cluster, name, state="ready")
+        cluster.kubectl("create", "configmap", "again")
+        cluster.kubectl("get", "configmap", "kept")
+
+
+def shell(cluster, script):
+    """Run the commands of docs/operations.md that follow a comment."""
+    page = (Path(__file__).parents[2] / "docs" / "operations.md").read_text()
+    commands = page.partition(f"# {script}\n")[2].partition("```")[0]
+    assert commands
+    env = {
+        **os.environ,
+        "PYBERNETES_DATA_DIR": str(cluster.data_dir),
+        "PATH": f"{PYBERNETES.parent}{os.pathsep}{os.environ['PATH']}",
+    }
+    return run("bash", "-euc", f"cd {cluster.data_dir.parent}\n{commands}", env=env)
+
+
+@pytest.mark.needs("etcdctl")
+def test_lost_store_data_is_refused_and_the_documented_remedies_work(tmp_path):
+    with running(LocalCluster(tmp_path / "c", stores=3, runtime="fake")) as cluster:
+        where = f"--data-dir={cluster.data_dir}"
+        cluster.kubectl("create", "configmap", "kept")
+        shell(cluster, "Back up")
+        cluster.down()
+        shutil.rmtree(cluster.data_dir / "store-2")
+        assert "store-2 does not start" in failing("up", where)
+        cluster.kubectl("get", "configmap", "kept")
+        shell(cluster, "Replace store-2")
+        cluster.down()
+        for name in ("store-1", "store-3"):
+            shutil.rmtree(cluster.data_dir / name)
+        assert f"the store's data is missing from {cluster.data_dir}/store-1, " in failing(
+            "up", where
+        )
+        shell(cluster, "Restore")
+        cluster.kubectl("get", "configmap", "kept")
+
+
+def test_a_lone_store_does_not_start_empty(tmp_path):
+    with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
+        cluster.down()
+        shutil.rmtree(cluster.data_dir / "store-1")
+        (cluster.data_dir / "store-1").mkdir()  # as a mount point whose disk is not mounted
+        assert "restore a backup" in failing("up", f"--data-dir={cluster.data_dir}")
+        assert list((cluster.data_dir / "store-1").iterdir()) == []
