@@ -101,7 +101,7 @@ demo: up  ## a cluster, and the guestbook on it
 	$(BIN)/python examples/demo.py $(PYBERNETES_DATA_DIR)/kubeconfig
 
 bench: setup  ## every figure of docs/performance.md, for this machine (25 minutes)
-	for it in cluster node process controllers scheduler kube_scheduler scale store apiserver custom rbac http transport proxy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
+	for it in cluster node process controllers scheduler kube_scheduler scale store apiserver custom restart rbac http transport proxy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
 
 bench-store: setup  ## the store beside etcd
 	$(BIN)/python tests/benchmarks/bench_store.py

@@ -41,6 +41,7 @@ class ApiServerProcess:
     """Without a controller no namespace gets the account that pods need."""
     flags: tuple[str, ...] = ()
     """More of the API server's."""
+    store_flags: tuple[str, ...] = field(default=(), kw_only=True)
     _running: dict[str, subprocess.Popen[bytes] | Forked] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -86,7 +87,7 @@ class ApiServerProcess:
                 *(f"--listen={client}", f"--peer-listen={peer}"),
                 f"--initial-cluster=store-1={peer}",
             ]
-        self._start("store", command)
+        self._start("store", [*command, *self.store_flags])
         self._wait_for_port("store", self.store_port)
 
     def start_apiserver(self) -> None:

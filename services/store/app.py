@@ -22,6 +22,7 @@ from .metrics import StoreMetrics
 from .raft.node import Node
 from .replica import open_replica
 from .services import register
+from .space import Reserve
 from .status_http import StatusPages
 from .watching import Hub
 
@@ -36,8 +37,10 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     directory = resources.enter_context(locked_directory(config.data_dir))
     rng = random.SystemRandom()
-    disk = HastyDisk() if config.unsafe_no_fsync else SystemDisk()
-    replica = await open_replica(config, directory, disk, tls, SystemClock(), rng)
+    reserve = Reserve(directory)
+    resources.callback(reserve.close)
+    disk = HastyDisk(reserve) if config.unsafe_no_fsync else SystemDisk(reserve)
+    replica = await open_replica(config, directory, disk, tls, SystemClock(), rng, space=reserve)
     store, hub = replica.store, replica.hub
     rpc = RpcServer(config.listen, tls, send_max=RESPONSE_BYTES_MAX)
     tokens = Tokens(store, rng, config.auth_token_ttl)
@@ -49,6 +52,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         await front.start(config.metrics_listen)
 
     resources.callback(await replica.start(tasks))
+    tasks.create_task(reserve.run(replica.hand_over))
     tasks.create_task(candidates.run())
     tasks.create_task(tokens.run())
     tasks.create_task(_notify_progress(hub, config.progress_s()))

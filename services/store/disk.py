@@ -15,7 +15,11 @@ from queue import SimpleQueue
 from threading import Thread as OsThread
 from typing import Protocol, TypeVar, cast
 
+from .space import Space
+
 T = TypeVar("T")
+
+FULL = (errno.ENOSPC, errno.EDQUOT)
 
 QUICK_S = 0.000_5
 """A disk that syncs faster than this holds the loop up less than a thread would."""
@@ -36,6 +40,11 @@ class DiskFailed(Exception):
 
     Not an OSError: nobody may take it for a connection that broke.
     """
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the cause is a lack of space."""
+        return isinstance(self.__cause__, OSError) and self.__cause__.errno in FULL
 
 
 @contextmanager
@@ -140,8 +149,18 @@ class Disk(Protocol):
 class SystemFile:
     """A file of the operating system."""
 
-    def __init__(self, path: Path, flags: int) -> None:
-        self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | flags, 0o600)
+    def __init__(self, path: Path, flags: int, space: Space | None = None) -> None:
+        """With `space`, the file may use the reserve when the disk is full."""
+        self._space = space or Space()
+        self._fd = self._insist(os.open, path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | flags, 0o600)
+
+    def _insist(self, call: Callable[..., int], *args: object) -> int:
+        while True:
+            try:
+                return call(*args)
+            except OSError as error:
+                if error.errno not in FULL or not self._space.release():
+                    raise
 
     def cut(self, size: int) -> None:
         """Go on after so many bytes; what followed is durably gone."""
@@ -152,18 +171,18 @@ class SystemFile:
 
     def write(self, data: bytes) -> None:
         """Add all of this at the end."""
-        written = os.write(self._fd, data)
+        written = self._insist(os.write, self._fd, data)
         if written < len(data):  # a signal, or the disk is nearly full
             view = memoryview(data)[written:]
             while view:
-                view = view[os.write(self._fd, view) :]
+                view = view[self._insist(os.write, self._fd, view) :]
 
     def reserve(self, size: int) -> None:
         """Put so many zeros after the end, which will be written over; fewer on a full disk."""
         try:
             os.pwrite(self._fd, bytes(size), os.lseek(self._fd, 0, os.SEEK_CUR))
         except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            if error.errno not in FULL:
                 raise
 
     def sync(self) -> None:
@@ -261,6 +280,10 @@ def _finish(future: asyncio.Future[T], result: T | None, error: BaseException | 
 class SystemDisk:
     """The disk of the operating system."""
 
+    def __init__(self, space: Space | None = None) -> None:
+        """Files that are extended, which is the log, may use the reserve of `space`."""
+        self._space = space
+
     def make_directory(self, path: Path) -> None:
         """Make it if absent; durable on return."""
         path.mkdir(mode=0o700, exist_ok=True)
@@ -288,7 +311,7 @@ class SystemDisk:
 
     def extend(self, path: Path, size: int) -> SystemFile:
         """Go on after so many bytes of a file; what followed is durably gone."""
-        file = SystemFile(path, 0)
+        file = SystemFile(path, 0, self._space)
         file.cut(size)
         return file
 
@@ -333,7 +356,7 @@ class HastyDisk(SystemDisk):
 
     def extend(self, path: Path, size: int) -> HastyFile:
         """Go on after so many bytes of a file."""
-        file = HastyFile(path, 0)
+        file = HastyFile(path, 0, self._space)
         file.cut(size)
         return file
 

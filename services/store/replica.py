@@ -24,10 +24,12 @@ from .leader_tasks import LeaderTasks
 from .limits import LOG_LIMITS, LogLimits
 from .machine import Machine
 from .raft.journal import FIRST_INDEX, Journal
+from .raft.messages import Append, Message, Propose, SnapshotChunk
 from .raft.node import Node
 from .raft.peers import Peers
 from .raft.transfer import Transfers
 from .snapshots import SnapshotFiles
+from .space import Space
 from .store import Identity, Store
 from .watching import Hub
 
@@ -56,12 +58,14 @@ class Replica:
         clock: Clock,
         rng: random.Random,
         limits: LogLimits,
+        space: Space | None = None,
     ) -> None:
         """Load what is on the disk. Raises CorruptLog or BrokenSnapshot."""
         self._config = config
         self._owner = owner = origin.owner
         self._directory = directory
         self._files = files
+        self._space = space = space or Space()
         cluster, member = int(owner.cluster, 16), int(owner.id, 16)
         identity = Identity(cluster, member, config.name, config.client_urls())
         head, state = files.load() or (Head(0, 0, 0, 0, ()), State())
@@ -71,6 +75,7 @@ class Replica:
         self.machine = Machine(state)
         self.peers = peers
         peers.meet(origin.met)
+        peers.accepts = self._has_space_for
         self.node = Node(
             owner.id, peers, (), self.journal, self.machine, clock, rng=rng, applied=head.index
         )
@@ -87,15 +92,37 @@ class Replica:
             peers.send,
             self._on_installed,
             limits,
+            space,
         )
         self.node.snapshots = self.transfers
-        self.store = Store(identity, self.node, self.machine, directory, config.limits())
+        self.store = Store(identity, self.node, self.machine, directory, config.limits(), space)
         self.hub = Hub(self.store)
 
     def _on_members(self, members: tuple[Member, ...]) -> None:
         self.peers.be(members)
         if self.machine.state.members.is_removed(int(self._owner.id, 16)):
             self.node.removed.set()
+
+    def _has_space_for(self, message: Message) -> bool:
+        """Return whether a peer's message can be stored. Dropping one is always safe in Raft."""
+        match message:
+            case Append(entries=entries) if entries:
+                size = sum([len(entry[0]) for entry in entries])
+                if size == len(entries):  # a new leader's no-op: reads wait for it
+                    return True
+            case Propose(command=command):
+                size = len(command)
+            case SnapshotChunk():
+                return self._space.has_room(message.total_bytes - message.offset)
+            case _:
+                return True
+        return self._space.admits(self.journal.unwritten_bytes + size)
+
+    def hand_over(self) -> None:
+        """If we lead, let another member do so: its disk may have space."""
+        engine = self.node.engine
+        if engine.is_leader and (successor := engine.successor()) is not None:
+            engine.transfer(successor)
 
     def _on_installed(self) -> None:
         self.node.skip()
@@ -162,10 +189,11 @@ async def open_replica(
     *,
     limits: LogLimits = LOG_LIMITS,
     peers: type[Peers] = Peers,
+    space: Space | None = None,
 ) -> Replica:
     """Find out who we are, and load what we have; raises what explains why that cannot be."""
     files = SnapshotFiles(disk, directory / "snapshots", limits)
     origin = await identify(config, directory, files, tls)
     owner = origin.owner
     others = peers(owner.id, config.name, int(owner.cluster, 16), tls)
-    return Replica(config, origin, directory, files, others, clock, rng, limits)
+    return Replica(config, origin, directory, files, others, clock, rng, limits, space)

@@ -100,6 +100,12 @@ class SnapshotFiles:
             file.close()
         await self.adopt(path, index, term)
 
+    def discard(self, index: int) -> None:
+        """Delete what a failed `write` has left."""
+        path = self.directory / f"{index}.new"
+        if path in self.disk.files(self.directory, ".new"):
+            self.disk.unlink(path)
+
     async def adopt(self, path: Path, index: int, term: int) -> None:
         """Make a durable file the newest snapshot, and delete older ones; durable on return."""
         await self.disk.run(self._adopt, path, index, term)

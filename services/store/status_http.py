@@ -74,6 +74,8 @@ class StatusPages:
         for raised in self._store.machine.state.alarms.all():
             if raised.alarm.name not in excluded:
                 return f"ALARM {raised.alarm.name}"
+        if self._store.space.is_full and AlarmType.NOSPACE.name not in excluded:
+            return "DISK FULL"
         if not is_serializable and not self._store.leader_id():
             return "RAFT NO LEADER"
         error = await self._read(is_serializable=is_serializable)

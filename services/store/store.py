@@ -24,6 +24,7 @@ from .core.command import (
     encode,
 )
 from .core.errors import (
+    DiskFull,
     LearnerNotReady,
     NoSpace,
     NotForLearners,
@@ -37,6 +38,8 @@ from .machine import Machine
 from .raft.membership import member_name
 from .raft.node import Node
 from .servicers.wire import Headers
+from .space import FILE as RESERVE_FILE
+from .space import Space
 
 READY_LAG = 0.1
 """As etcd: a learner that lacks more than this share of the log cannot be promoted."""
@@ -62,12 +65,15 @@ class Store:
         machine: Machine,
         directory: Path,
         limits: Limits,
+        space: Space | None = None,
     ) -> None:
         self.identity = identity
         self.node = node
         self.machine = machine
         self.limits = limits
+        self.space = space or Space()
         self.proposals_failed = 0
+        self._proposed_bytes = 0
         node.judge = self._judge
         node.removes_us = self._removes_us
         self._directory = directory
@@ -88,12 +94,19 @@ class Store:
             raise RequestTooLarge
         if self.machine.state.mvcc.size_bytes + size > self._stored_bytes_max and grows(command):
             await self._run_out_of_space()
+        if (self.space.is_full and grows(command)) or not self.space.admits(
+            self._proposed_bytes + size
+        ):
+            raise DiskFull
         is_change = isinstance(wanted, MembershipChange)
+        self._proposed_bytes += size
         try:
             applied = await self.node.propose(encoded, only_here=only_here, is_change=is_change)
         except StoreError:
             self.proposals_failed += 1
             raise
+        finally:
+            self._proposed_bytes -= size
         if isinstance(applied.result, StoreError):
             raise applied.result
         return applied.result, applied.revision
@@ -176,7 +189,8 @@ class Store:
 
     def disk_bytes(self) -> int:
         """Return what our files take."""
-        return sum(path.stat().st_size for path in self._directory.rglob("*") if path.is_file())
+        files = (path for path in self._directory.rglob("*") if path.name != RESERVE_FILE)
+        return sum(path.stat().st_size for path in files if path.is_file())
 
 
 def _plain(command: bytes) -> Command:

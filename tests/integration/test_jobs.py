@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pybernetes.api.batch_v1 import Job
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import Pod, ReplicationController
 from pybernetes.pytest import Pyb
 
 ODD_FAILS = "exit $((JOB_COMPLETION_INDEX % 2))"
@@ -137,6 +137,28 @@ def test_a_job_goes_with_its_pods(pyb: Pyb) -> None:
     pyb.delete("job", "work")
     pyb.settle()
     assert pyb.list(Pod) == []
+
+
+@pytest.mark.parametrize("kind", [Job, ReplicationController])
+def test_deletion_without_a_propagation_policy_orphans_the_pods(pyb: Pyb, kind: Any) -> None:
+    owner = job("work", FOR_EVER)
+    if kind is ReplicationController:
+        pod = {**owner["spec"]["template"]["spec"], "restartPolicy": "Always"}
+        template = {"metadata": {"labels": {"app": "work"}}, "spec": pod}
+        owner |= {"apiVersion": "v1", "kind": kind.__name__, "spec": {"template": template}}
+    pyb.apply(owner)
+    pyb.settle()
+    (before,) = pyb.list(Pod)
+    prefix = "/apis/batch/v1" if kind is Job else "/api/v1"
+    path = f"{prefix}/namespaces/{pyb.namespace}/{kind.resource.plural}/work"
+    command = ["kubectl", f"--kubeconfig={pyb.kubeconfig}", "delete", "--raw", path]
+    done = subprocess.run(command, check=True, capture_output=True, text=True)
+    assert ("child pods are preserved by default" in done.stderr) == (kind is Job)
+    pyb.wait(kind, "work", "delete")
+    pyb.settle()
+    (after,) = (pod.metadata for pod in pyb.list(Pod))
+    assert (after.uid, after.deletion_timestamp) == (before.metadata.uid, None)
+    assert (after.owner_references, after.finalizers) == ((), ())
 
 
 def test_a_sidecar_runs_before_and_beside_and_ends_with_the_work(pyb: Pyb) -> None:

@@ -1,7 +1,9 @@
 """The limits of docs/limits.md: what is allowed works in any amount, the rest is refused."""
 
 import base64
+import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import grpc
 import orjson
@@ -105,3 +107,47 @@ async def test_objects_at_and_beyond_each_limit(server: ApiServerProcess) -> Non
             except grpc.aio.AioRpcError as error:
                 refusal = api_error(error)
             assert (refusal.http_code if refusal else 201, text in str(refusal)) == (code, True)
+
+
+def test_nesting_and_patch_operations_at_and_beyond_their_limits(kube: ApiServerProcess) -> None:
+    path = "/api/v1/namespaces/default/configmaps"
+
+    def nested(media_type: str, depth: int) -> int:
+        inner = "[" * (depth - 1) + "]" * (depth - 1)
+        body = f'{{"metadata": {{"generateName": "deep-"}}, "unknown": {inner}}}'.encode()
+        return kube.request("POST", path, body, headers={"Content-Type": media_type})[0]
+
+    assert [nested("application/json", depth) for depth in (238, 239)] == [201, 400]
+    assert [nested("application/yaml", depth) for depth in (238, 239)] == [201, 400]
+
+    kube.request("POST", path, {"metadata": {"name": "patched"}})
+    operation = {"op": "test", "path": "/kind", "value": "ConfigMap"}
+    headers = {"Content-Type": "application/json-patch+json"}
+    assert [
+        kube.request("PATCH", f"{path}/patched", [operation] * count, headers=headers)[0]
+        for count in (10_000, 10_001)
+    ] == [200, 413]
+
+
+def test_writes_resume_after_the_history_exceeded_the_quota(tmp_path: Path) -> None:
+    server = ApiServerProcess(tmp_path, "pybernetes")
+    server.store_flags = (f"--quota-backend-bytes={4 * MIB}",)
+    try:
+        server.start_store()
+        server.start_apiserver()
+        server.request("POST", PATH, secret("grows", 1))
+        answers = [
+            server.request("PUT", f"{PATH}/grows", secret("grows", MIB // 2 + number))
+            for number in range(8)
+        ]
+        assert (answers[0][0], answers[-1][0]) == (200, 503)
+        assert "database space exceeded" in answers[-1][1]["message"]
+        server.kill("apiserver")
+        server.flags = ("--compaction-interval-s=1",)
+        server.start_apiserver()
+        deadline = time.monotonic() + 60
+        while server.request("POST", PATH, secret("next", 1))[0] != 201:
+            assert time.monotonic() < deadline
+            time.sleep(0.1)
+    finally:
+        server.stop_all()

@@ -63,6 +63,7 @@ def test_etcdctl_saves_what_our_own_program_saves(
     assert theirs["revision"] == ours["revision"] == 22
     assert theirs["hash"] == ours["hash"]
     assert (ours["totalKey"], ours["totalSize"]) == (6, backup.stat().st_size)
+    assert backup.stat().st_mode & 0o777 == 0o600
 
 
 @pytest.mark.parametrize("members", [1, 3])

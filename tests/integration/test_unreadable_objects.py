@@ -12,13 +12,17 @@ import pytest
 import yaml
 
 from pybernetes.client.calls import api_error
+from pybernetes.cluster import plan
 from pybernetes.component.rpc_channel import dial
+from pybernetes.component.tls import TlsFiles, channel_credentials
 from pybernetes.machinery import errors
+from pybernetes.pytest import Clusters
 from pybernetes.rpc.etcd import rpc_pb2 as etcd
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
 from pybernetes.testing.apiserver_process import ADMIN, BOB, ApiServerProcess, running_apiserver
+from pybernetes.testing.local_cluster import LocalCluster
 
 OPTION = "ignoreStoreReadErrorWithClusterBreakingPotential"
 UNSAFE = {OPTION: True}
@@ -192,6 +196,41 @@ def test_the_server_starts_with_every_object_damaged(server: ApiServerProcess, d
     path = config_maps(server, "new", "a")
     assert len(ok(server, "GET", path)["items"]) == 1
     ok(server, "GET", "/metrics")
+
+
+def test_dependents_of_an_unreadable_owner_stay_until_it_is_deleted(pyb_factory: Clusters) -> None:
+    with pyb_factory.in_processes(nodes=1, runtime="process") as up:
+        cluster = LocalCluster.of(up.spec)
+
+        def create(kind: str, name: str, **metadata: Any) -> dict[str, str]:
+            tree = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, **metadata}}
+            made = cluster.kubectl("create", "-f", "-", "-o", "json", stdin=yaml.safe_dump(tree))
+            return {**tree, "name": name, "uid": orjson.loads(made)["metadata"]["uid"]}
+
+        def owned_by(owner: dict[str, str]) -> list[dict[str, str]]:
+            return [{key: owner[key] for key in ("apiVersion", "kind", "name", "uid")}]
+
+        def names() -> list[str]:
+            return cluster.kubectl("get", "configmaps", "-o", "name").split()
+
+        create("ConfigMap", "dependent", ownerReferences=owned_by(create("Secret", "owner")))
+        pki = up.spec.pki / plan.STORE_AUTHORITY
+        client = pki / plan.STORE_CLIENT
+        tls = TlsFiles(pki / "ca.crt", client.with_suffix(".crt"), client.with_suffix(".key"))
+        (store,) = (each.health for each in plan.processes(up.spec) if each.name == "store-1")
+        with grpc.secure_channel(store, channel_credentials(tls)) as channel:
+            garbage = etcd.PutRequest(key=b"/registry/secrets/default/owner", value=b"?")
+            KVStub(channel).Put(garbage, timeout=30)
+        cluster.kill("controller")
+        absent = {"apiVersion": "v1", "kind": "Secret", "name": "absent", "uid": "1"}
+        create("ConfigMap", "garbage", ownerReferences=owned_by(absent))
+        eventually(lambda: "configmap/garbage" not in names(), "the garbage collector works")
+        assert "configmap/dependent" in names()
+
+        cluster.kubectl(
+            "delete", "--raw", f"/api/v1/namespaces/default/secrets/owner?{OPTION}=true"
+        )
+        eventually(lambda: "configmap/dependent" not in names(), "the dependent is collected")
 
 
 def encrypt_with(server: ApiServerProcess, *keys: str) -> None:

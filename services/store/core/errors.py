@@ -109,6 +109,12 @@ class NoSpace(StoreError):
     text = "etcdserver: mvcc: database space exceeded"
 
 
+class DiskFull(StoreError):
+    """The member's disk is full; this ends by itself when there is space again."""
+
+    text = "etcdserver: no space left on device: writes are refused until the disk has space"
+
+
 class CorruptCluster(StoreError):
     """Members disagree about what they hold: somebody must look before anything is written."""
 

@@ -133,6 +133,11 @@ class Journal:
         """The newest entry."""
         return self._entries[-1][1]
 
+    @property
+    def unwritten_bytes(self) -> int:
+        """The size of the entries that wait for the disk."""
+        return self._unwritten_bytes
+
     def term_at(self, index: int) -> int | None:
         """Return the term of an entry; None if it is not in memory."""
         at = index - self.first_index

@@ -66,6 +66,8 @@ class Peers:
     """The other members of the cluster, by what they are called in Raft."""
 
     def __init__(self, id: str, name: str, cluster: int, tls: TlsFiles | None) -> None:
+        self.accepts: Callable[[Message], bool] = lambda message: True
+        """Other messages are dropped."""
         self._id = id
         self._hello = Hello(messages.PROTOCOL, cluster, id, name)
         self._tls = tls
@@ -315,7 +317,8 @@ class Peers:
                 isinstance(message, Ack) and message.is_success
             ):
                 self._led_s = asyncio.get_running_loop().time()
-            self._listener.on_message(peer, message)
+            if self.accepts(message):
+                self._listener.on_message(peer, message)
 
 
 class _Broken(Exception):

@@ -11,12 +11,14 @@ from pathlib import Path
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.dataclass import dataclass
 
+from ..core.errors import DiskFull
 from ..core.snapshot import CorruptSnapshot, Head
 from ..core.state import State
-from ..disk import File, writing
+from ..disk import DiskFailed, File, writing
 from ..limits import LOG_LIMITS, LogLimits
 from ..machine import Machine
 from ..snapshots import SnapshotFile, SnapshotFiles
+from ..space import Space
 from .engine import Engine
 from .followers import Send
 from .journal import Journal
@@ -25,6 +27,9 @@ from .messages import SnapshotChunk, SnapshotWanted
 AGAIN_S = 1.0
 """A member that has asked for no piece for so long is offered the beginning again: every append
 finds that it needs a snapshot, also while it gets one, or installs it."""
+
+POSTPONED_S = 10.0
+"""A snapshot that did not fit on the disk is not tried again for this long."""
 
 log = get_logger("snapshots")
 
@@ -49,6 +54,7 @@ class Transfers:
         send: Send,
         on_installed: Callable[[], None],
         limits: LogLimits = LOG_LIMITS,
+        space: Space | None = None,
     ) -> None:
         self._engine = engine
         self._journal = journal
@@ -57,6 +63,8 @@ class Transfers:
         self._send = send
         self._on_installed = on_installed
         self._limits = limits
+        self._space = space or Space()
+        self._postponed_until_s = float("-inf")
         self._sent_s: dict[str, float] = {}
         self._applied_bytes = 0  # since the last snapshot
         self._incoming: _Incoming | None = None
@@ -139,7 +147,7 @@ class Transfers:
             self._wake.set()
 
     async def take(self) -> SnapshotFile:
-        """Take a snapshot of all that is applied, and shorten the log; return it."""
+        """Take a snapshot of all that is applied, and shorten the log. Raises DiskFull."""
         taken: asyncio.Future[SnapshotFile] = asyncio.get_running_loop().create_future()
         self._asked.append(taken)
         self._wake.set()
@@ -164,26 +172,43 @@ class Transfers:
             if self._arrived is not None:
                 await self._install(*self._arrived)
                 self._arrived = None
-            if self._asked or self._is_long():
-                await self._take()
+            now_s = asyncio.get_running_loop().time()
+            if self._asked or (self._is_long() and now_s >= self._postponed_until_s):
+                asked, self._asked = self._asked, []
+                has_fit = await self._take()
+                if not has_fit:
+                    log.warning("no disk space for a snapshot; the log is kept instead")
+                    self._postponed_until_s = now_s + POSTPONED_S
+                self._answer(asked, self._files.newest if has_fit else None)
 
-    async def _take(self) -> None:
-        asked, self._asked = self._asked, []
+    def _answer(self, asked: list[asyncio.Future[SnapshotFile]], file: SnapshotFile | None) -> None:
+        for taken in asked:
+            if not taken.done():
+                taken.set_exception(DiskFull()) if file is None else taken.set_result(file)
+
+    async def _take(self) -> bool:
+        """Take a snapshot; return False if the disk has no space for it."""
         index = self._engine.applied_index
         newest = self._files.newest
         if newest is None or newest.index < index:
-            self._applied_bytes = 0
+            if not self._space.has_room(self._machine.state.mvcc.size_bytes):
+                return False
+            covered_bytes = self._applied_bytes
             term = self._journal.term_at(index)
             assert term is not None
-            await self._files.write(self._machine.state, index, term)
+            try:
+                await self._files.write(self._machine.state, index, term)
+            except DiskFailed as error:
+                if not error.is_full:
+                    raise
+                self._files.discard(index)
+                return False
+            self._applied_bytes -= covered_bytes
             self._measure()
             limits = self._limits
             await self._journal.forget(index, limits.keep_entries, limits.keep_bytes)
             log.info("snapshot taken", index=index)
-        assert self._files.newest is not None
-        for taken in asked:
-            if not taken.done():
-                taken.set_result(self._files.newest)
+        return True
 
     async def _install(self, peer: str, path: Path) -> None:
         try:

@@ -30,6 +30,7 @@ CODES: dict[type[errors.StoreError], grpc.StatusCode] = {
     errors.LeaseTtlTooLarge: grpc.StatusCode.OUT_OF_RANGE,
     errors.TooManyRequests: grpc.StatusCode.RESOURCE_EXHAUSTED,
     errors.NoSpace: grpc.StatusCode.RESOURCE_EXHAUSTED,
+    errors.DiskFull: grpc.StatusCode.RESOURCE_EXHAUSTED,
     errors.CorruptCluster: grpc.StatusCode.DATA_LOSS,
     errors.SessionExpired: grpc.StatusCode.UNKNOWN,
     errors.NotElected: grpc.StatusCode.UNKNOWN,

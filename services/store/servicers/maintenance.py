@@ -15,13 +15,13 @@ from pybernetes.rpc.etcd import rpc_pb2_grpc
 from ..backups import pieces
 from ..core.alarms import RaisedAlarm
 from ..core.command import Alarm, AlarmAction, AlarmType
-from ..core.errors import BadTransferee, NotLeader
+from ..core.errors import BadTransferee, NotLeader, StoreError
 from ..core.hashing import hash_kv
 from ..core.state import AlarmResult
 from ..raft.membership import member_name
 from ..raft.transfer import Transfers
 from ..store import Store
-from .errors import Context, refusing
+from .errors import Context, abort, refusing
 
 ETCD_VERSION = "3.5.21"
 """Whose API we serve; clients ask."""
@@ -99,6 +99,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
             hash_revision=revision,
         )
 
+    @refusing
     async def Defragment(
         self, request: pb.DefragmentRequest, context: Context
     ) -> pb.DefragmentResponse:
@@ -111,7 +112,10 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         self, request: pb.SnapshotRequest, context: Context
     ) -> AsyncIterator[pb.SnapshotResponse]:
         """Send a snapshot of all that this member knows, then its checksum."""
-        snapshot = await self._transfers.take()
+        try:
+            snapshot = await self._transfers.take()
+        except StoreError as error:
+            await abort(context, error)
         async for blob, remaining in pieces(snapshot.path):
             yield pb.SnapshotResponse(
                 header=self._store.header(),

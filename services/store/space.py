@@ -1,0 +1,117 @@
+"""Disk space: a reserve file that lets a member keep serving reads when its disk is full.
+
+When a write to the log fails with ENOSPC, the reserve is shrunk until the write succeeds. From
+then on writes that add data are refused. Deletions and compactions may use half of the reserve;
+the other half is for elections. The reserve is refilled as soon as the disk has room.
+"""
+
+import asyncio
+import os
+from collections.abc import Callable
+from itertools import count
+from pathlib import Path
+from threading import Lock
+
+from pybernetes.component.logs import get_logger
+
+FILE = "reserve"
+RESERVE_BYTES = 8 << 20
+
+STEP_BYTES = 16 << 10
+"""Released at a time: other programs may take what the log does not use at once."""
+
+MARGIN_BYTES = 1 << 20
+"""The reserve covers writes up to this size. Larger ones need free space, and this much more."""
+
+CHECK_S = 0.5
+REMIND_CHECKS = 10
+
+log = get_logger("space")
+
+
+class Space:
+    """A disk that is never full."""
+
+    @property
+    def is_full(self) -> bool:
+        """Whether writes that add data are refused."""
+        return False
+
+    def has_room(self, size: int) -> bool:
+        """Return whether so many bytes fit without the reserve."""
+        return True
+
+    def admits(self, size: int) -> bool:
+        """Return whether the log can take so many bytes."""
+        return True
+
+    def release(self) -> bool:
+        """Give a part of the reserve to the file system; return whether there was any left."""
+        return False
+
+
+class Reserve(Space):
+    """The reserve file of a data directory."""
+
+    def __init__(self, directory: Path) -> None:
+        self._fd = os.open(directory / FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        self._bytes = os.fstat(self._fd).st_size
+        self._lock = Lock()  # the log is written in a thread
+        self._refill()
+
+    def close(self) -> None:
+        """Close the file; it keeps its space for the next start."""
+        os.close(self._fd)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether writes that add data are refused."""
+        return self._bytes < RESERVE_BYTES
+
+    def has_room(self, size: int) -> bool:
+        """Return whether so many bytes fit without the reserve."""
+        found = os.fstatvfs(self._fd)
+        blocks = found.f_bfree if os.geteuid() == 0 else found.f_bavail
+        return not found.f_blocks or blocks * found.f_frsize >= size + MARGIN_BYTES
+
+    def admits(self, size: int) -> bool:
+        """Return whether the log can take so many bytes."""
+        return size <= min(MARGIN_BYTES, self._bytes - RESERVE_BYTES // 2) or self.has_room(size)
+
+    def release(self) -> bool:
+        """Give a part of the reserve to the file system; return whether there was any left."""
+        with self._lock:
+            if not self._bytes:
+                return False
+            self._bytes = max(0, self._bytes - STEP_BYTES)
+            os.ftruncate(self._fd, self._bytes)
+        return True
+
+    async def run(self, on_full: Callable[[], None]) -> None:
+        """Refill the reserve when there is room.
+
+        `on_full` is called when the disk fills up, and from time to time while nothing fits.
+        """
+        was_full = False
+        for turn in count():
+            self._refill()
+            if self.is_full and not was_full:
+                log.error("the disk is full: writes are refused until there is space")
+                on_full()
+            elif turn % REMIND_CHECKS == 0 and not self.admits(1):
+                on_full()
+            elif was_full and not self.is_full:
+                log.info("the disk has space again")
+            was_full = self.is_full
+            await asyncio.sleep(CHECK_S)
+
+    def _refill(self) -> None:
+        if not self.is_full or not self.has_room(RESERVE_BYTES - self._bytes):
+            return
+        with self._lock:
+            try:
+                os.posix_fallocate(self._fd, 0, RESERVE_BYTES)
+            except OSError:  # a quota, or another program took the space: stay full
+                os.ftruncate(self._fd, self._bytes)
+            else:
+                self._bytes = RESERVE_BYTES

@@ -1,0 +1,224 @@
+"""Restart of a store and an API server with much data, beside etcd and kube-apiserver.
+
+Run: .venv/bin/python tests/benchmarks/bench_restart.py [--objects N ...] [--kube-apiserver FILE]
+Objects have 10.5 KiB, so 100,000 are 1 GiB. Half are ConfigMaps and half are custom resources, with
+one CRD per 500 objects. Both processes are killed and started together; the files stay in the page
+cache. "Ready" is /readyz. "Listed" is when a list of every resource with a label selector has been
+answered, for which a server must have read every object.
+"""
+
+import argparse
+import asyncio
+import shutil
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from http.client import HTTPException
+from pathlib import Path
+from typing import Any
+
+import uvloop
+from bench_apiserver import cpu_s
+
+from pybernetes.component.rpc_channel import dial
+from pybernetes.rpc.etcd import rpc_pb2 as pb
+from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
+from pybernetes.testing import interpreter
+from pybernetes.testing.apiserver_process import ApiServerProcess
+from pybernetes.testing.local_cluster import memory_mib
+
+OBJECTS_PER_CRD = 500
+DATA = {f"field-{number:03}": f"{number:03} " * 19 for number in range(100)}
+GROUP = "bench.example.com"
+TEMPLATE = "object-template"
+WRITERS = 64
+WAIT_S = 900
+BIN = Path(sys.executable).parent
+
+
+class ControlPlane(ApiServerProcess):
+    """Either pair, as ordinary processes that load their own code."""
+
+    kube_apiserver = ""
+
+    def _start(self, name: str, command: Any) -> None:
+        if name == "apiserver" and self.kube_apiserver:
+            command = self._kube_apiserver()
+        elif command[0] != "etcd":
+            command = [BIN / command[0], *command[1:]]
+        with (self.directory / f"{name}.log").open("ab") as log:
+            self._running[name] = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def _wait_for_port(self, name: str, port: int) -> None:
+        """Start both at once, as a supervisor does."""
+
+    def _kube_apiserver(self) -> list[str]:
+        tls = self.certificates["kube-apiserver"]
+        key = self.directory / "sa.key"
+        if not key.exists():
+            subprocess.run(
+                ["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True
+            )
+        return [
+            self.kube_apiserver,
+            *(f"--etcd-servers=http://127.0.0.1:{self.store_port}", f"--secure-port={self.port}"),
+            *("--bind-address=127.0.0.1", "--advertise-address=192.0.2.1"),
+            *(f"--tls-cert-file={tls.cert}", f"--tls-private-key-file={tls.key}"),
+            *(f"--client-ca-file={tls.ca}", "--authorization-mode=RBAC"),
+            f"--service-account-key-file={key}",
+            f"--service-account-signing-key-file={key}",
+            "--service-account-issuer=https://kubernetes.default.svc",
+            "--service-cluster-ip-range=10.96.0.0/16",
+            "--endpoint-reconciler-type=none",
+        ]
+
+    def until(self, method: str, path: str, body: Any = None) -> Any:
+        """Repeat a request until it succeeds."""
+        deadline = time.monotonic() + WAIT_S
+        while True:
+            try:
+                status, answer = self.request(method, path, body)
+            except (OSError, HTTPException) as error:
+                status, answer = 503, error
+            if status < 300:
+                return answer
+            assert status in (404, 429, 500, 503, 504), answer
+            assert time.monotonic() < deadline, answer
+            for name, process in self._running.items():
+                assert process.poll() is None, self.log(name)[-2000:]
+            time.sleep(0.05)
+
+    def total(self, of_process: Callable[[int], float]) -> float:
+        return sum(of_process(process.pid) for process in self._running.values())
+
+
+def crd(number: int) -> dict[str, Any]:
+    data = {"type": "object", "properties": {key: {"type": "string"} for key in DATA}}
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"data": data}}}
+    return {
+        "metadata": {"name": f"things{number}.{GROUP}"},
+        "spec": {
+            "group": GROUP,
+            "scope": "Namespaced",
+            "names": {"plural": f"things{number}", "kind": f"Thing{number}"},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+        },
+    }
+
+
+def fill(plane: ControlPlane, objects: int) -> list[str]:
+    """Create one object of each resource, and copy it in the store; return their collections."""
+    crds = max(1, objects // OBJECTS_PER_CRD)
+    copies = {"/registry/configmaps/default/": objects // 2}
+    wanted = {"/api/v1/namespaces/default/configmaps": ("v1", "ConfigMap")}
+    for number in range(crds):
+        plane.until("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd(number))
+        copies[f"/registry/{GROUP}/things{number}/default/"] = objects // 2 // crds
+        path = f"/apis/{GROUP}/v1/namespaces/default/things{number}"
+        wanted[path] = (f"{GROUP}/v1", f"Thing{number}")
+    for path, (version, kind) in wanted.items():
+        metadata = {"name": TEMPLATE, "labels": {"app": "bench"}}
+        tree = {"apiVersion": version, "kind": kind, "metadata": metadata, "data": DATA}
+        plane.until("POST", path, tree)
+    plane.kill("apiserver")
+    size = uvloop.run(copy(plane.store_port, copies))
+    print(f"  {objects:,} objects, {size / 2**20:,.0f} MiB, {crds} CRDs", flush=True)
+    return list(wanted)
+
+
+async def copy(port: int, copies: dict[str, int]) -> int:
+    size = 0
+    async with dial(f"127.0.0.1:{port}", None) as channel:
+        kv = KVStub(channel)
+        for prefix, count in copies.items():
+            found = await kv.Range(pb.RangeRequest(key=f"{prefix}{TEMPLATE}".encode()))
+            value = found.kvs[0].value
+            size += count * len(value)
+            names = (b"object-%08d" % number for number in range(count - 1))  # of equal length
+
+            async def write(prefix: str = prefix, value: bytes = value, names: Any = names) -> None:
+                for name in names:
+                    made = value.replace(TEMPLATE.encode(), name)
+                    await kv.Put(pb.PutRequest(key=prefix.encode() + name, value=made))
+
+            await asyncio.gather(*(write() for _ in range(WRITERS)))
+    return size
+
+
+def restart(plane: ControlPlane, paths: list[str]) -> dict[str, float]:
+    plane.stop_all()
+    began = time.monotonic()
+    plane.start_store()
+    plane.start_apiserver()
+    plane.until("GET", "/readyz")
+    ready_s = time.monotonic() - began
+    done, answers_s = threading.Event(), [0.0]
+
+    def probe() -> None:
+        while not done.wait(0.1):
+            asked = time.monotonic()
+            plane.until("GET", "/livez")
+            answers_s.append(time.monotonic() - asked)
+
+    prober = threading.Thread(target=probe)
+    prober.start()
+    try:
+        for path in paths:
+            listed = plane.until("GET", f"{path}?labelSelector=app=other&resourceVersion=0")
+            assert listed["items"] == []
+        listed_s = time.monotonic() - began
+    finally:
+        done.set()
+        prober.join()
+    plane.until("GET", f"{paths[-1]}/object-00000000")
+    return {
+        "ready s": ready_s,
+        "listed s": listed_s,
+        "CPU s": plane.total(cpu_s),
+        "MiB": plane.total(memory_mib),
+        "slowest /livez s": max(answers_s),
+    }
+
+
+def measure(objects: int, kube_apiserver: str, rounds: int) -> dict[str, float]:
+    print("etcd and kube-apiserver" if kube_apiserver else "Pybernetes", flush=True)
+    with tempfile.TemporaryDirectory() as directory:
+        plane = ControlPlane(Path(directory), "etcd" if kube_apiserver else "pybernetes")
+        plane.kube_apiserver = kube_apiserver
+        plane.store_flags = (f"--quota-backend-bytes={8 << 30}",)
+        plane.flags = ("--enable-priority-and-fairness=true",)
+        try:
+            plane.start_store()
+            plane.start_apiserver()
+            plane.until("GET", "/readyz")
+            paths = fill(plane, objects)
+            runs = [restart(plane, paths) for _ in range(rounds)]
+        finally:
+            plane.stop_all()
+    best = min(runs, key=lambda run: run["listed s"])
+    print("  " + ", ".join(f"{name} {value:,.1f}" for name, value in best.items()), flush=True)
+    return best
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--objects", type=int, nargs="+", default=[10_000, 100_000])
+    parser.add_argument("--kube-apiserver", default=shutil.which("kube-apiserver") or "")
+    parser.add_argument("--rounds", type=int, default=2, help="restarts; the fastest counts")
+    arguments = parser.parse_args()
+    print(interpreter.machine())
+    for objects in arguments.objects:
+        ours = measure(objects, "", arguments.rounds)
+        if not arguments.kube_apiserver or not shutil.which("etcd"):
+            print("no comparison: it needs kube-apiserver and etcd")
+            continue
+        theirs = measure(objects, arguments.kube_apiserver, arguments.rounds)
+        ratios = (f"{name} {ours[name] / theirs[name]:.2f}" for name in ours)
+        print("ours / theirs: " + ", ".join(ratios), flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,118 @@
+"""A store on a full disk refuses writes, serves reads, loses nothing and recovers by itself."""
+
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import count
+from pathlib import Path
+
+import grpc
+import pytest
+
+from pybernetes.rpc.etcd import rpc_pb2 as pb
+from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub, MaintenanceStub
+from pybernetes.testing.local_store import Member, local_store
+
+pytestmark = pytest.mark.needs("root")
+
+VALUE = b"v" * 100_000
+WAIT_S = 60
+
+
+@contextmanager
+def small_disk(path: Path) -> Iterator[Path]:
+    """Mount a tmpfs; yield the name of a file with which to fill it."""
+    path.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", path], check=True)
+    try:
+        yield path / "junk"
+    finally:
+        subprocess.run(["umount", "--lazy", path], check=True)
+
+
+def fill(junk: Path) -> None:
+    with junk.open("ab", buffering=0) as file:
+
+        def write_for_ever() -> None:
+            while True:
+                file.write(bytes(1 << 20))
+
+        with pytest.raises(OSError, match="No space left"):
+            write_for_ever()
+
+
+def put(member: Member, key: str) -> str:
+    """Return why a write failed; "" if it was acknowledged."""
+    with member.channel() as channel:
+        try:
+            KVStub(channel).Put(pb.PutRequest(key=key.encode(), value=VALUE), timeout=WAIT_S)
+        except grpc.RpcError as error:
+            return f"{error.code().name}: {error.details()}"
+    return ""
+
+
+def put_eventually(member: Member, key: str) -> None:
+    deadline = time.monotonic() + WAIT_S
+    while refusal := put(member, key):
+        assert time.monotonic() < deadline, refusal
+        time.sleep(0.05)
+
+
+def keys(member: Member) -> set[str]:
+    request = pb.RangeRequest(key=b"k", range_end=b"l", keys_only=True)
+    deadline = time.monotonic() + WAIT_S
+    with member.channel() as channel:
+        while True:
+            try:
+                return {kv.key.decode() for kv in KVStub(channel).Range(request, timeout=10).kvs}
+            except grpc.RpcError:  # an election, or the member is catching up
+                assert time.monotonic() < deadline, member.log()[-2000:]
+                time.sleep(0.05)
+
+
+@pytest.mark.parametrize("members", [1, 3])
+def test_a_full_disk_refuses_writes_until_there_is_space(tmp_path: Path, members: int) -> None:
+    with small_disk(tmp_path / "disk") as junk, local_store(junk.parent, members=members) as store:
+        member, acknowledged = store.members[0], {"kept", "k-deleted"}
+        for key in acknowledged:
+            put_eventually(member, key)
+        fill(junk)
+        for number in count():
+            refusal = put(member, f"k{number}")
+            if "no space left on device" in refusal:
+                break
+            acknowledged |= set() if refusal else {f"k{number}"}
+        assert refusal.startswith("RESOURCE_EXHAUSTED")
+        assert keys(member) >= acknowledged
+        with member.channel() as channel:
+            with pytest.raises(grpc.RpcError, match="no space left on device"):
+                list(MaintenanceStub(channel).Snapshot(pb.SnapshotRequest(), timeout=WAIT_S))
+            if members == 1:
+                KVStub(channel).DeleteRange(pb.DeleteRangeRequest(key=b"k-deleted"), timeout=WAIT_S)
+                acknowledged.remove("k-deleted")
+
+        for each in store.members:
+            assert each.process.poll() is None
+            each.kill()
+        fill(junk)
+        store.start()
+        assert keys(member) >= acknowledged
+
+        junk.unlink()
+        for each in store.members:
+            put_eventually(each, f"k-{each.name}")
+            assert keys(each) >= acknowledged
+
+
+def test_the_others_go_on_while_one_members_disk_is_full(tmp_path: Path) -> None:
+    with small_disk(tmp_path / "s1") as junk, local_store(tmp_path, members=3) as store:
+        full, other, _ = store.members
+        fill(junk)
+        written = {f"k{number}" for number in range(120)}  # more than the reserve
+        for key in written:
+            put_eventually(other, key)
+        assert "no space left on device" in put(full, "refused")
+        junk.unlink()
+        assert keys(full) == written
+        assert full.process.poll() is None
