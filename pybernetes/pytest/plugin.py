@@ -59,9 +59,13 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.fixture(scope="session")
 def pyb_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator["Clusters"]:
     """Make further clusters, in a moment each; they end with a block, or with the session."""
+    from pybernetes.services.nodeagent.node import private_dirs
+
     from .clusters import Clusters
 
-    clusters = Clusters(tmp_path_factory.mktemp("pybernetes"))
+    directory = tmp_path_factory.mktemp("pybernetes")
+    private_dirs.register(directory)  # pods must not see the clusters that come later, either
+    clusters = Clusters(directory)
     yield clusters
     clusters.close()
 

@@ -22,6 +22,7 @@ from .core.pods.restarts import Backoff
 from .devices import drivers as dra
 from .devices.pods import PodDevices
 from .http.serve import serve
+from .node import private_dirs
 from .node.addresses import AddressPool
 from .node.credentials import credentials_of, renewing
 from .node.evictions import Evictions
@@ -48,6 +49,7 @@ from .volumes.sources import Sources
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Running:
     """Start the agent: its runtime, its pods, its Lease, its streams."""
     clock, ids = SystemClock(), SystemIds()
+    private_dirs.protect(config)
     credentials = await credentials_of(config, clock)
     config = credentials.applied(config)
     channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
@@ -107,7 +109,6 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tasks.create_task(groups.run(manager.pods), name="cgroups")
     tasks.create_task(heartbeat.run(), name="heartbeat")
     tasks.create_task(renewing(credentials, config, client, channel, clock), name="certificates")
-
     shutdown = Shutdown(config, settings, manager, heartbeat, recorder)
 
     async def drain() -> None:

@@ -237,3 +237,26 @@ async def test_a_container_hears_the_signal_that_it_wants(confined: Bench) -> No
     await confined.until_it_speaks(script, stop_signal="SIGINT")
     await confined.runtime.stop_container(confined.uid, "main", 10)
     assert await confined.said() == ["ready", "interrupted"]
+
+
+async def test_a_container_cannot_change_the_hosts_device_nodes(confined: Bench) -> None:
+    await confined.sandbox()
+    before = Path("/dev/full").stat()
+    script = "touch /dev/full && chmod 666 /dev/full && echo x > /dev/null && echo done"
+    assert await confined.run(script) == ["done"]
+    assert Path("/dev/full").stat().st_ctime_ns == before.st_ctime_ns
+
+
+async def test_a_container_and_its_commands_get_its_oom_score(confined: Bench) -> None:
+    await confined.sandbox()
+    await confined.until_it_speaks(WAIT, oom_score=1000)
+    script = "cat /proc/1/oom_score_adj /proc/self/oom_score_adj"
+    assert await confined.command(script) == ["1000", "1000"]
+
+
+async def test_a_container_sees_only_one_version_of_cgroups(confined: Bench) -> None:
+    if confined.kind != "process":
+        pytest.skip("runc decides")
+    await confined.sandbox()
+    kinds = {line.split()[2] for line in await confined.run("cat /proc/mounts")}
+    assert len(kinds & {"cgroup", "cgroup2"}) == 1

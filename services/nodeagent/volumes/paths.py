@@ -46,9 +46,9 @@ def local(content: Local) -> Path:
     """Return where a volume of this node is. Raises OSError, or ConfigError."""
     path = Path(content.path)
     if content.may_make and not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True, mode=DIRECTORY_MODE)
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)  # closed to the host's users
         path.mkdir(exist_ok=True)
-        path.chmod(0o777)
+        path.chmod(0o777)  # for any user of a container
     if not path.exists():
         raise ConfigError(f'path "{path}" does not exist')
     if content.is_device and not path.is_block_device():

@@ -10,10 +10,9 @@ from ...core.node.settings import Settings
 from ...images.local import ImageRoot
 from ..protocol import ContainerConfig, StartError
 from .confinement import confinement
+from .host_view import host_view
 from .modes import is_dispensable, mode_without_network
 
-HIDDEN: Final = ("/tmp", "/run", "/var/tmp")
-"""Directories that every container has for itself."""
 SHM: Final = "/dev/shm"
 SCRATCH_BYTES: Final = 1 << 30
 """How much a container may write outside its volumes; it is memory."""
@@ -42,15 +41,16 @@ def spec_of(
         mounts = [each for each in mounts if not is_dispensable(each)]
     texts = {"/etc/resolv.conf": "resolv_conf", "/etc/hosts": "hosts"}
     files = {path: str(sandbox[key]) for path, key in texts.items() if sandbox[key]}
+    env = {**_environment(mode, sandbox, config), **config.env}
     return {
         "mode": mode,
         "image": config.image,
         "argv": [*config.command, *config.args],
-        "env": {**_environment(mode, sandbox, config), **config.env},
+        "env": env,
         "working_dir": config.working_dir,
         "hostname": sandbox["hostname"],
         "netns": sandbox["netns"],
-        "hidden": [*HIDDEN, str(node.data_dir.resolve())],
+        **({} if image else host_view(node, config, mode, env["PATH"])),
         "scratch_bytes": SCRATCH_BYTES,
         "files": {**files, "/etc/hostname": f"{sandbox['hostname']}\n"},
         "mounts": [asdict(mount) for mount in mounts],
@@ -69,6 +69,7 @@ def spec_of(
         "log_bytes_max": settings.container_log_max_size,
         "log_files_max": settings.container_log_max_files,
         "stop_signal": config.stop_signal,
+        "oom_score": config.oom_score,
         "devices": dict(config.devices),
         **confinement(node, sandbox, config, image.user if image else ""),
         **(image.spec(config, str(sandbox["hostname"])) if image else {}),

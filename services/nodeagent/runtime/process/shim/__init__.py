@@ -2,13 +2,17 @@
 
 Started by file path with a bare interpreter: it imports the standard library only, and little.
 Read `server.py` (from which each shim is forked), `run.py` (a shim), `container.py` (its container,
-up to the program), `root.py` (its files), `confine.py` (what it may not do) and `enter.py` (for
+up to the program), `root.py` and `host.py` (its files),
+`confine.py` (what it may not do) and `enter.py` (for
 `kubectl exec`).
 
 A run has a directory. Its `spec.json` says all of the container:
 
 - `mode`: `root`, `user` (root of an unprivileged user namespace; the machine's network), or
-  `plain`: no namespaces at all; of what is below only `cgroups`, `oom` and users mean anything.
+  `plain`: the host's own processes and files, without the `masked` directories.
+- `hidden`, `shared`, `masked`: without `layers`, the host's directories that are replaced by empty
+  ones, what is visible inside these after all, and what is covered wherever it is visible. With
+  `public_only`, the container reads only those host files that every user may read.
 - `layers`: directories of an image's layers, top first, that are its root; absent: the machine's
   own files. With them `working_dir` and `env` are the image's as far as the pod has none; HOME,
   where `env` has none, is the user's.

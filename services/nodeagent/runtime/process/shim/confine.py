@@ -9,6 +9,7 @@ import ctypes
 import os
 from collections.abc import Container
 
+from . import host
 from .system import StartError, call
 from .types import Spec
 
@@ -17,6 +18,7 @@ PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL = 47, 4
 SECCOMP_MODE_FILTER = 2
 CAPABILITY_VERSION = 0x20080522
 INSTRUCTION_BYTES = 8
+CAP_SYS_PTRACE, CAP_SYS_ADMIN = 19, 21
 
 
 class Filter(ctypes.Structure):
@@ -35,6 +37,10 @@ def confine(spec: Spec) -> None:
         load(spec["seccomp"])
     if "capabilities" in spec and spec["mode"] == "root" and not spec.get("users"):
         keep(spec["capabilities"])
+    if host.is_isolated(spec) and os.geteuid() == 0:  # or root could look behind the masks
+        keep(spec["capabilities"])
+        if {CAP_SYS_PTRACE, CAP_SYS_ADMIN}.isdisjoint(spec["capabilities"]):
+            host.forbid_inspecting_others()
 
 
 def finish(spec: Spec) -> None:

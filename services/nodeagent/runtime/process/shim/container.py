@@ -6,7 +6,7 @@ import socket
 from collections.abc import Mapping
 from typing import NoReturn
 
-from . import confine, identity
+from . import confine, host, identity
 from .root import make_root
 from .system import (
     CLONE_NEWCGROUP,
@@ -38,6 +38,8 @@ def container(spec: Spec, streams: Streams | None, shim: socket.socket) -> NoRet
         if spec["mode"] != "plain":
             enter_namespaces(spec)
             make_root(spec)
+        elif host.is_isolated(spec):
+            host.isolate(spec["masked"])
         if streams is None:
             ours, theirs = make_terminal("/dev/ptmx")
             socket.send_fds(shim, [TERMINAL], [ours])

@@ -5,6 +5,7 @@ import stat
 from collections.abc import Sequence
 
 from .system import (
+    MNT_DETACH,
     MS_BIND,
     MS_NODEV,
     MS_NOEXEC,
@@ -13,6 +14,7 @@ from .system import (
     MS_REC,
     MS_REMOUNT,
     StartError,
+    call,
     copy_mount,
     mount,
 )
@@ -79,20 +81,41 @@ def mask() -> None:
 
 
 def control_groups(mounted: Sequence[Mounted]) -> list[Mounted]:
-    """Return where the machine has control groups: path, kind and options of each hierarchy."""
+    """Return path, kind and options of each cgroup hierarchy of the version in use, as runc."""
     found = []
     for path, kind, options in mounted:
         if kind in ("cgroup", "cgroup2") and path.startswith(CGROUPS):
             kept = [each for each in options.split(",") if not each.startswith(IGNORED)]
             found.append((path, kind, ",".join(kept)))
-    return found
+    # On a hybrid host, programs that find a cgroup2 mount would look for their limits there.
+    unified = [each for each in found if each[0] == CGROUPS]
+    return unified or [each for each in found if each[1] == "cgroup"]
 
 
 def devices(spec: Spec) -> dict[str, int]:
-    """Copy the machine's devices that a container gets, by their paths in it."""
+    """Return mounts of the devices that a container gets, by their paths in it.
+
+    Where possible they are new device nodes: root of a container may change their owner and mode.
+    """
     named = {f"/dev/{name}": f"/dev/{name}" for name in DEVICES}
     named.update(spec.get("devices") or {})
-    return {target: copy_mount(source) for target, source in named.items()}
+    mount("tmpfs", spec["scratch"], "tmpfs", MS_NOSUID | MS_NOEXEC, "size=64k")
+    found = {}
+    for number, (target, source) in enumerate(named.items()):
+        path, device = f"{spec['scratch']}/{number}", os.stat(source)
+        if not (stat.S_ISCHR(device.st_mode) or stat.S_ISBLK(device.st_mode)):
+            found[target] = copy_mount(source)
+            continue
+        try:
+            os.mknod(path, device.st_mode, device.st_rdev)
+        except PermissionError:  # in a user namespace
+            found[target] = copy_mount(source, MS_RDONLY)
+        else:
+            os.chown(path, device.st_uid, device.st_gid)
+            os.chmod(path, stat.S_IMODE(device.st_mode))
+            found[target] = copy_mount(path)
+    call("umount2", os.fsencode(spec["scratch"]), MNT_DETACH)
+    return found
 
 
 def machine_devices() -> list[Device]:

@@ -8,7 +8,9 @@ import os
 import stat
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 
+from . import host
 from .pseudo import (
     QUIET,
     control_groups,
@@ -49,6 +51,9 @@ PSEUDO = frozenset(KERNELS.split())
 """Kinds of mounts that a container does not get from the machine."""
 MACHINE = "/.machine"
 """Where a container finds what of the machine's directories it has had to make its own."""
+TEMPORARY = ("/tmp", "/run", "/var/tmp")
+Tree = int | str
+"""A copied mount, or the target of a symlink."""
 PROPAGATION = {"": MS_PRIVATE, "HostToContainer": MS_SLAVE, "Bidirectional": 0}
 
 
@@ -56,19 +61,22 @@ def make_root(spec: Spec) -> None:
     """Make the container's files, and enter them: what is written there is its own."""
     volumes = [(each["target"], volume(each, spec)) for each in in_order(spec["mounts"])]
     is_root, mounted = spec["mode"] == "root", read_mounts()
-    own = machine_mounts(mounted, spec) if is_root and not spec.get("layers") else {}
+    is_on_host = not spec.get("layers")
     is_privileged = bool(spec.get("privileged"))
-    groups, given = control_groups(mounted) if is_root else [], devices(spec)
+    groups, given = control_groups(mounted) if is_root else [], {}
     others = machine_devices() if is_privileged else []
     if not is_root:  # the network that /sys shows is the machine's: only root may mount that
         given["/sys"] = copy_mount("/sys", MS_RDONLY)
     if spec.get("shm"):
         given["/dev/shm"] = copy_mount(spec["shm"])
     mount(None, "/", None, MS_REC | MS_PRIVATE)
+    given |= devices(spec)
     overlay(spec)
+    mounts = host_mounts(mounted, spec) if is_on_host and is_root else {}
+    shared = shared_trees(spec) if is_on_host else {}
     sys.meta_path.clear()  # from here on an import would run the image's code, as root
     old = pivot_root(f"{spec['scratch']}/root")
-    empty = fill_with_machine(own, spec["hidden"] if not spec.get("layers") else ())
+    empty = fill_with_host(mounts, shared, spec) if is_on_host else []
     writable = ["/", *(each for each in empty if not is_below(each, dict(volumes)))]
     make_own("/proc")
     mount("proc", "/proc", "proc", QUIET)
@@ -89,7 +97,7 @@ def make_root(spec: Spec) -> None:
         make_directory(path)
         if spec.get("read_only_root"):
             mount(path, path, None, MS_BIND)
-    for target in writable if spec.get("read_only_root") else ():
+    for target in filter(is_mount, writable) if spec.get("read_only_root") else ():
         mount(None, target, None, MS_BIND | MS_REMOUNT | MS_RDONLY | flags_of(target))
     set_owner(0)
     os.fchdir(old)
@@ -98,52 +106,81 @@ def make_root(spec: Spec) -> None:
     os.chdir("/")
 
 
+def is_mount(path: str) -> bool:
+    """Return whether a path is the root, or a mount that no later one has covered."""
+    return path == "/" or os.path.ismount(path)
+
+
 def is_below(path: str, tops: Iterable[str]) -> bool:
     """Return whether a path is one of these, or below one."""
     return any(f"{path}/".startswith(f"{top.rstrip('/')}/") for top in tops)
 
 
-def fill_with_machine(own: Mapping[str, int], hidden: Sequence[str]) -> Sequence[str]:
-    """Mount what the machine has mounted, and empty directories where nobody should look."""
-    for target, tree in own.items():
-        put(tree, target)
-    for target in hidden:
+def fill_with_host(mounts: Mapping[str, int], shared: Mapping[str, Tree], spec: Spec) -> list[str]:
+    """Add the host's mounts, hide, share and mask; return the new mounts that can be written."""
+    for target, tree in mounts.items():
+        if os.path.exists(target):  # otherwise it is inside a private directory
+            put(tree, target)
+    owner = spec.get("first_user", 0)
+    home = f"mode=755,size={spec['scratch_bytes']},uid={owner},gid={owner}"
+    for target in spec["hidden"]:
         make_directory(target)
-        mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, "mode=1777,size=64m")
-    return hidden
+        options = "mode=1777,size=64m" if target in TEMPORARY else home
+        mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, options)
+    for target, tree_or_link in shared.items():
+        if isinstance(tree_or_link, int):
+            put(tree_or_link, target)
+        else:
+            make_directory(os.path.dirname(target))
+            with suppress(FileExistsError):  # it was visible anyway
+                os.symlink(tree_or_link, target)
+    return [*spec["hidden"], *shared, *host.mask(spec["masked"])]
 
 
 def overlay(spec: Spec) -> None:
     """Mount layers, or the machine's own files, below what the container writes."""
-    base, layers, lower = spec["scratch"], spec.get("layers"), "/"
-    # Nobody goes on with what a container wrote before the machine stopped: no need to sync it.
-    options = "volatile" if spec["mode"] == "root" else "volatile,userxattr"
-    flags = 0 if spec.get("privileged") else MS_NODEV
-    if layers:  # by short names: all have to fit into one page
-        together = os.path.commonpath([os.path.dirname(each) for each in layers])
-        os.chdir(together)
-        lower = ":".join(escaped(os.path.relpath(each, together)) for each in layers)
-    if spec.get("users"):  # they see the files as theirs
-        shown = copy_mount("." if layers else "/", deep=False, users=spec["users"])
-        os.mkdir(f"{base}/lower")
-        put_mount(shown, f"{base}/lower")
-        os.chdir(f"{base}/lower")
-        lower = lower if layers else "."
+    base, layers = spec["scratch"], spec.get("layers")
+    options, flags = overlay_options(spec), 0 if spec.get("privileged") else MS_NODEV
+    if not layers:
+        mount_scratch(spec)
+        if spec["mode"] == "root":
+            lower = mapped("/", base, spec)
+            host.mount_writable(lower, base, flags, options, public_only=spec["public_only"])
+        else:
+            mount(f"{base}/root", f"{base}/root", None, MS_BIND)  # a root has to be mounted
+            overlay_each(base, options)
+        return
+    together = os.path.commonpath([os.path.dirname(each) for each in layers])
+    os.chdir(mapped(together, base, spec))  # by short names: all have to fit into one page
+    lower = ":".join(escaped(os.path.relpath(each, together)) for each in layers)
     places = f"lowerdir={lower},upperdir={escaped(base)}/upper,workdir={escaped(base)}/work"
-    if layers and not spec.get("has_others"):  # their files could not be removed from the disk
+    if not spec.get("has_others"):  # their files could not be removed from the disk
         make_scratch(spec)
-        try:
+        with suppress(StartError):  # not every file system takes what an overlay writes
             mount("overlay", f"{base}/root", "overlay", flags, f"{options},{places}")
             return
-        except StartError:  # not every file system takes what an overlay writes; memory does
-            pass
-    mount("tmpfs", base, "tmpfs", MS_NOSUID, f"mode=755,size={spec['scratch_bytes']}")
+    mount_scratch(spec)
+    mount("overlay", f"{base}/root", "overlay", flags, f"{options},{places}")
+
+
+def overlay_options(spec: Spec) -> str:
+    """Nobody goes on with what a container wrote before the machine stopped: no need to sync it."""
+    return "volatile" if spec["mode"] == "root" else "volatile,userxattr"
+
+
+def mapped(path: str, place: str, spec: Spec) -> str:
+    """Return where a directory's files have the owners that a pod with its own users expects."""
+    if not spec.get("users"):
+        return path
+    os.makedirs(f"{place}/lower")
+    put_mount(copy_mount(path, deep=False, users=spec["users"]), f"{place}/lower")
+    return f"{place}/lower"
+
+
+def mount_scratch(spec: Spec) -> None:
+    """Keep what the container writes in memory."""
+    mount("tmpfs", spec["scratch"], "tmpfs", MS_NOSUID, f"mode=755,size={spec['scratch_bytes']}")
     make_scratch(spec)
-    if layers or spec["mode"] == "root":
-        mount("overlay", f"{base}/root", "overlay", flags, f"{options},{places}")
-    else:
-        mount(f"{base}/root", f"{base}/root", None, MS_BIND)  # a root has to be mounted
-        overlay_each(base, options)
 
 
 def make_scratch(spec: Spec) -> None:
@@ -179,22 +216,53 @@ def escaped(path: str) -> str:
     return path.replace("\\", "\\\\").replace(",", "\\,").replace(":", "\\:")
 
 
-def machine_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
-    """Copy the machine's mounts of real file systems, parents first, each without those below."""
-    found = set()
-    for target, kind, _ in mounted:
-        is_hidden = any((target + "/").startswith(each + "/") for each in spec["hidden"])
-        # What even root may not look at, as some users' own mounts, nobody else sees.
-        if target != "/" and kind not in PSEUDO and not is_hidden and os.access(target, os.F_OK):
-            found.add(target)
+def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
+    """Copy the host's mounts of real file systems, parents first, each without those below."""
+    unseen = [*spec["hidden"], *spec["masked"]]
+    kinds = {target: kind for target, kind, _ in mounted if kind not in PSEUDO and target != "/"}
     copies = {}
-    for target in sorted(found):
-        try:
-            users = spec.get("users", 0)
-            copies[target] = copy_mount(target, MS_RDONLY, deep=False, users=users)
-        except StartError:  # not every file system knows users of others: they are nobody then
-            copies[target] = copy_mount(target, MS_RDONLY, deep=False)
+    for number, target in enumerate(sorted(kinds)):
+        # What even root may not look at, as some users' own mounts, nobody else sees.
+        if is_below(target, unseen) or not os.access(target, os.F_OK):
+            continue
+        place, source = f"{spec['scratch']}/mounts/{number}", target
+        if os.path.isdir(target):
+            source = mapped_if_possible(target, place, spec)
+            if spec["public_only"] and kinds[target] != "squashfs":  # packages, and often many
+                with suppress(StartError):  # not every file system can be a layer: masks remain
+                    source = host.mount_public(source, place)
+        elif spec["public_only"] and not os.stat(target).st_mode & stat.S_IROTH:
+            continue
+        copies[target] = copy_mount(source, MS_RDONLY, deep=False)
     return copies
+
+
+def shared_trees(spec: Spec) -> dict[str, Tree]:
+    """Copy what the container sees inside hidden directories; what it writes there is its own."""
+    trees: dict[str, Tree] = {}
+    for number, path in enumerate(spec["shared"]):
+        place = f"{spec['scratch']}/shared/{number}"
+        if os.path.islink(path):
+            trees[path] = os.readlink(path)
+        elif os.path.isfile(path):
+            trees[path] = copy_mount(path, MS_RDONLY)
+        elif os.path.isdir(path):
+            lower, options = mapped_if_possible(path, place, spec), overlay_options(spec)
+            try:
+                public_only = spec["public_only"]
+                top = host.mount_writable(lower, place, MS_NODEV, options, public_only=public_only)
+                trees[path] = copy_mount(top)
+            except StartError:  # rootless, a directory with mounts below it cannot be a layer
+                trees[path] = copy_mount(path, MS_RDONLY | MS_NODEV)
+    return trees
+
+
+def mapped_if_possible(path: str, place: str, spec: Spec) -> str:
+    """As `mapped`; on a file system that cannot map owners, the files belong to nobody."""
+    try:
+        return mapped(path, place, spec)
+    except StartError:
+        return path
 
 
 def in_order(mounts: Sequence[Spec]) -> list[Spec]:
@@ -255,7 +323,9 @@ def open_up(directory: str) -> None:
     """Let who is not root make files in a directory of root's: what was there become links."""
     kept = f"{MACHINE}{directory}"
     os.makedirs(kept, exist_ok=True)
-    names = os.listdir(directory)
+    names = []
+    with suppress(PermissionError):  # it is private: the container gets an empty one
+        names = os.listdir(directory)
     mount(directory, kept, None, MS_BIND | MS_REC)
     mount("tmpfs", directory, "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")
     for name in names:

@@ -13,7 +13,7 @@ import socket
 import struct
 from contextlib import suppress
 
-from . import users
+from . import host, users
 from .descriptors import receive
 from .enter import enter
 from .pause import pause
@@ -31,6 +31,8 @@ def serve() -> int:
     """Fork for whoever asks, until there is nobody."""
     control = socket.socket(fileno=os.dup(0))
     os.chdir("/")
+    if not host.can_isolate():
+        os.write(2, b"namespaces are not allowed here: pods can read all files of this user\n")
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel forgets them when they end
     gc.disable()
     gc.collect()

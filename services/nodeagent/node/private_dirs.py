@@ -1,0 +1,82 @@
+"""The data directories of this user's clusters and nodes, which pods must not see.
+
+Each node agent registers its own as a symlink in the user's state directory, so that the agents of
+other clusters can hide it, wherever it is and whether or not it is running.
+"""
+
+import hashlib
+import os
+import stat
+from pathlib import Path
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+
+from ..config import Config
+
+MARKER: Final = ".hidden-from-pods"
+"""Marks a registered directory that has no CA key. Without either, its link is out of date."""
+MODE: Final = 0o700
+
+log = get_logger("private-dirs")
+
+
+def protect(config: Config) -> None:
+    """Create the node's data directory for its owner only, and register what is private."""
+    config.data_dir.mkdir(parents=True, exist_ok=True, mode=MODE)
+    found = config.data_dir.stat()
+    if found.st_uid == os.geteuid() and not found.st_mode & stat.S_ISVTX:  # not /tmp itself
+        config.data_dir.chmod(MODE)
+    for directory in own(config):
+        register(directory)
+
+
+def own(config: Config) -> list[Path]:
+    """Return the directories of this node's cluster if that is on this machine, else its own."""
+    data_dir = config.data_dir.resolve()
+    cluster = data_dir.parent.parent
+    if data_dir.parent.name != "nodes" or not _has_ca_key(cluster):
+        return [data_dir]
+    pki = (cluster / "pki").resolve()
+    return [cluster] if pki.is_relative_to(cluster) else [cluster, pki]
+
+
+def register(directory: Path) -> None:
+    """Hide a directory from the containers that this user's nodes start from now on."""
+    registry = _registry()
+    try:
+        if not is_private(directory):
+            (directory / MARKER).touch()
+        registry.mkdir(parents=True, exist_ok=True, mode=MODE)
+        for link in registry.iterdir():
+            if not is_private(link):
+                link.unlink(missing_ok=True)
+        link = registry / hashlib.sha256(os.fsencode(directory)).hexdigest()[:16]
+        link.symlink_to(directory)
+    except FileExistsError:  # by another node of the cluster, or an earlier start
+        return
+    except OSError as error:
+        log.warning("not hidden from pods of other clusters", path=str(directory), why=str(error))
+
+
+def registered() -> list[Path]:
+    """Return the registered directories that still hold data."""
+    try:
+        links = list(_registry().iterdir())
+    except OSError:  # `register` has reported why
+        return []
+    return [link.resolve() for link in links if is_private(link)]
+
+
+def is_private(directory: Path) -> bool:
+    """Return whether a directory holds the data of a cluster or a node."""
+    return _has_ca_key(directory) or os.path.exists(directory / MARKER)
+
+
+def _has_ca_key(directory: Path) -> bool:
+    return os.path.exists(directory / "pki" / "ca.key")
+
+
+def _registry() -> Path:
+    state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    return Path(state, "pybernetes", "data-dirs")

@@ -1,0 +1,197 @@
+"""Which host files a container without an image sees: fields of its `spec.json`.
+
+Home and temporary directories are replaced by empty ones. Of their contents the container gets the
+projects that it needs: those of the agent's own Python, PATH and working directory, and those
+that its command, environment or working directory name. Data directories and credentials are
+masked wherever they are. The shim does the mounting (`shim/host.py`).
+"""
+
+import os
+import re
+import shutil
+import stat
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from ...config import Config
+from ...node import private_dirs
+from ...node.private_dirs import is_private
+from ..protocol import ContainerConfig
+
+TEMPORARY: Final = (Path("/tmp"), Path("/var/tmp"))
+RUN: Final = Path("/run")
+HOMES, ROOT_HOME = Path("/home"), Path("/root")
+CREDENTIALS: Final = (
+    *(".aws", ".azure", ".config/gcloud", ".docker", ".gnupg", ".kube", ".pybernetes", ".ssh"),
+)
+"""Directories of a home that are masked even where the home is visible."""
+TOOLCHAINS: Final = (
+    *(".asdf", ".cache/pypoetry/virtualenvs", ".cargo/bin", ".conda/envs", ".local/bin"),
+    *(".local/lib", ".local/pipx", ".local/share/hatch", ".local/share/mise", ".local/share/pipx"),
+    *(".local/share/uv/python", ".local/share/uv/tools", ".local/share/virtualenvs", ".nvm"),
+    *(".pyenv", ".rustup", ".venv", ".venvs", ".virtualenvs"),
+)
+"""The only dot directories of a home that a pod can ask for; others tend to hold credentials."""
+SCRIPTS: Final = (".py", ".pyz", ".sh", ".js", ".rb", ".pl", ".jar")
+PATH_IN_TEXT: Final = re.compile(r"(?<![\w./])/[\w.@+~/-]{2,4095}")
+NAMED_MAX: Final = 256
+"""Paths of one container that are looked up."""
+
+
+def host_view(node: Config, config: ContainerConfig, mode: str, path: str) -> dict[str, object]:
+    """Return what is hidden, shared and masked; `path` is the container's PATH."""
+    is_privileged = config.security.privileged
+    if mode == "plain":
+        return {"masked": [] if is_privileged else _outermost(_masked(node))}
+    hidden = [*TEMPORARY, RUN, *(() if is_privileged else (HOMES, ROOT_HOME, *_own_homes()))]
+    masked = [node.data_dir.resolve()] if is_privileged else _masked(node)
+    roots = {root for each in _agent_paths() for root in _roots(each, hidden, is_trusted=True)}
+    for each in _named_paths(config, path):
+        roots.update(_roots(each, hidden, is_trusted=False))
+    if mode == "root" and not is_privileged:
+        roots = set(filter(_is_public, roots))
+    else:  # file modes protect nothing here
+        masked += [each for root in roots for each in _children(root) if is_private(each)]
+    return {
+        "hidden": sorted({str(each) for each in hidden}),
+        "shared": _outermost(each for each in roots if not _is_below(each, masked)),
+        "masked": _outermost(masked),
+        "public_only": mode == "root" and not is_privileged,
+    }
+
+
+def _masked(node: Config) -> list[Path]:
+    credentials = [home / name for home in _own_homes() for name in CREDENTIALS]
+    found = [each.resolve() for each in credentials if os.path.isdir(each)]
+    return [*private_dirs.own(node), *private_dirs.registered(), *found]
+
+
+def _own_homes() -> frozenset[Path]:
+    """Return the home of the agent's user, and of the user who ran sudo."""
+    return _homes(os.path.expanduser("~"), os.environ.get("SUDO_USER", ""))
+
+
+@lru_cache(maxsize=1)
+def _homes(own: str, sudo_user: str) -> frozenset[Path]:
+    homes = (own, os.path.expanduser(f"~{sudo_user}"))
+    return frozenset(Path(each).resolve() for each in homes if os.path.isdir(each)) - {Path("/")}
+
+
+def _agent_paths() -> Iterator[Path]:
+    """Yield where the user who started the node has programs. PWD is where that was done."""
+    searched = os.environ.get("PATH", "").split(os.pathsep)
+    given = (sys.prefix, sys.base_prefix, *sys.path, *searched, os.environ.get("PWD", ""))
+    toolchains = (str(home / name) for home in _own_homes() for name in TOOLCHAINS)
+    for each in {*given, *toolchains}:
+        yield from _spellings(each)
+
+
+def _named_paths(config: ContainerConfig, path: str) -> Iterator[Path]:
+    """Yield the host paths that a container mentions, and the interpreters of its virtualenvs."""
+    words = (*config.command, config.working_dir, *config.args, *config.env.values())
+    program = shutil.which(config.command[0], path=path) or ""
+    named = dict.fromkeys([program, *words[:NAMED_MAX]])
+    found = (match[0] for word in words for match in PATH_IN_TEXT.finditer(word))
+    for each in named | dict.fromkeys(islice(found, NAMED_MAX)):
+        for spelling in _spellings(each):
+            if spelling.parent not in TEMPORARY or _may_be_program(spelling):
+                yield spelling
+            if spelling.parent.name == "bin":
+                yield from _spellings(str(spelling.parent / "python"))
+
+
+def _spellings(path: str) -> set[Path]:
+    """Return an existing absolute path, as given and with its symlinks resolved."""
+    if not (path.startswith("/") and os.path.exists(path)):
+        return set()
+    return {Path("/", os.path.normpath(path).lstrip("/")), Path(os.path.realpath(path))}
+
+
+def _may_be_program(path: Path) -> bool:
+    """A file such as /tmp/ready is the container's own, even if the host has one, too."""
+    return path.suffix in SCRIPTS or os.access(path, os.X_OK)
+
+
+def _roots(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> Iterator[Path]:
+    """Yield what must be shared for `path` to be visible; nothing if it is, or must not be."""
+    chain = [*reversed(path.parents), path]
+    if link := next((each for each in chain if os.path.islink(each)), None):
+        chain = chain[: chain.index(link) + 1]  # its target is another spelling
+    barriers = [each for each in chain if each in hidden or _is_home(each) or _is_closed(each)]
+    if not barriers or any(map(is_private, chain[chain.index(barriers[0]) :])):
+        return
+    if not (is_trusted or all(_may_pass(each, path) for each in barriers)):
+        return
+    last = barriers[-1]
+    if last == chain[-1]:
+        if last not in hidden and not _is_home(last):
+            yield from _inside(last)
+    elif _is_home(last) and chain[chain.index(last) + 1].name.startswith("."):
+        yield _toolchain(last, chain[-1]) or chain[-1]
+    elif chain[-2] == last and last not in hidden and not _is_home(last) and path.is_file():
+        yield from _inside(last)  # a script imports its neighbours
+    else:
+        yield chain[chain.index(last) + 1]
+
+
+def _may_pass(barrier: Path, path: Path) -> bool:
+    """Return whether a pod may have something from behind a hidden or closed directory."""
+    if _is_home(barrier):
+        is_dotted = path != barrier and path.relative_to(barrier).parts[0].startswith(".")
+        return not is_dotted or _toolchain(barrier, path) is not None
+    if barrier in (*TEMPORARY, HOMES) or any(barrier in home.parents for home in _own_homes()):
+        return True
+    owners = (str(os.geteuid()), os.environ.get("SUDO_UID"))  # `mktemp -d` makes closed ones
+    return _is_below(barrier, TEMPORARY) and str(_stat(barrier).st_uid) in owners
+
+
+def _toolchain(home: Path, path: Path) -> Path | None:
+    return next((home / each for each in TOOLCHAINS if path.is_relative_to(home / each)), None)
+
+
+def _is_home(path: Path) -> bool:
+    return path == ROOT_HOME or path.parent == HOMES or path in _own_homes()
+
+
+def _is_closed(path: Path) -> bool:
+    """Return whether a path is a directory that other users cannot enter."""
+    mode = _stat(path).st_mode
+    return stat.S_ISDIR(mode) and not mode & stat.S_IXOTH
+
+
+def _is_public(path: Path) -> bool:
+    return bool(_stat(path).st_mode & stat.S_IROTH) and not _is_closed(path)
+
+
+def _inside(directory: Path) -> Iterator[Path]:
+    """Yield what is shared of a closed directory, which cannot be shared whole."""
+    found = (each for each in _children(directory) if not (_is_closed(each) or is_private(each)))
+    return islice((each for each in found if each.is_dir() or each.is_file()), NAMED_MAX)
+
+
+def _children(directory: Path) -> list[Path]:
+    with suppress(OSError):  # it is a file, is gone, or is not ours to read
+        return list(directory.iterdir())
+    return []
+
+
+def _stat(path: Path) -> os.stat_result:
+    """Return a path's own status; all zeros if it has just been removed."""
+    with suppress(OSError):
+        return path.lstat()
+    return os.stat_result((0,) * 10)
+
+
+def _is_below(path: Path, tops: Iterable[Path]) -> bool:
+    return any(path.is_relative_to(top) for top in tops)
+
+
+def _outermost(paths: Iterable[Path]) -> list[str]:
+    """Return the paths that are not inside another one."""
+    found = set(paths)
+    return sorted(str(each) for each in found if found.isdisjoint(each.parents))

@@ -1,0 +1,143 @@
+"""Keeps the host's secrets from containers that run on the host's files."""
+
+import ctypes
+import os
+import stat
+import struct
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import cache
+
+from . import users
+from .system import (
+    CLONE_NEWNS,
+    MS_NODEV,
+    MS_NOSUID,
+    MS_RDONLY,
+    MS_REC,
+    MS_SLAVE,
+    StartError,
+    call,
+    libc,
+    mount,
+    set_owner,
+)
+from .types import Spec
+
+NOBODY = 65535
+"""No user has this id."""
+SYS_LANDLOCK_CREATE_RULESET, SYS_LANDLOCK_ADD_RULE, SYS_LANDLOCK_RESTRICT_SELF = 444, 445, 446
+LANDLOCK_VERSION, LANDLOCK_RULE_PATH_BENEATH, LANDLOCK_ACCESS_REFER = 1, 1, 1 << 13
+LANDLOCK_ABI_MIN = 2
+"""Version 1 forbids moving files between directories."""
+
+
+@contextmanager
+def opened(path: str) -> Iterator[str]:
+    """Yield a name for a path that needs no escaping, and no access to the directories above."""
+    descriptor = os.open(path, os.O_PATH | os.O_NOFOLLOW)
+    try:
+        yield f"/proc/self/fd/{descriptor}"
+    finally:
+        os.close(descriptor)
+
+
+def mount_public(source: str, place: str) -> str:
+    """Mount a read-only view of what every user may read of a directory; return its path.
+
+    An overlay reads its layers with the credentials of whoever mounted it. This one is mounted as
+    a user who owns nothing, so root of a container cannot read private files through it, including
+    those created later. Raises StartError. `place` is a new directory on a tmpfs.
+    """
+    for name in ("empty", "public"):
+        os.makedirs(f"{place}/{name}")
+    with opened(source) as top, opened(f"{place}/empty") as bottom, opened(place) as near:
+        with suppress(PermissionError):  # this user namespace has no groups
+            os.setgroups([])
+        set_owner(NOBODY)
+        try:
+            mount("overlay", f"{near}/public", "overlay", MS_RDONLY, f"lowerdir={top}:{bottom}")
+        finally:
+            set_owner(0)
+    return f"{place}/public"
+
+
+def mount_writable(source: str, place: str, flags: int, options: str, *, public_only: bool) -> str:
+    """Mount a directory below a layer for writes, in `place`; return where. Raises StartError."""
+    for name in ("upper", "work", "root"):
+        os.makedirs(f"{place}/{name}", 0o755, exist_ok=True)
+
+    def over(lower: str) -> None:
+        with opened(lower) as low, opened(place) as near:
+            layers = f"lowerdir={low},upperdir={near}/upper,workdir={near}/work"
+            mount("overlay", f"{place}/root", "overlay", flags, f"{options},{layers}")
+
+    if public_only:
+        # Overlays stack two deep: if the host's files are on one, only the masks protect them.
+        with suppress(StartError):
+            over(mount_public(source, place))
+            return f"{place}/root"
+    over(source)
+    return f"{place}/root"
+
+
+def mask(paths: Sequence[str]) -> list[str]:
+    """Cover those of the directories that are visible with empty ones; return these."""
+    covered = []
+    for path in paths:
+        with suppress(OSError):  # out of the container's reach, or just removed
+            if stat.S_ISDIR(os.lstat(path).st_mode):
+                covered.append(path)
+    for path in covered:
+        try:
+            mount("tmpfs", path, "tmpfs", MS_NOSUID | MS_NODEV, "mode=1777,size=64m")
+        except StartError:
+            if os.path.exists(path):
+                raise
+    return covered
+
+
+def isolate(masked: Sequence[str]) -> None:
+    """Mask directories for a container that otherwise shares the host's files and processes."""
+    if os.geteuid() != 0:  # a process in a user namespace cannot inspect those outside it
+        users.enter(os.geteuid(), os.getegid())
+    call("unshare", CLONE_NEWNS)
+    mount(None, "/", None, MS_REC | MS_SLAVE)
+    mask(masked)
+
+
+@cache
+def can_isolate() -> bool:
+    """Return whether the kernel allows `isolate`. A child tries: a failure cannot be undone."""
+    child = os.fork()
+    if child == 0:
+        try:
+            isolate(["/tmp"])
+            os._exit(0)
+        finally:
+            os._exit(1)
+    return os.waitpid(child, 0)[1] == 0
+
+
+def is_isolated(spec: Spec) -> bool:
+    """Return whether `isolate` applies to a container."""
+    return spec["mode"] == "plain" and bool(spec.get("masked")) and can_isolate()
+
+
+def forbid_inspecting_others() -> None:
+    """Close /proc/PID/root, environ and mem of other processes to root, if Landlock is there.
+
+    A process in a Landlock domain can trace only those in the same one. This domain allows all
+    access to files.
+    """
+    if libc.syscall(SYS_LANDLOCK_CREATE_RULESET, None, 0, LANDLOCK_VERSION) < LANDLOCK_ABI_MIN:
+        return
+    handled = struct.pack("=Q", LANDLOCK_ACCESS_REFER)
+    size = ctypes.c_size_t(len(handled))
+    ruleset = call("syscall", SYS_LANDLOCK_CREATE_RULESET, handled, size, 0)
+    root = os.open("/", os.O_PATH)
+    rule = struct.pack("=Qi", LANDLOCK_ACCESS_REFER, root)
+    call("syscall", SYS_LANDLOCK_ADD_RULE, ruleset, LANDLOCK_RULE_PATH_BENEATH, rule, 0)
+    call("syscall", SYS_LANDLOCK_RESTRICT_SELF, ruleset, 0)
+    os.close(root)
+    os.close(ruleset)
