@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
+from pybernetes.component.files import replace_file
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.dataclass import dataclass
 
@@ -86,6 +87,22 @@ def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
     return TokenAccess(server.geturl().rstrip("/"), ca, str(token), _node_settings(cluster))
 
 
+def replace_certificate(path: Path, user: str, cert: bytes, key: bytes) -> None:
+    """Replace a user's certificate and key (PEM) atomically, and keep all other entries.
+
+    Raises KubeconfigError, OSError.
+    """
+    import yaml
+
+    tree = _tree(path)
+    entry = _entry(path, tree, "user", user)
+    assert isinstance(entry, dict)
+    for name, pem in (("client-certificate", cert), ("client-key", key)):
+        entry.pop(name, None)
+        entry[f"{name}-data"] = base64.b64encode(pem).decode()
+    replace_file(path.resolve(), yaml.safe_dump(tree, sort_keys=False).encode())
+
+
 def node_settings(path: Path) -> Mapping[str, str]:
     """Return the flags that a kubeconfig has for node agents. Raises KubeconfigError."""
     return _node_settings(_chosen(path, "")[1])
@@ -98,8 +115,7 @@ def _node_settings(cluster: Mapping[str, Any]) -> Mapping[str, str]:
     return {}
 
 
-def _chosen(path: Path, context: str) -> tuple[Mapping[str, Any], ...]:
-    """Return a context, its cluster and its user."""
+def _tree(path: Path) -> Mapping[str, Any]:
     import yaml  # services hardly ever read a kubeconfig, and start without it
 
     try:
@@ -110,6 +126,12 @@ def _chosen(path: Path, context: str) -> tuple[Mapping[str, Any], ...]:
         raise KubeconfigError(f"{path}: not YAML: {error}") from None
     if not isinstance(tree, Mapping):
         raise KubeconfigError(f"{path}: expected an object")
+    return tree
+
+
+def _chosen(path: Path, context: str) -> tuple[Mapping[str, Any], ...]:
+    """Return a context, its cluster and its user."""
+    tree = _tree(path)
     chosen = context or str(tree.get("current-context") or "")
     if not chosen:
         raise KubeconfigError(f"{path}: current-context: Required value")

@@ -1,18 +1,23 @@
-"""The certificates and the kubeconfig of a cluster: made when missing or old.
+"""The certificates and the kubeconfig of a cluster: made when missing or due for renewal.
 
 A process of its own makes them, while the supervisor loads the services: keys have no business in
 the memory that node agents are forked from. A note says for which cluster, and until when, what is
 there is good, so that most starts need not read it.
 """
 
+import fcntl
 import hashlib
 import os
+import sys
 from collections.abc import Callable
+from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
 import orjson
 
 from pybernetes.component.clock import SystemClock
+from pybernetes.component.files import replace_file
 
 from . import forks
 from .plan import AUTHORITIES, SIGNING_KEY, certificates
@@ -21,48 +26,97 @@ from .spec import LOOPBACK, ClusterError, ClusterSpec
 NOTE = "checked.json"
 
 
-def prepare(spec: ClusterSpec) -> Callable[[], None]:
+def prepare(spec: ClusterSpec, *, is_running: bool = False) -> Callable[[], None]:
     """Begin to make what is missing; return a function that waits until all is there.
 
     That function raises ClusterError when it could not be made.
     """
-    wanted = _wanted(spec)
-    if _is_good(spec, wanted):
+    if _is_good(spec):
         return lambda: None
-    (spec.pki / NOTE).unlink(missing_ok=True)
-    making = [forks.fork(lambda: _make(spec, wanted))]
+    making = [forks.fork(lambda: make(spec, is_running=is_running))]
 
     def wait() -> None:
         while making:
             if forks.wait(making.pop()) != 0:
-                raise ClusterError(f"the certificates in {spec.pki} could not be made")
+                raise ClusterError(
+                    f"the certificates in {spec.pki} could not be made; the reason is printed above"
+                    f" or in {spec.logs / 'supervisor.log'}"
+                )
 
     return wait
 
 
-def _make(spec: ClusterSpec, wanted: str) -> int:
-    from .kubeconfig import render
-    from .pki import issue, make_ca, make_signing_key, renewed_from
+def make(spec: ClusterSpec, *, is_running: bool) -> int:
+    """Issue what is missing or due, in a fork; return its exit code.
 
-    ends = []
-    for each in certificates(spec):
-        directory = spec.pki / each.authority
-        authority = make_ca(directory, name=AUTHORITIES[each.authority])
-        files = issue(
-            authority, each.user, each.groups, each.hosts, directory, file_name=each.file_name
-        )
-        ends.append(renewed_from(files.cert))
-    make_signing_key(spec.pki / SIGNING_KEY)
-    descriptor = os.open(spec.kubeconfig, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with os.fdopen(descriptor, "w") as file:
-        file.write(render(spec))
-    note = {"wanted": wanted, "files": _files(spec), "until": min(ends).timestamp()}
-    (spec.pki / NOTE).write_bytes(orjson.dumps(note))
+    A running cluster keeps its keys and CAs, so its services never read files that do not match.
+    """
+    try:
+        fcntl.flock(os.open(spec.pki, os.O_RDONLY), fcntl.LOCK_EX)  # until this process exits
+        require_cas(spec, is_running=is_running)
+        _make(spec, is_running=is_running)
+    except (OSError, ValueError, ClusterError) as error:
+        print(f"pybernetes: cannot issue certificates: {error}", file=sys.stderr)
+        return 1
     return 0
 
 
+def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
+    """Raise ClusterError where a new CA would silently replace one that clients trust."""
+    for directory in AUTHORITIES:
+        cert, key = spec.pki / directory / "ca.crt", spec.pki / directory / "ca.key"
+        if (is_running or cert.exists()) and not (cert.exists() and key.exists()):
+            raise ClusterError(
+                f"{key if cert.exists() else cert} is missing: restore it, or replace the CAs as"
+                " docs/security.md describes"
+            )
+
+
+def _make(spec: ClusterSpec, *, is_running: bool) -> None:
+    from . import kubeconfig
+    from .pki import issue, make_ca, make_signing_key, renewed_from
+
+    since, ends = SystemClock().now(), []
+    lifetime = timedelta(seconds=spec.certificate_lifetime_s)
+    for each in certificates(spec):
+        directory_of_ca = spec.pki / each.authority
+        files = issue(
+            make_ca(directory_of_ca, name=AUTHORITIES[each.authority]),
+            each.user,
+            each.groups,
+            each.hosts,
+            directory_of_ca,
+            file_name=each.file_name,
+            lifetime=lifetime,
+            keep_key=is_running,
+        )
+        ends.append(renewed_from(files.cert, lifetime))
+    if is_running:
+        kubeconfig.renew(spec)
+    else:
+        make_signing_key(spec.pki / SIGNING_KEY)
+        kubeconfig.write(spec)
+    times = {"since": since.timestamp(), "until": min(ends).timestamp()}
+    note = {"wanted": _wanted(spec), "files": _files(spec), **times}
+    replace_file(spec.pki / NOTE, orjson.dumps(note))
+
+
+def good_between(spec: ClusterSpec) -> tuple[float, float]:
+    """Return the Unix times between which no certificate needs renewal; zeros if unknown."""
+    note = _note(spec)
+    return note.get("since", 0.0), note.get("until", 0.0)
+
+
+def _note(spec: ClusterSpec) -> dict[str, Any]:
+    try:
+        return dict(orjson.loads((spec.pki / NOTE).read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return {}
+
+
 def _wanted(spec: ClusterSpec) -> str:
-    text = repr((certificates(spec), AUTHORITIES, spec.name, _server(spec), str(spec.data_dir)))
+    shape = (certificates(spec), AUTHORITIES, spec.name, _server(spec), str(spec.data_dir))
+    text = repr(shape) + spec.certificate_lifetime
     return hashlib.sha256(text.encode()).hexdigest()
 
 
@@ -83,11 +137,11 @@ def _state(file: Path) -> list[int | str]:
     return [str(file), stat.st_ino, stat.st_size, stat.st_mtime_ns]
 
 
-def _is_good(spec: ClusterSpec, wanted: str) -> bool:
+def _is_good(spec: ClusterSpec) -> bool:
     try:
-        note = orjson.loads((spec.pki / NOTE).read_bytes())
         files = _files(spec)
-    except (FileNotFoundError, orjson.JSONDecodeError):
+    except FileNotFoundError:
         return False
-    now = SystemClock().now().timestamp()
-    return bool(note["wanted"] == wanted and note["files"] == files and now < note["until"])
+    note, (since, until) = _note(spec), good_between(spec)
+    is_current = since <= SystemClock().now().timestamp() < until
+    return is_current and note["wanted"] == _wanted(spec) and note["files"] == files

@@ -14,7 +14,7 @@ import orjson
 from pybernetes import __version__
 from pybernetes.machinery.errors import ApiError
 
-from . import control, leftovers, places, plan, status
+from . import control, leftovers, places, plan, renewal, status
 from .spec import CLUSTERS, CONTAINERD, ClusterError, ClusterSpec, load
 from .up import bring_up, prepare, stop, supervise
 
@@ -22,6 +22,7 @@ UP_TIMEOUT_S = 120
 SHAPE = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
+    "certificate_lifetime",
 )
 
 
@@ -128,6 +129,11 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
         "--scheduler-config",
         type=_whole_path,
         help="file with a KubeSchedulerConfiguration; '' for none again",
+    )
+    up.add_argument(
+        "--certificate-lifetime",
+        metavar="DURATION",
+        help="how long certificates are valid, as 24h or 5m; they are renewed (default 8760h)",
     )
     up.add_argument(
         "--timeout",
@@ -249,11 +255,12 @@ def _status(arguments: argparse.Namespace) -> int:
     if found is None:
         print("The cluster is down.")
         return 1
+    expiry = renewal.expiry(spec)
     if arguments.json:
-        print(orjson.dumps(found).decode())
+        print(orjson.dumps({**found, "certificates": expiry}).decode())
         return 0
-    print(status.format_status(found))
-    return 0 if not control.unready(spec, found) else 1
+    print(status.format_status(found), renewal.format_expiry(expiry), sep="\n")
+    return 1 if control.unready(spec, found) or renewal.has_expired(expiry) else 0
 
 
 def _chaos(arguments: argparse.Namespace) -> int:

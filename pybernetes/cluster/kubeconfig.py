@@ -6,18 +6,34 @@ from pathlib import Path
 
 import yaml
 
-from pybernetes.client.kubeconfig import NODE_SETTINGS, PROXY
+from pybernetes.client.kubeconfig import NODE_SETTINGS, PROXY, KubeconfigError, replace_certificate
+from pybernetes.component.files import replace_file
 from pybernetes.machinery.resource import Json
 
 from .spec import ClusterSpec
 
 NAME = "pybernetes"
+ADMIN = "kubernetes-admin"
 
 
 def render(spec: ClusterSpec) -> str:
     """Return the administrator's kubeconfig, certificates inside."""
-    tree = _tree(spec, "kubernetes-admin", _certificate(spec, "admin"))
+    tree = _tree(spec, ADMIN, _certificate(spec, "admin"))
     return yaml.safe_dump(tree, sort_keys=False)
+
+
+def write(spec: ClusterSpec) -> None:
+    """Replace the administrator's kubeconfig. Raises OSError."""
+    replace_file(spec.kubeconfig, render(spec).encode())
+
+
+def renew(spec: ClusterSpec) -> None:
+    """Update the certificate in the administrator's kubeconfig; a user's edits stay."""
+    cert, key = ((spec.pki / name).read_bytes() for name in ("admin.crt", "admin.key"))
+    try:
+        replace_certificate(spec.kubeconfig, ADMIN, cert, key)
+    except KubeconfigError:  # deleted or damaged
+        write(spec)
 
 
 def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:

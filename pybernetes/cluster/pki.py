@@ -1,7 +1,6 @@
 """Certificates of a cluster: one authority, one certificate for each identity."""
 
 import ipaddress
-import os
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -13,13 +12,14 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pybernetes.component.clock import Clock, SystemClock
+from pybernetes.component.files import replace_file
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.dataclass import dataclass
 
 AUTHORITY_VALIDITY = timedelta(days=3650)
 CERTIFICATE_VALIDITY = timedelta(days=365)
 RENEW_BEFORE = timedelta(days=30)
-"""A certificate with less time left than this is issued anew at the next start."""
+"""A certificate is renewed this long before it expires, or at half of a shorter lifetime."""
 BACKDATE = timedelta(minutes=5)
 """Peers' clocks may lag by this much."""
 
@@ -72,26 +72,24 @@ def issue(
     *,
     file_name: str | None = None,
     clock: Clock | None = None,
+    lifetime: timedelta = CERTIFICATE_VALIDITY,
+    keep_key: bool = False,
 ) -> TlsFiles:
     """Issue a certificate for `name` (CN) of `organizations` (O), for servers and clients alike.
 
-    `sans` are host names and IP addresses. A certificate that is there, names the same hosts and
-    has more than a month left, is kept.
+    `sans` are host names and IP addresses. An existing certificate for the same hosts is kept until
+    it is due for renewal. With `keep_key` only the certificate is replaced, in one rename, so that
+    the two files match at every moment.
     """
     now = (clock or SystemClock()).now()
     stem = file_name or name.replace(":", "-")
     files = TlsFiles(authority.file, directory / f"{stem}.crt", directory / f"{stem}.key")
-    if _still_good(files, authority, sans, now):
+    old_key = _key_in(files.key)
+    if old_key is not None and _still_good(files.cert, old_key, authority, sans, now, lifetime):
         return files
-    key = ec.generate_private_key(ec.SECP256R1())
+    key = old_key if keep_key and old_key else ec.generate_private_key(ec.SECP256R1())
     builder = (
-        _builder(
-            _name(name, organizations),
-            authority.certificate.subject,
-            key,
-            now,
-            CERTIFICATE_VALIDITY,
-        )
+        _builder(_name(name, organizations), authority.certificate.subject, key, now, lifetime)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(authority=False), critical=True)
         .add_extension(
@@ -109,21 +107,41 @@ def issue(
         names = [_general_name(san) for san in sans]
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     certificate = builder.sign(authority.key, hashes.SHA256())
-    _write(files.key, _pem_of_key(key), 0o600)
+    if key is not old_key:
+        _write(files.key, _pem_of_key(key), 0o600)
     _write(files.cert, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
     return files
 
 
-def renewed_from(file: Path) -> datetime:
+def renewed_from(file: Path, lifetime: timedelta = CERTIFICATE_VALIDITY) -> datetime:
     """Return when `issue` will no longer keep a certificate."""
-    return x509.load_pem_x509_certificate(file.read_bytes()).not_valid_after_utc - RENEW_BEFORE
+    return _due(x509.load_pem_x509_certificate(file.read_bytes()), lifetime)
 
 
-def _still_good(files: TlsFiles, authority: Authority, sans: Sequence[str], now: datetime) -> bool:
-    if not (files.cert.exists() and files.key.exists()):
+def _due(certificate: x509.Certificate, lifetime: timedelta) -> datetime:
+    return certificate.not_valid_after_utc - min(RENEW_BEFORE, lifetime / 2)
+
+
+def _key_in(file: Path) -> ec.EllipticCurvePrivateKey | None:
+    try:
+        key = serialization.load_pem_private_key(file.read_bytes(), None)
+    except (FileNotFoundError, ValueError):
+        return None
+    return key if isinstance(key, ec.EllipticCurvePrivateKey) else None
+
+
+def _still_good(
+    file: Path,
+    key: ec.EllipticCurvePrivateKey,
+    authority: Authority,
+    sans: Sequence[str],
+    now: datetime,
+    lifetime: timedelta,
+) -> bool:
+    try:
+        certificate = x509.load_pem_x509_certificate(file.read_bytes())
+    except (FileNotFoundError, ValueError):
         return False
-    certificate = x509.load_pem_x509_certificate(files.cert.read_bytes())
-    key = serialization.load_pem_private_key(files.key.read_bytes(), None)
     if certificate.public_key() != key.public_key():
         return False
     there: set[x509.GeneralName] = set()
@@ -137,7 +155,9 @@ def _still_good(files: TlsFiles, authority: Authority, sans: Sequence[str], now:
     except (ValueError, InvalidSignature):
         return False
     wanted = {_general_name(san) for san in sans}
-    return there == wanted and certificate.not_valid_after_utc - now > RENEW_BEFORE
+    begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    is_current = begins <= now < _due(certificate, lifetime)
+    return there == wanted and is_current and ends - begins <= lifetime + BACKDATE
 
 
 def _builder(
@@ -195,12 +215,5 @@ def _pem_of_key(key: ec.EllipticCurvePrivateKey) -> bytes:
 
 
 def _write(path: Path, content: bytes, mode: int) -> None:
-    """Put a file in place whole or not at all."""
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    partial = path.with_name(path.name + ".partial")
-    descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
-    partial.rename(path)
+    replace_file(path, content, mode)

@@ -126,6 +126,7 @@ def processes(spec: ClusterSpec) -> list[Process]:
             f"--cluster-ca={spec.pki / 'ca.crt'}",
             f"--cluster-signing-cert={spec.pki / 'ca.crt'}",
             f"--cluster-signing-key={spec.pki / 'ca.key'}",
+            f"--cluster-signing-duration-s={spec.certificate_lifetime_s}",
             f"--controllers={spec.controllers}",
         ),
         _component(

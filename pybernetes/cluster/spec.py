@@ -8,6 +8,7 @@ from dataclasses import asdict, field, fields, replace
 from pathlib import Path
 from typing import Any
 
+from pybernetes.machinery import durations
 from pybernetes.machinery.dataclass import dataclass
 
 FORMAT = 1
@@ -18,6 +19,9 @@ NODES_MAX = 200
 """Each node owns one /24 of the pod network."""
 SIMULATED_MAX = 8_000
 """The same, of a network of their own."""
+CERTIFICATE_LIFETIME_MIN_S = 10
+CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
+"""As long as the CA lives."""
 LOOPBACK = "127.0.0.1"
 CLUSTERS = "clusters"
 """Directory below the home directory's own cluster, where those with names live."""
@@ -28,7 +32,7 @@ IMAGES = ("auto", "always", "never")
 
 CHANGEABLE = (
     *("nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
-    *("scheduler_config", "simulated_nodes", "simulated_config"),
+    *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
 )
 """What `up` may change of a cluster that there is; while it is up, `nodes` only."""
 
@@ -70,6 +74,13 @@ class ClusterSpec:
     """File with a KubeSchedulerConfiguration; empty: none."""
     ports: dict[str, int] = field(default_factory=dict)
     """Loopback port of every listener that has no fixed one, by process and purpose."""
+    certificate_lifetime: str = "8760h"
+    """How long each certificate is valid, as a Go duration."""
+
+    @property
+    def certificate_lifetime_s(self) -> int:
+        """The same in whole seconds. Raises ValueError."""
+        return durations.parse(self.certificate_lifetime) // 1_000_000_000
 
     @property
     def has_simulated(self) -> bool:
@@ -172,6 +183,17 @@ def validate(spec: ClusterSpec) -> None:
         raise ClusterError(text) from error
     if not 1 <= spec.api_port <= 65535:
         raise ClusterError(f"--api-port: Invalid value: {spec.api_port}: must be 1 to 65535")
+    _validate_lifetime(spec)
+
+
+def _validate_lifetime(spec: ClusterSpec) -> None:
+    least, most = CERTIFICATE_LIFETIME_MIN_S, CERTIFICATE_LIFETIME_MAX_S
+    try:
+        if not least <= spec.certificate_lifetime_s <= most:
+            raise ValueError(f"must be {least}s to {most // 3600}h")
+    except ValueError as error:
+        text = f"--certificate-lifetime: Invalid value: {spec.certificate_lifetime!r}: {error}"
+        raise ClusterError(text) from error
 
 
 def load(data_dir: Path) -> ClusterSpec | None:

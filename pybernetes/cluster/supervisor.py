@@ -32,6 +32,7 @@ from . import cleaning, forks, launch, leftovers, programs, shared, store_data
 from .children import CHECK_INTERVAL_S, Child, Processes
 from .listeners import Listeners
 from .plan import processes
+from .renewal import Renewal
 from .spec import ClusterError, ClusterSpec, load
 
 STOP_GRACE_S = 8.0
@@ -52,6 +53,7 @@ class Supervisor:
         self._control = held[0]
         self._processes = Processes.of(processes(spec))
         self._listeners = Listeners()
+        self._renewal = Renewal()
         self._selector = selectors.PollSelector()  # an epoll would be shared with forks
         self._pipes: dict[str, int] = {}
         self._watchers: list[socket.socket] = []
@@ -87,6 +89,7 @@ class Supervisor:
                 self._resize()
             else:
                 self._turn(CHECK_INTERVAL_S)
+                self._renewal.poll(self._spec, lambda: self._let_go(""))
         self._stop_all()
 
     # --- the loop ---

@@ -123,6 +123,7 @@ def prepare(
     is_new = saved is None or not spec.pki.exists()
     if not is_new:
         store_data.check(spec)
+        certificates.require_cas(spec, is_running=False)
     listening = _take_over(spec)
     if saved is None:
         others = [each.spec for each in places.find() if each.spec is not None]

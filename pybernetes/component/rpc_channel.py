@@ -9,10 +9,11 @@ from urllib.parse import quote
 import grpc
 
 from pybernetes.transport import Channel
+from pybernetes.transport.key_pairs import KeyPair
 
 from .rpc_pair import Pair, chosen_pair
 from .rpc_server import MESSAGE_BYTES_MAX
-from .tls import TlsFiles, channel_credentials, rpc_client_ssl_context
+from .tls import TlsFiles, rpc_client_ssl_context
 
 RECONNECT_MIN_MS = 100
 RECONNECT_MAX_MS = 1_000
@@ -28,8 +29,8 @@ def dial(
 ) -> grpc.aio.Channel:
     """Return a channel to `host:port`, or to the first that answers of several, comma-separated.
 
-    `server_name` is what the server's certificate must say instead of the host. Certificates that
-    are replaced on disk count from the next connection on. The caller closes the channel.
+    `server_name` is what the server's certificate must say instead of the host. A certificate that
+    is replaced on disk is used for new calls within a second. The caller closes the channel.
     """
     if (pair or chosen_pair()) is Pair.GRPCIO:
         return _dial_grpcio(target, tls, server_name)
@@ -83,4 +84,12 @@ def _dial_grpcio(target: str, tls: TlsFiles | None, server_name: str | None) -> 
         options.append(("grpc.ssl_target_name_override", server_name))
     if tls is None:
         return grpc.aio.insecure_channel(target, options=options)
-    return grpc.aio.secure_channel(target, channel_credentials(tls), options=options)
+    from .grpcio_channel import RenewingChannel
+
+    ca = tls.ca.read_bytes()
+
+    def open_channel(pem: tuple[bytes, bytes]) -> grpc.aio.Channel:
+        cert, key = pem
+        return grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(ca, key, cert), options)
+
+    return cast("grpc.aio.Channel", RenewingChannel(KeyPair(tls.cert, tls.key), open_channel))

@@ -1,15 +1,18 @@
-"""Mutual TLS: certificates from files, for gRPC and for HTTP."""
+"""Mutual TLS: certificates from files, for gRPC and for HTTP.
+
+A certificate or key that is replaced on disk is used from the next connection on.
+"""
 
 import ssl
 from functools import lru_cache
 from pathlib import Path
-from typing import Final
-from weakref import WeakSet
+from typing import Any
 
 import grpc
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport.client_certificates import Judge
+from pybernetes.transport.key_pairs import KeyPair, ReloadingContext
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,10 +23,6 @@ class TlsFiles:
     """Certificates of the authorities that sign our peers."""
     cert: Path
     key: Path
-
-
-_SHOWING: Final[dict[TlsFiles, WeakSet[ssl.SSLContext]]] = {}
-"""Contexts of servers, by the files that they were made of."""
 
 
 def tls_files(ca: Path | None, cert: Path | None, key: Path | None) -> TlsFiles | None:
@@ -37,11 +36,20 @@ def tls_files(ca: Path | None, cert: Path | None, key: Path | None) -> TlsFiles 
 
 def server_credentials(files: TlsFiles, *, require_client: bool = True) -> grpc.ServerCredentials:
     """Return credentials of a gRPC server that judges its clients by our authority."""
-    return grpc.ssl_server_credentials(
-        [(files.key.read_bytes(), files.cert.read_bytes())],
-        root_certificates=files.ca.read_bytes(),
-        require_client_auth=require_client,
-    )
+    pair, ca = KeyPair(files.cert, files.key), files.ca.read_bytes()
+    served = pair.newest()
+
+    def configuration() -> grpc.ServerCertificateConfiguration:
+        cert, key = served
+        return grpc.ssl_server_certificate_configuration([(key, cert)], ca)
+
+    def changed() -> grpc.ServerCertificateConfiguration | None:
+        nonlocal served
+        before, served = served, pair.newest()
+        return None if served == before else configuration()
+
+    fetcher: Any = changed  # the stubs do not know that None means "unchanged"
+    return grpc.dynamic_ssl_server_credentials(configuration(), fetcher, require_client)
 
 
 def channel_credentials(files: TlsFiles) -> grpc.ChannelCredentials:
@@ -55,9 +63,9 @@ def channel_credentials(files: TlsFiles) -> grpc.ChannelCredentials:
 
 def server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     """Return the context of an HTTPS server; a client may come without a certificate."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context = ReloadingContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.load_cert_chain(files.cert, files.key)
+    context.follow(KeyPair(files.cert, files.key))
     context.load_verify_locations(files.ca)
     context.verify_mode = ssl.CERT_OPTIONAL
     return context
@@ -68,25 +76,23 @@ def asking_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     Such a certificate names nobody; `Peer.refusal` says why.
     """
-    judge = Judge(files.ca, files.cert, files.key)
-    for context in judge.contexts:
-        _shows(files, context)
-    return judge.asking
+    return Judge(files.ca, files.cert, files.key).asking
 
 
 def client_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     """Return the context of a TLS client that shows its own certificate."""
-    context = ssl.create_default_context(cafile=str(files.ca))
-    context.load_cert_chain(files.cert, files.key)
+    context = ReloadingContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(files.ca)
+    context.follow(KeyPair(files.cert, files.key))
     return context
 
 
 def rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     """Return the context of a gRPC server: HTTP/2 only, no client without a certificate.
 
-    Whoever shows the same certificate has the same context, so nobody changes it but `renew`.
+    Servers with the same files share one context, so nobody may change it.
     """
-    return _shows(files, _rpc_server_ssl_context(_Loaded(files)))
+    return _rpc_server_ssl_context(_Loaded(files))
 
 
 def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
@@ -94,7 +100,7 @@ def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     Shared as that of gRPC servers.
     """
-    return _shows(files, _status_ssl_context(_Loaded(files)))
+    return _status_ssl_context(_Loaded(files))
 
 
 def rpc_client_ssl_context(files: TlsFiles) -> ssl.SSLContext:
@@ -103,22 +109,17 @@ def rpc_client_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
 
 def renew(files: TlsFiles) -> None:
-    """Have servers that were given these files show what is in them now; connections go on."""
-    for context in _SHOWING.get(files, ()):
-        context.load_cert_chain(files.cert, files.key)
-
-
-def _shows(files: TlsFiles, context: ssl.SSLContext) -> ssl.SSLContext:
-    _SHOWING.setdefault(files, WeakSet()).add(context)
-    return context
+    """Check that replaced files can be used; servers reload them by themselves. Raises OSError."""
+    server_ssl_context(files)
 
 
 class _Loaded:
-    """Certificates and a key, equal to others by what the files hold."""
+    """Certificates and a key, equal to others that are in the same place and hold the same."""
 
     def __init__(self, files: TlsFiles) -> None:
-        self.files = files
-        self._content = tuple(each.read_bytes() for each in (files.ca, files.cert, files.key))
+        paths = [each.parent.resolve() / each.name for each in (files.ca, files.cert, files.key)]
+        self.files = TlsFiles(*paths)
+        self._content = tuple((each, each.read_bytes()) for each in paths)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, _Loaded) and self._content == other._content

@@ -44,7 +44,7 @@ class Channel:
         """Build a channel to `host:port`, `unix:path`, or several, comma-separated.
 
         `server_name` is what the certificate must say, and what requests name, instead of the
-        host. `tls` may be a function, which is asked before each connection. `receive_max` and
+        host. `tls` may be a function, which returns the current context. `receive_max` and
         `send_max` are bytes of one message; `limits` bounds the server and says when silence means
         that it is gone. Connects with the first call.
         """

@@ -21,6 +21,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from .key_pairs import KeyPair, ReloadingContext, load
 from .memory_files import memory_file
 
 REMEMBERED_MAX: Final = 1_000
@@ -43,7 +44,7 @@ class _Judged(ssl.SSLContext):
     """Why the certificate is not good; empty if it is."""
 
 
-class _Asking(ssl.SSLContext):
+class _Asking(ReloadingContext):
     """What a connection begins with."""
 
     judge: "Judge"
@@ -56,7 +57,7 @@ class Judge:
         self, ca: Path, cert: Path, key: Path, now_s: Callable[[], float] = time.monotonic
     ) -> None:
         """Take the authorities of clients, and who the server is, as PEM files."""
-        self._own = (cert, key)
+        self._own = KeyPair(cert, key)
         self._now_s = now_s
         self._strict: ssl.SSLContext = self._context(ssl.SSLContext, ca)
         self._strict.maximum_version = ssl.TLSVersion.TLSv1_2  # with it, certificates come in clear
@@ -89,7 +90,7 @@ class Judge:
         if not refusal:
             return self._good
         made = _Judged(ssl.PROTOCOL_TLS_SERVER)
-        made.load_cert_chain(*self._own)
+        load(made, self._own.newest())
         made.set_ciphers("DEFAULT:@SECLEVEL=0")  # a weak key, too, is no reason to hang up
         made.refusal = refusal
         _trust(made, chain[0])
@@ -97,6 +98,7 @@ class Judge:
 
     def _asking(self, ca: Path) -> _Asking:
         made: _Asking = self._context(_Asking, ca)
+        made.follow(self._own, self._strict, self._good)
         made.judge = self
         made.verify_flags |= _NO_CHECK_TIME
         made.num_tickets = 0  # who goes on with a session does not show who vouches for it
@@ -108,7 +110,6 @@ class Judge:
     def _context(self, kind: Any, ca: Path) -> Any:
         made = kind(ssl.PROTOCOL_TLS_SERVER)
         made.minimum_version = ssl.TLSVersion.TLSv1_2
-        made.load_cert_chain(*self._own)
         made.load_verify_locations(ca)
         made.verify_mode = ssl.CERT_OPTIONAL
         made.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN

@@ -2,6 +2,7 @@
 
 import asyncio
 import ssl
+import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
@@ -19,6 +20,9 @@ BACKOFF_MAX_S: Final = 1.0
 
 CLOSE_TIMEOUT_S: Final = 1.0
 """For the last bytes to a peer that may not read."""
+
+CERTIFICATE_CHECK_S: Final = 1.0
+"""Between two checks for a renewed client certificate, while calls are made."""
 
 CLIENT_LIMITS: Final = Limits(
     handshake_timeout_s=CONNECT_TIMEOUT_S, keepalive_s=5.0, keepalive_timeout_s=3.0
@@ -49,10 +53,16 @@ class Connector:
         server_name: str | None,
         limits: Limits = CLIENT_LIMITS,
     ) -> None:
-        """`tls` is asked before each connection: certificates are replaced now and then."""
+        """When `tls` returns another context, new calls get a new connection.
+
+        Servers reject requests on a connection whose client certificate has expired.
+        """
         self._limits = limits
         self._targets = list(targets)
         self._tls = tls
+        self._context: ssl.SSLContext | None = None
+        """Of the newest connection."""
+        self._check_at = 0.0
         self._server_name = server_name
         self._connection: ClientConnection | None = None
         self._connections: dict[ClientConnection, str] = {}
@@ -72,6 +82,10 @@ class Connector:
     @property
     def connection(self) -> ClientConnection | None:
         """The connection, if one is ready for requests."""
+        if self._tls is not None and (now := time.monotonic()) >= self._check_at:
+            self._check_at = now + CERTIFICATE_CHECK_S
+            if self._connection is not None and self._tls() is not self._context:
+                self.renew()
         connection = self._connection
         return connection if connection is not None and connection.is_usable else None
 
@@ -203,11 +217,12 @@ class Connector:
             self._limits, on_ready=answered, on_lost=lost, on_goaway=self._leaving
         )
         transport: asyncio.BaseTransport
+        self._context = self._tls() if self._tls else None
         if target.startswith("unix:"):
             transport, _ = await loop.create_unix_connection(
                 lambda: connection,
                 target.removeprefix("unix:").removeprefix("//"),
-                ssl=self._tls() if self._tls else None,
+                ssl=self._context,
                 server_hostname=(self._server_name or "localhost") if self._tls else None,
             )
         else:
@@ -217,7 +232,7 @@ class Connector:
                 lambda: connection,
                 host,
                 int(port),
-                ssl=self._tls() if self._tls else None,
+                ssl=self._context,
                 server_hostname=(self._server_name or host) if self._tls else None,
             )
         self._connections[connection] = target

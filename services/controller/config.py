@@ -54,6 +54,7 @@ class Config:
         None, "the authority that signs requests for certificates, PEM"
     )
     cluster_signing_key: Path | None = option(None, "its private key, PEM")
+    cluster_signing_duration_s: int = option(31_536_000, "longest lifetime of what it signs")
     tls_ca: Path | None = option(None, "authority of the API server's certificate, PEM")
     tls_cert: Path | None = option(None, "our certificate, PEM")
     tls_key: Path | None = option(None, "our private key, PEM")
@@ -71,6 +72,7 @@ class Config:
         if self.concurrent_syncs < 1:
             raise ValueError(f"--concurrent-syncs: must be 1 or more, got {self.concurrent_syncs}")
         for name in (
+            "cluster_signing_duration_s",
             "node_monitor_grace_s",
             "node_monitor_period_s",
             "horizontal_pod_autoscaler_sync_period_s",

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from cryptography import x509
 
 VALIDITY = timedelta(days=365)
-"""At most. Source: --cluster-signing-duration."""
+"""At most, by default. Source: --cluster-signing-duration."""
 VALIDITY_MIN = timedelta(minutes=10)
 BACKDATE = timedelta(minutes=5)
 """Clocks of others may lag by this much."""
@@ -71,6 +71,7 @@ class Observed:
     authority: Authority
     serial: int
     now: datetime
+    validity: timedelta = VALIDITY
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
@@ -138,11 +139,12 @@ def _validity(seen: Observed, until: datetime) -> tuple[datetime, datetime]:
     if seen.now >= until:
         raise ValueError(f"the signer has expired: NotAfter={timestamps.format(until)}")
     wanted_s = seen.request.spec.expiration_seconds
-    span = VALIDITY
+    span = seen.validity
     if wanted_s is not None:
-        span = min(max(timedelta(seconds=wanted_s), VALIDITY_MIN), VALIDITY)
+        span = min(max(timedelta(seconds=wanted_s), VALIDITY_MIN), span)
     ends = seen.now + (span if span < SHORT else span - BACKDATE)
-    return seen.now - BACKDATE, min(ends, until)
+    # Nodes renew at 70 % of the whole validity, which must not be over when it is signed.
+    return seen.now - min(BACKDATE, seen.validity / 10), min(ends, until)
 
 
 def _extensions(usages: Sequence[str]) -> "Iterator[tuple[x509.ExtensionType, bool]]":

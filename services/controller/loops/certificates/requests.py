@@ -2,7 +2,7 @@
 
 import base64
 import ssl
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from pybernetes.api.authorization_v1 import SubjectAccessReview
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
@@ -71,6 +71,7 @@ def signatures(parts: Parts, config: Config) -> Loop:
     """Sign what is approved; without an authority nobody does."""
     requests = parts.caches.of(CertificateSigningRequest)
     cert_file, key_file = config.cluster_signing_cert, config.cluster_signing_key
+    validity = timedelta(seconds=config.cluster_signing_duration_s)
 
     async def observe(name: str) -> signing.Observed | None:
         found = requests.get("", name)
@@ -78,7 +79,7 @@ def signatures(parts: Parts, config: Config) -> Loop:
             return None
         authority = signing.Authority(cert_file.read_bytes(), key_file.read_bytes())
         serial = int(parts.ids.uid().replace("-", ""), 16)
-        return signing.Observed(found, authority, serial, parts.clock.now())
+        return signing.Observed(found, authority, serial, parts.clock.now(), validity)
 
     loop = parts.controller(
         "certificatesigningrequest-signing",

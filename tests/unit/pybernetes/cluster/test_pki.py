@@ -3,7 +3,9 @@
 from datetime import timedelta
 from pathlib import Path
 
+import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives import serialization
 
 from pybernetes.cluster.pki import CERTIFICATE_VALIDITY, RENEW_BEFORE, issue, make_ca
 from pybernetes.component.clock import FakeClock
@@ -55,3 +57,40 @@ def test_two_authorities_of_one_cluster_have_names_of_their_own(tmp_path: Path) 
     cluster, store = make_ca(tmp_path), make_ca(tmp_path / "etcd", name="etcd-ca")
     assert cluster.certificate.subject.rfc4514_string() == "CN=pybernetes"
     assert store.certificate.subject.rfc4514_string() == "CN=etcd-ca"
+
+
+def test_a_short_lifetime_is_renewed_at_its_half_for_the_same_key(tmp_path: Path) -> None:
+    clock = FakeClock()
+    authority = make_ca(tmp_path, clock)
+
+    def pair(minutes: int) -> tuple[bytes, bytes]:
+        options = {"clock": clock, "lifetime": timedelta(minutes=minutes), "keep_key": True}
+        files = issue(authority, "web", (), (), tmp_path, **options)
+        return files.cert.read_bytes(), files.key.read_bytes()
+
+    first = pair(10)
+    clock.advance(299)
+    assert pair(10) == first
+    clock.advance(2)
+    second = pair(10)
+    assert (second[0] != first[0], second[1]) == (True, first[1])
+    assert pair(9)[0] != second[0]  # the lifetime was shortened
+
+
+def test_a_full_disk_leaves_the_old_certificate(tmp_path: Path) -> None:
+    authority = make_ca(tmp_path)
+    files = issue(authority, "web", (), ("a",), tmp_path)
+    before = files.cert.read_bytes(), files.key.read_bytes()
+    (tmp_path / "web.crt.partial").symlink_to("/dev/full")
+    with pytest.raises(OSError, match="No space left"):
+        issue(authority, "web", (), ("b",), tmp_path, keep_key=True)
+    assert (files.cert.read_bytes(), files.key.read_bytes()) == before
+
+
+@pytest.mark.parametrize("damaged", ["web.crt", "web.key"])
+def test_a_damaged_file_is_replaced(tmp_path: Path, damaged: str) -> None:
+    issue(make_ca(tmp_path), "web", (), (), tmp_path)
+    (tmp_path / damaged).write_text("-----BEGIN")
+    files = issue(make_ca(tmp_path), "web", (), (), tmp_path)
+    key = serialization.load_pem_private_key(files.key.read_bytes(), None)
+    assert x509.load_pem_x509_certificate(files.cert.read_bytes()).public_key() == key.public_key()

@@ -85,3 +85,9 @@ def test_nodes_own_disjoint_pod_networks() -> None:
     assert (shape.node_cidr(1), shape.node_ip(1)) == ("10.244.1.0/24", "10.244.1.1")
     assert (shape.node_cidr(2), shape.node_ip(2)) == ("10.244.2.0/24", "10.244.2.1")
     assert (shape.kubernetes_address, shape.dns_address) == ("10.96.0.1", "10.96.0.10")
+
+
+@pytest.mark.parametrize("lifetime", ["9s", "1y", "-1h", "", "87601h"])
+def test_a_bad_certificate_lifetime_is_refused(tmp_path: Path, lifetime: str) -> None:
+    with pytest.raises(ClusterError, match=f"--certificate-lifetime: Invalid value: {lifetime!r}"):
+        validate(ClusterSpec(data_dir=tmp_path, certificate_lifetime=lifetime))

@@ -1,0 +1,76 @@
+"""A grpc.aio channel that follows a renewed client certificate; a plain one cannot."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Self
+
+import grpc
+
+from pybernetes.transport.key_pairs import KeyPair
+
+KINDS = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
+
+Pem = tuple[bytes, bytes]
+
+
+class RenewingChannel:
+    """Opens a new channel when the certificate changes. Calls in flight finish on the old one."""
+
+    def __init__(self, pair: KeyPair, open_channel: Callable[[Pem], grpc.aio.Channel]) -> None:
+        self._pair = pair
+        self._open = open_channel
+        self._pem = pair.newest()
+        self._current = open_channel(self._pem)
+        self._calls = {self._current: 0}
+        """Calls in flight, by open channel."""
+        self._closing: set[asyncio.Task[None]] = set()
+        self._is_closed = False
+
+    def __getattr__(self, name: str) -> Any:
+        """Return what generated stubs call, or else the current channel's attribute."""
+        return partial(self._method, name) if name in KINDS else getattr(self._current, name)
+
+    async def __aenter__(self) -> Self:
+        """Use the channel for a block."""
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        """Close it."""
+        await self.close()
+
+    async def close(self, grace: float | None = None) -> None:
+        """Close all channels; calls in flight have `grace` seconds to finish."""
+        self._is_closed = True
+        for channel in self._calls:
+            await channel.close(grace)
+        if self._closing:
+            await asyncio.wait(self._closing)
+
+    def _method(self, kind: str, *method: Any, **codecs: Any) -> Callable[..., Any]:
+        def call(*arguments: Any, **options: Any) -> Any:
+            channel = self._channel()
+            made = getattr(channel, kind)(*method, **codecs)(*arguments, **options)
+            self._calls[channel] += 1
+            made.add_done_callback(lambda _: self._finished(channel))
+            return made
+
+        return call
+
+    def _channel(self) -> grpc.aio.Channel:
+        if not self._is_closed and (pem := self._pair.newest()) != self._pem:
+            old, self._current, self._pem = self._current, self._open(pem), pem
+            self._calls[self._current] = 0
+            self._close_if_unused(old)
+        return self._current
+
+    def _finished(self, channel: grpc.aio.Channel) -> None:
+        self._calls[channel] -= 1
+        self._close_if_unused(channel)
+
+    def _close_if_unused(self, channel: grpc.aio.Channel) -> None:
+        if channel is not self._current and not self._calls[channel] and not self._is_closed:
+            del self._calls[channel]
+            task = asyncio.get_running_loop().create_task(channel.close(None))
+            self._closing.add(task)
+            task.add_done_callback(self._closing.discard)
