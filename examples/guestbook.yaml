@@ -34,7 +34,7 @@ data:
             host = socket.gethostbyname("guestbook-db")
         except OSError:  # pods that share the machine's network have its resolver
             host = os.environ["GUESTBOOK_DB_SERVICE_HOST"]
-        request = urllib.request.Request("http://" + host + path, data=data)
+        request = urllib.request.Request("http://" + host + ":8080" + path, data=data)
         with urllib.request.urlopen(request, timeout=5) as answer:
             return answer.read()
 
@@ -111,7 +111,7 @@ spec:
   selector:
     app: guestbook-db
   ports:
-  - port: 80
+  - port: 8080  # a rootless cluster cannot listen below 1024
     targetPort: http
 ---
 apiVersion: v1
