@@ -297,7 +297,9 @@ def _rpc_server(
     ids: Ids,
 ) -> RpcServer:
     rpc = RpcServer(config.grpc_listen, tls, receive_max=BODY_BYTES_MAX)
-    objects = ObjectsServicer(operations, authorizers, streams.extension, is_secure=tls is not None)
+    objects = ObjectsServicer(
+        operations, authorizers, streams.extension, is_secure=tls is not None, auditor=auditor
+    )
     servicer: objects_pb_grpc.ObjectsServicer = objects
     if auditor is not None:
         from .audit.calls import AuditedObjects

@@ -28,7 +28,11 @@ _SUBRESOURCES = frozenset(
     }
 )
 
+STREAMED = frozenset({"attach", "exec", "log", "portforward", "proxy"})
+"""Subresources that are HTTP streams. Their verbs never apply to the parent object."""
+
 NOT_FOUND_TEXT = "the server could not find the requested resource"
+NOT_ALLOWED_TEXT = "the server does not allow this method on the requested resource"
 
 
 class _Trimmed(Scheme):
@@ -96,14 +100,14 @@ class ServedResources:
 
 
 def check_verb(served: ResourceType, subresource: str, verb: str) -> None:
-    """Raise MethodNotAllowed, or NotFound without such a subresource."""
+    """Raise MethodNotAllowed unless a verb applies to the object, NotFound if nothing is there."""
     verbs: tuple[str, ...] = served.verbs
     if subresource:
         if subresource not in served.subresources:
             raise NotFound(NOT_FOUND_TEXT)
-        verbs = served.subresources[subresource].verbs
+        verbs = () if subresource in STREAMED else served.subresources[subresource].verbs
     if verb not in verbs:
-        raise MethodNotAllowed("the server does not allow this method on the requested resource")
+        raise MethodNotAllowed(NOT_ALLOWED_TEXT)
 
 
 def _implemented(scheme: Scheme) -> Iterator[ResourceType]:

@@ -1,5 +1,6 @@
 """Programs in pods that the API server asks: for whole API groups, and for leave."""
 
+import asyncio
 import base64
 import json
 import os
@@ -13,7 +14,11 @@ import pytest
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Pod
 from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.component.rpc_channel import dial
+from pybernetes.component.tls import TlsFiles
 from pybernetes.pytest import Cluster, Clusters, Pyb
+from pybernetes.rpc.objects import v1_pb2 as pb
+from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
 
 pytestmark = [pytest.mark.timeout(60), pytest.mark.usefixtures("kubectl")]
 
@@ -31,7 +36,7 @@ class Answer(http.server.BaseHTTPRequestHandler):
         value = {"value": "30", "timestamp": "2026-01-01T00:00:00Z", "who": who, "path": self.path}
         value["peer"] = self.connection.getpeercert()["subject"][-1][0][1]
         value["metadata"] = {"name": "one"}
-        items = [] if self.path in deleted else [value]
+        items = [] if any(each.startswith(self.path) for each in deleted) else [value]
         self.answer({"items": items, "resources": [NOTES], "deleted": deleted})
     def answer(self, tree):
         body = json.dumps(tree).encode()
@@ -51,6 +56,7 @@ server.serve_forever()
 
 
 WEBHOOK = """
+import asyncio
 import base64, http.server, json, os, ssl, time
 class Answer(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
@@ -186,6 +192,18 @@ def _replace_our_metrics(pyb: Pyb, environment: dict[str, str]) -> None:
     assert answers_itself()
 
 
+async def _delete_some_notes(cluster: Cluster, group: str) -> None:
+    pki = cluster.spec.pki
+    admin = TlsFiles(pki / "ca.crt", pki / "admin.crt", pki / "admin.key")
+    request = pb.DeleteCollectionRequest(
+        ref=pb.ResourceRef(group=group, version="v1beta1", resource="notes", namespace="default"),
+        selection=pb.Selection(label_selector="a=b"),
+        options=b'{"dryRun": ["All"]}',
+    )
+    async with dial(f"127.0.0.1:{cluster.spec.api_port}", admin) as channel:
+        await ObjectsStub(channel).DeleteCollection(request)
+
+
 def test_a_program_answers_for_its_group_and_knows_who_asks(cluster: Cluster) -> None:
     assert cluster.spec is not None
     group = "external.metrics.k8s.io"
@@ -226,7 +244,11 @@ def test_a_program_answers_for_its_group_and_knows_who_asks(cluster: Cluster) ->
             done = subprocess.run(
                 ["kubectl", *command.split()], env=environment, capture_output=True, check=True
             )
-        assert json.loads(done.stdout)["deleted"] == [kept]
+        assert json.loads(done.stdout)["deleted"] == [f"{kept}?propagationPolicy=Background"]
+        asyncio.run(_delete_some_notes(cluster, group))
+        done = subprocess.run(done.args, env=environment, capture_output=True, check=True)
+        selected = f"/apis/{group}/v1beta1/namespaces/default/notes?labelSelector=a%3Db&dryRun=All"
+        assert json.loads(done.stdout)["deleted"][-1] == selected
         gone = ["kubectl", "delete", "apiservice", f"v1beta1.{group}"]  # else no namespace can end
         subprocess.run(gone, env=environment, capture_output=True, check=True)
 

@@ -13,6 +13,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.schema import wire
 
 from ..auth.authn import User
+from ..auth.authz import Authorizers, denied
 from ..core.audit.event import REQUEST, RESPONSE, Asked, Event
 from ..core.audit.policy import COMPLETE, RECEIVED, STARTED, Policy
 from ..core.auth.grants import Access
@@ -63,6 +64,19 @@ class Auditor:
         if event is not None:
             event.impersonate(user, constraint)
 
+    async def check(self, authorizers: Authorizers, user: User, access: Access) -> None:
+        """Authorize the request and record the decision. Raises Forbidden."""
+        verdict = await authorizers.judge(user, access)
+        self.authorized(verdict.reason, is_allowed=verdict.allowed)
+        if not verdict.allowed:
+            raise denied(user, access, verdict.reason)
+
+    def sent(self, body: bytes, *, is_patch: bool) -> None:
+        """Record the body of an authorized gRPC call."""
+        event = CURRENT.get()
+        if event is not None and body and (not is_patch or event.level >= REQUEST):
+            event.sent(value_of(body, ""))
+
     def authorized(self, reason: str, *, is_allowed: bool) -> None:
         """Note whether the request is allowed, and why."""
         event = CURRENT.get()
@@ -73,9 +87,13 @@ class Auditor:
 
     def refuse(self, request: Request, access: Access, version: str) -> None:
         """Write down that nobody was known by what a request shows."""
-        event = self._event(_asked(request), None, access, version)
+        self.unauthenticated(_asked(request), access, version, _tried(request))
+
+    def unauthenticated(self, asked: Asked, access: Access, version: str, why: str) -> None:
+        """Record a request that failed authentication."""
+        event = self._event(asked, None, access, version)
         if event is not None:
-            event.answered(401, why=_tried(request))
+            event.answered(401, why=why)
             self._write(event, STARTED)
 
     def answered(self, answer: Answer, remarks: Remarks | None) -> None:

@@ -2,25 +2,23 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 from pybernetes.component.ids import Ids
-from pybernetes.component.rpc_server import Context, peer_identity
-from pybernetes.machinery.errors import ApiError, Forbidden
+from pybernetes.component.rpc_server import Context
+from pybernetes.machinery.errors import ApiError, Unauthorized
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
 
 from .. import remarks
-from ..auth.authn import UNSECURED, of_certificate
-from ..core.audit.event import REQUEST, RESPONSE, Asked, Event
+from ..core.audit.event import RESPONSE, Asked, Event
 from ..core.auth.grants import Access
 from ..servicers.objects import ObjectsServicer
+from ..servicers.refs import access_of, access_of_path, rest_path
 from .auditor import Auditor, value_of
 
 Q = TypeVar("Q")
 R = TypeVar("R")
-
-_CREATED: Final = 201
 
 
 class AuditedObjects(pb_grpc.ObjectsServicer):
@@ -75,90 +73,59 @@ class AuditedObjects(pb_grpc.ObjectsServicer):
 
     async def Ask(self, request: pb.AskRequest, context: Context) -> pb.ObjectReply:
         """What another server answers."""
-        return await self._inner.Ask(request, context)
+        event = self._begun(access_of_path(request.path)[0], request.path, context)
+        return await self._completed(event, self._inner.Ask(request, context))
 
     async def Watch(
         self, request: pb.WatchRequest, context: Context
     ) -> AsyncIterator[pb.WatchEvent]:
         """Changes, until the deadline."""
-        event = self._begun(request.ref, "watch", context)
-        if event is not None:
-            event.answered(200)
-            self._auditor.started()
+        ref = request.ref
+        event = self._begun(access_of(ref, "watch"), rest_path(ref), context)
         try:
             events: Any = self._inner.Watch(request, context)
             async with aclosing(events):
                 async for each in events:
                     yield each
         except ApiError as error:
-            _refused(event, error)
+            if event is not None:
+                event.answered(error.http_code, error.to_status())
             raise
         finally:
             self._auditor.end()
 
     async def _followed(
-        self,
-        method: Callable[[Q, Context], Awaitable[R]],
-        verb: str,
-        request: Q,
-        context: Context,
+        self, method: Callable[[Q, Context], Awaitable[R]], verb: str, request: Q, context: Context
     ) -> R:
-        event = self._begun(request.ref, verb, context)  # type: ignore[attr-defined]
+        ref: pb.ResourceRef = request.ref  # type: ignore[attr-defined]
+        event = self._begun(access_of(ref, verb), rest_path(ref), context)
+        return await self._completed(event, method(request, context))
+
+    async def _completed(self, event: Event | None, call: Awaitable[R]) -> R:
         if event is None:
-            return await method(request, context)
-        sent = _sent(request)
-        if sent and (verb != "patch" or event.level >= REQUEST):
-            event.sent(value_of(sent, ""))
+            return await call
         said = remarks.begin()
         try:
-            reply = await method(request, context)
+            reply = await call
             body = reply.object if isinstance(reply, pb.ObjectReply) else b""
             shown = value_of(body, "") if body and event.level >= RESPONSE else None
-            self._auditor.authorized("", is_allowed=True)
-            event.answered(_CREATED if verb == "create" else 200, shown)
+            event.answered(event.code or 200, shown)
             return reply
         except ApiError as error:
-            self._auditor.authorized("", is_allowed=not isinstance(error, Forbidden))
-            _refused(event, error)
+            event.answered(error.http_code, error.to_status())
             raise
         finally:
             event.annotations.update(said.annotations)
             self._auditor.end()
 
-    def _begun(self, ref: pb.ResourceRef, verb: str, context: Context) -> Event | None:
-        identity = peer_identity(context)
-        user = of_certificate(identity.user, identity.groups) if identity else UNSECURED
-        access = Access(
-            verb=verb,
-            group=ref.group,
-            resource=ref.resource,
-            subresource=ref.subresource,
-            namespace=ref.namespace,
-            name=ref.name,
-        )
+    def _begun(self, access: Access, uri: str, context: Context) -> Event | None:
         said = dict(context.invocation_metadata() or ())
         address = str(context.peer()).partition(":")[2].rpartition(":")[0].strip("[]")
-        agent = str(said.get("user-agent", ""))
-        asked = Asked(_uri(ref), self._ids.uid(), agent, (address,) if address else ())
-        return self._auditor.follow(asked, user, access, ref.version)
-
-
-def _refused(event: Event | None, error: ApiError) -> None:
-    if event is not None:
-        event.answered(error.http_code, error.to_status())
-
-
-def _sent(request: Any) -> bytes:
-    """Return what a request carries: an object, a patch, or options."""
-    for name in ("object", "patch", "options"):
-        found = getattr(request, name, b"")
-        if isinstance(found, bytes) and found:
-            return found
-    return b""
-
-
-def _uri(ref: pb.ResourceRef) -> str:
-    """Return the path that names the same over REST."""
-    parts = ["apis", ref.group, ref.version] if ref.group else ["api", ref.version]
-    parts += ["namespaces", ref.namespace] if ref.namespace else []
-    return "/" + "/".join([*parts, ref.resource, *filter(None, (ref.name, ref.subresource))])
+        audit_id = str(said.get("audit-id") or self._ids.uid())
+        asked = Asked(uri, audit_id, str(said.get("user-agent", "")), (address,) if address else ())
+        try:
+            user = self._inner.caller(context)
+        except Unauthorized:
+            self._auditor.unauthenticated(asked, access, access.version, "Authentication failed")
+            raise
+        return self._auditor.follow(asked, user, access, access.version)

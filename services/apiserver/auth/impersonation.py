@@ -53,19 +53,20 @@ async def impersonated(
     raise first
 
 
-async def renamed(user: User, name: str, authorizers: Authorizers) -> User:
-    """Return whom `user` is to be, of whom only the name is given. Raises Forbidden.
+async def as_service_account(
+    user: User, pairs: Sequence[tuple[str, str]], authorizers: Authorizers
+) -> User | None:
+    """Return the service account that `user` asks to be and may impersonate without constraint.
 
-    That is how our own services ask: the right that counts for all requests is looked for at once.
+    A shortcut for the calls of controllers. None: `impersonated` has to decide.
     """
-    account = account_of(name)
-    if account is None:
-        await authorizers.check(user, Access(verb="impersonate", resource="users", name=name))
-        return User(name, (AUTHENTICATED,))
+    header, name = pairs[0]
+    if len(pairs) > 1 or header != "impersonate-user" or (account := account_of(name)) is None:
+        return None
     home, called = account
     access = Access(verb="impersonate", resource="serviceaccounts", namespace=home, name=called)
-    await authorizers.check(user, access)
-    return User(name, service_account_groups(home))
+    verdict = await authorizers.judge(user, access)
+    return User(name, service_account_groups(home)) if verdict.allowed else None
 
 
 async def _refused(user: User, mode: Mode, authorizers: Authorizers) -> Forbidden | None:

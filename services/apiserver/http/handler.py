@@ -26,7 +26,7 @@ from pybernetes.transport.http.request import Headers
 
 from ..auth import impersonation
 from ..auth.authn import User
-from ..auth.authz import Authorizers, denied
+from ..auth.authz import Authorizers
 from ..auth.callers import Callers
 from ..core.auth.accesses import SELECTING, access_to, selecting
 from ..core.auth.grants import Access
@@ -38,7 +38,7 @@ from ..flow_control.admission import FlowControl
 from ..operations import Operations, Target
 from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions
-from ..served_resources import NOT_FOUND_TEXT
+from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT, STREAMED
 from ..writing.patches import PatchRequest, patch_type
 from ..writing.registry import Written
 from . import request_options, watch_socket
@@ -49,7 +49,6 @@ from .openid import OpenId
 from .paths import REMEMBERED_CHARS_MAX, ResourcePath, parse, verb_of
 from .render import Renderer
 from .streams import CREATED, Streams
-from .streams import NAMES as STREAMED
 
 if TYPE_CHECKING:
     from ..audit.auditor import Auditor
@@ -71,7 +70,6 @@ DEPRECATED = {
 """Resources whose every use is answered with a warning."""
 REPLACED = frozenset({"metrics.k8s.io"})
 """Groups that we answer only while nobody else is registered for them, and available."""
-_NOT_ALLOWED = "the server does not allow this method on the requested resource"
 
 
 REMEMBERED_PATHS_MAX = 1_000
@@ -178,7 +176,7 @@ class Handler:
             return await self._document(request, user, route.access)
         is_proxied = path.subresource == "proxy" and request.method == "OPTIONS"  # has no verb
         if not verb and not is_proxied:
-            raise MethodNotAllowed(_NOT_ALLOWED)
+            raise MethodNotAllowed(NOT_ALLOWED_TEXT)
         if verb != "watch" and path.subresource not in STREAMED:
             _check_timeout(request.query)
         access = route.access
@@ -248,11 +246,8 @@ class Handler:
         """Raise Forbidden unless a user may do something."""
         if self._auditor is None:
             await self._authorizers.check(user, access)
-            return
-        verdict = await self._authorizers.judge(user, access)
-        self._auditor.authorized(verdict.reason, is_allowed=verdict.allowed)
-        if not verdict.allowed:
-            raise denied(user, access, verdict.reason)
+        else:
+            await self._auditor.check(self._authorizers, user, access)
 
     def _route(self, verb: str, requested: str, path: ResourcePath) -> "_Route":
         """Return where a request goes; clients ask for the same again and again."""
@@ -284,7 +279,7 @@ class Handler:
         await self._check(user, access)
         _check_timeout(request.query)
         if request.method not in ("GET", "HEAD"):
-            raise MethodNotAllowed(_NOT_ALLOWED)
+            raise MethodNotAllowed(NOT_ALLOWED_TEXT)
         answer = self._openid.answer(request) or await self._documents.answer(request)
         if answer is not None:
             return answer
@@ -342,7 +337,7 @@ class Handler:
 
     async def _create(self, target: Target, request: Request, user: User) -> Response:
         if target.name and not target.subresource:
-            raise MethodNotAllowed(_NOT_ALLOWED)
+            raise MethodNotAllowed(NOT_ALLOWED_TEXT)
         _needs_namespace(target)
         renderer = self._renderer(target, request, TABLE, PARTIAL)
         written = await self._operations.create(
@@ -480,9 +475,9 @@ def _needs_namespace(target: Target) -> None:
     if target.served.resource.namespaced and not target.namespace:
         if isinstance(target.served, CustomResource):
             raise NotFound(NOT_FOUND_TEXT)
-        raise MethodNotAllowed(_NOT_ALLOWED)
+        raise MethodNotAllowed(NOT_ALLOWED_TEXT)
 
 
 def _needs_name(target: Target) -> None:
     if not target.name:
-        raise MethodNotAllowed(_NOT_ALLOWED)
+        raise MethodNotAllowed(NOT_ALLOWED_TEXT)

@@ -34,11 +34,8 @@ from .messages import Answer, Request, Upgrade
 if TYPE_CHECKING:
     from .extensions import Extension
 
-NAMES = frozenset({"attach", "exec", "log", "portforward", "proxy"})
-"""The subresources that are answered here."""
-
 CREATED = frozenset({"attach", "exec", "portforward"})
-"""Those of them that only who may `create` gets, whatever the method."""
+"""Streams that need the verb `create`, whatever the HTTP method."""
 
 KUBELET_PORT = "status.daemonEndpoints.kubeletEndpoint.Port"
 """Where a node says that its agent listens."""

@@ -4,11 +4,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import replace
 from typing import TYPE_CHECKING
+from urllib.parse import urlencode
 
 import orjson
 
 from pybernetes.component.rpc_server import MESSAGE_BYTES_MAX, Context, peer_identity
-from pybernetes.machinery.errors import NotFound, Unauthorized
+from pybernetes.machinery.errors import BadRequest, NotFound, Unauthorized
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
@@ -16,11 +17,11 @@ from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
 from ..audit.current import CURRENT
 from ..auth.authn import UNSECURED, User, of_certificate
 from ..auth.authz import Authorizers
-from ..auth.impersonation import renamed
-from ..core.auth.accesses import access_to, selecting
+from ..auth.impersonation import as_service_account, impersonated
+from ..core.auth.accesses import selecting
 from ..core.auth.grants import Access
+from ..core.custom.kind import CustomResource
 from ..core.watching.list_rules import NOT_OLDER_THAN
-from ..http.paths import parse
 from ..operations import Operations, Selectors, Target
 from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions, type_of
@@ -30,10 +31,13 @@ from ..writing.ownership import UNKNOWN, check_manager
 from ..writing.patches import PatchRequest, PatchType, patch_type
 from ..writing.registry import Options, Written
 from .payloads import Payload, payload_of
+from .refs import access_of, access_of_path, check_scope, check_segments, rest_path
 
 if TYPE_CHECKING:
+    from ..audit.auditor import Auditor
     from ..http.extensions import Extension
 
+_DISCOVERY = Access(verb="get", path="/apis")
 _PATCH_TYPES = {
     pb.PATCH_TYPE_MERGE: PatchType.MERGE,
     pb.PATCH_TYPE_JSON: PatchType.JSON,
@@ -52,12 +56,14 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         extension: Callable[[str, str, User], Awaitable["Extension | None"]],
         *,
         is_secure: bool,
+        auditor: "Auditor | None" = None,
     ) -> None:
         """`extension` finds the server that answers for a group that is not ours."""
         self._operations = operations
         self._extension = extension
         self._authorizers = authorizers
         self._is_secure = is_secure
+        self._auditor = auditor
 
     async def Get(self, request: pb.GetRequest, context: Context) -> pb.ObjectReply:
         """One object."""
@@ -103,6 +109,9 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             timeout_s=request.timeout_seconds,
         )
         watch = await self._operations.watch(target, _selectors(request.selection), options)
+        if self._auditor is not None and (event := CURRENT.get()) is not None:
+            event.answered(200)
+            self._auditor.started()
         async with aclosing(watch.batches()) as batches:
             async for batch in batches:
                 for told in batch:
@@ -112,7 +121,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
 
     async def Create(self, request: pb.CreateRequest, context: Context) -> pb.ObjectReply:
         """Create an object, or a subresource such as a binding."""
-        target, user = await self._target(request.ref, "create", context)
+        target, user = await self._target(request.ref, "create", context, body=request.object)
         payload, options = payload_of(request.payload), _options(request.options)
         written = await self._operations.create(
             target, request.object, options, user, payload.media_type
@@ -121,15 +130,16 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
 
     async def Update(self, request: pb.UpdateRequest, context: Context) -> pb.ObjectReply:
         """Replace an object."""
-        target, _ = await self._target(request.ref, "update", context)
+        target, _ = await self._target(request.ref, "update", context, body=request.object)
         payload, options = payload_of(request.payload), _options(request.options)
         written = await self._operations.update(target, request.object, options, payload.media_type)
         return _reply(written, payload)
 
     async def Patch(self, request: pb.PatchRequest, context: Context) -> pb.ObjectReply:
         """Patch an object."""
-        target, _ = await self._target(request.ref, "patch", context)
+        target, _ = await self._target(request.ref, "patch", context, body=request.patch)
         kind = _PATCH_TYPES.get(request.type) or patch_type(str(request.type))
+        patch_type(kind.value, is_strategic=not isinstance(target.served, CustomResource))
         patch = PatchRequest(kind, request.patch)
         options = replace(_options(request.options), force=request.force)
         payload = payload_of(request.payload)
@@ -137,7 +147,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
 
     async def Delete(self, request: pb.DeleteRequest, context: Context) -> pb.ObjectReply:
         """Delete an object."""
-        target, _ = await self._target(request.ref, "delete", context)
+        target, _ = await self._target(request.ref, "delete", context, body=request.options)
         payload = payload_of(request.payload)
         written = await self._operations.delete(
             target, request.options, dry_run=False, media_type=payload.media_type
@@ -148,16 +158,17 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         self, request: pb.DeleteCollectionRequest, context: Context
     ) -> pb.ObjectReply:
         """Delete many objects, those of another server if they are of its group."""
+        ref, verb = request.ref, "deletecollection"
+        user = await self._authorized(ref, verb, context, request.selection)
         payload = payload_of(request.payload)
-        ref = request.ref
         try:
-            target, _ = await self._target(ref, "deletecollection", context, request.selection)
+            target = await self._resolved(ref, verb, user, request.options)
         except NotFound:
-            extension = await self._extension(ref.group, ref.version, await self._user(context))
-            if extension is None:
+            extension = await self._extension(ref.group, ref.version, user)
+            if extension is None or ref.name or ref.subresource:
                 raise
-            place = f"{ref.group}/{ref.version}/namespaces/{ref.namespace}/{ref.resource}"
-            await extension.ask(f"/apis/{place}", "DELETE")
+            path, query = rest_path(ref), self._deletion_query(request, payload)
+            await extension.ask(f"{path}?{query}" if query else path, "DELETE")
             return pb.ObjectReply(object=payload.of_json(orjson.dumps(_SUCCESS)))
         await self._operations.delete_collection(
             target,
@@ -172,40 +183,23 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         self, request: pb.RequestProgressRequest, context: Context
     ) -> pb.RequestProgressReply:
         """Bookmarks for all who watch."""
-        await self._user(context)
+        await self._user(context, _DISCOVERY)
         revision = await self._operations.request_progress()
         return pb.RequestProgressReply(resource_version=str(revision))
 
     async def Ask(self, request: pb.AskRequest, context: Context) -> pb.ObjectReply:
         """What another server answers."""
-        user = await self._user(context)
-        whole = request.path.partition("?")[0]
-        match whole.strip("/").split("/"):
-            case ["apis", group, version]:  # what the server has
-                access = Access(verb="get", path=whole)
-            case _:
-                path = parse(whole)
-                if path is None or not path.group:
-                    raise NotFound(NOT_FOUND_TEXT)
-                group, version = path.group, path.version
-                access = access_to(
-                    "get" if path.name else "list",
-                    group,
-                    version,
-                    path.resource,
-                    path.namespace,
-                    path.name,
-                    path.subresource,
-                )
-        await self._authorizers.check(user, access)
-        extension = await self._extension(group, version, user)
+        access, group, version = access_of_path(request.path)
+        user = await self._user(context, access)
+        await self._check(user, access)
+        extension = await self._extension(group, version, user) if group else None
         if extension is None:
             raise NotFound(NOT_FOUND_TEXT)
         return pb.ObjectReply(object=await extension.ask(request.path))
 
     async def Discover(self, request: pb.DiscoverRequest, context: Context) -> pb.DiscoverReply:
         """Every resource that is served."""
-        await self._user(context)
+        await self._user(context, _DISCOVERY)
         return pb.DiscoverReply(
             resources=[
                 pb.ApiResource(
@@ -220,43 +214,76 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             ]
         )
 
+    def caller(self, context: Context) -> User:
+        """Return the user that the client certificate names. Raises Unauthorized."""
+        if not self._is_secure:
+            return UNSECURED
+        identity = peer_identity(context)
+        if identity is None or not identity.user:
+            raise Unauthorized("Unauthorized")
+        return of_certificate(identity.user, identity.groups)
+
     async def _target(
         self,
         ref: pb.ResourceRef,
         verb: str,
         context: Context,
         selection: pb.Selection | None = None,
+        body: bytes = b"",
     ) -> tuple[Target, User]:
-        access = access_to(
-            verb,
-            ref.group,
-            ref.version,
-            ref.resource,
-            ref.namespace,
-            ref.name,
-            ref.subresource,
-        )
+        user = await self._authorized(ref, verb, context, selection)
+        return await self._resolved(ref, verb, user, body), user
+
+    async def _authorized(
+        self, ref: pb.ResourceRef, verb: str, context: Context, selection: pb.Selection | None
+    ) -> User:
+        access = access_of(ref, verb)
+        user = await self._user(context, access)
+        check_segments(ref)
         if selection is not None:
             access = selecting(access, selection.label_selector, selection.field_selector)
-        user = await self._user(context)
-        await self._authorizers.check(user, access)
-        served = await self._operations.find(ref.group, ref.version, ref.resource)
-        namespace = ref.namespace if served.resource.namespaced else ""
-        return Target(served, namespace, ref.name, ref.subresource, user), user
-
-    async def _user(self, context: Context) -> User:
-        if not self._is_secure:
-            return UNSECURED
-        identity = peer_identity(context)
-        if identity is None or not identity.user:
-            raise Unauthorized("Unauthorized")
-        user = of_certificate(identity.user, identity.groups)
-        for key, value in context.invocation_metadata() or ():
-            if key == "impersonate-user":
-                user = await renamed(user, str(value), self._authorizers)
-                if (event := CURRENT.get()) is not None:
-                    event.impersonate(user, "")
+        await self._check(user, access)
         return user
+
+    async def _resolved(self, ref: pb.ResourceRef, verb: str, user: User, body: bytes) -> Target:
+        served = await self._operations.find(ref.group, ref.version, ref.resource)
+        check_scope(ref, verb, served)
+        if self._auditor is not None:
+            self._auditor.sent(body, is_patch=verb == "patch")
+        return Target(served, ref.namespace, ref.name, ref.subresource, user)
+
+    async def _check(self, user: User, access: Access) -> None:
+        if self._auditor is None:
+            await self._authorizers.check(user, access)
+        else:
+            await self._auditor.check(self._authorizers, user, access)
+
+    async def _user(self, context: Context, access: Access) -> User:
+        """Return the caller, or the user that it impersonates."""
+        user = self.caller(context)
+        metadata = context.invocation_metadata() or ()
+        pairs = [(key, str(value)) for key, value in metadata if key.startswith("impersonate-")]
+        if not pairs:
+            return user
+        if account := await as_service_account(user, pairs, self._authorizers):
+            user, constraint = account, ""
+        else:
+            user, constraint = await impersonated(user, access, pairs, self._authorizers)
+        if self._auditor is not None:
+            self._auditor.impersonated(user, constraint)
+        return user
+
+    def _deletion_query(self, request: pb.DeleteCollectionRequest, payload: Payload) -> str:
+        """Return selectors and DeleteOptions as the query for an aggregated API server."""
+        options = self._operations.delete_options(request.options, None, payload.media_type)
+        if options.get("preconditions"):
+            raise BadRequest("preconditions are not supported for aggregated resources")
+        query = {
+            "labelSelector": request.selection.label_selector,
+            "fieldSelector": request.selection.field_selector,
+            **{key: value for key, value in options.items() if key not in ("kind", "apiVersion")},
+        }
+        return urlencode({key: value for key, value in query.items() if value != ""}, doseq=True)
 
 
 _SUCCESS: Json = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
@@ -276,4 +303,6 @@ def _options(options: pb.WriteOptions) -> Options:
 
 
 def _reply(written: Written, payload: Payload) -> pb.ObjectReply:
+    if written.is_new and (event := CURRENT.get()) is not None:
+        event.answered(201)
     return pb.ObjectReply(object=payload.of_json(written.raw))

@@ -124,6 +124,11 @@ class Event:
             self._bodies["responseObject"] = self._shown(body)
 
     @property
+    def code(self) -> int:
+        """The status code of the response; 0 before there is one."""
+        return int(self._status.get("code", 0))
+
+    @property
     def is_answered(self) -> bool:
         """Whether there is an answer."""
         return bool(self._status)

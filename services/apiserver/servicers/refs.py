@@ -1,0 +1,73 @@
+"""Checks on a ResourceRef: unlike a REST path, it can combine its fields freely.
+
+A call is authorized for the fields as given, so a field that the operation would ignore must be
+refused. Otherwise a RoleBinding in any namespace would grant access to cluster-scoped resources.
+"""
+
+from urllib.parse import parse_qsl, quote, unquote
+
+from pybernetes.machinery.errors import BadRequest, MethodNotAllowed, NotFound
+from pybernetes.rpc.objects import v1_pb2 as pb
+from pybernetes.schema.scheme import ResourceType
+from pybernetes.transport.http.query import Query
+
+from ..core.auth.accesses import SELECTING, access_to
+from ..core.auth.grants import Access
+from ..http.paths import parse, verb_of
+from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT
+
+
+def access_of(ref: pb.ResourceRef, verb: str) -> Access:
+    """Return the attributes that a call is authorized and audited with."""
+    return access_to(
+        verb, ref.group, ref.version, ref.resource, ref.namespace, ref.name, ref.subresource
+    )
+
+
+def access_of_path(target: str) -> tuple[Access, str, str]:
+    """Return the attributes, API group and version of a GET of a path with its query.
+
+    The group is empty if the path belongs to none. Raises BadRequest.
+    """
+    if not (target.isascii() and target.isprintable()) or " " in target:
+        raise BadRequest("path: must be percent-encoded")
+    encoded, _, query = target.partition("?")
+    whole = unquote(encoded)
+    path = parse(whole)
+    if path is None:
+        match whole.strip("/").split("/"):
+            case ["apis", group, version]:
+                return Access(verb="get", path=whole), group, version
+        return Access(verb="get", path=whole), "", ""
+    verb = verb_of("GET", path, Query(parse_qsl(query, keep_blank_values=True)))
+    place = (path.group, path.version, path.resource, path.namespace, path.name, path.subresource)
+    return access_to(verb, *place), path.group, path.version
+
+
+def check_segments(ref: pb.ResourceRef) -> None:
+    """Raise BadRequest for a field that is not a single path segment."""
+    for value in (ref.group, ref.version, ref.resource, ref.namespace, ref.name, ref.subresource):
+        if "/" in value:
+            raise BadRequest(f'ref: "{value}" may not contain "/"')
+
+
+def check_scope(ref: pb.ResourceRef, verb: str, served: ResourceType) -> None:
+    """Refuse a namespace or a name that does not fit the resource and the verb, as REST does."""
+    is_namespaced = served.resource.namespaced
+    if ref.namespace and not is_namespaced:
+        raise NotFound(NOT_FOUND_TEXT)
+    if verb in SELECTING:  # here a name is a selector
+        return
+    if ref.name and is_namespaced and not ref.namespace:
+        raise NotFound(NOT_FOUND_TEXT)
+    needs_name = verb != "create" or bool(ref.subresource)
+    if bool(ref.name) != needs_name:
+        raise MethodNotAllowed(NOT_ALLOWED_TEXT)
+
+
+def rest_path(ref: pb.ResourceRef) -> str:
+    """Return the REST path of the same collection, object or subresource."""
+    parts = ["apis", ref.group, ref.version] if ref.group else ["api", ref.version]
+    parts += ["namespaces", ref.namespace] if ref.namespace else []
+    parts += [ref.resource, *filter(None, (ref.name, ref.subresource))]
+    return "".join(f"/{quote(part, safe=':@')}" for part in parts)

@@ -1,0 +1,372 @@
+"""Every resource, subresource and verb is authorized, admitted and audited alike over both APIs."""
+
+import base64
+import itertools
+import json
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+
+from pybernetes.cluster import pki
+from pybernetes.component.rpc_server import STATUS_METADATA_KEY
+from pybernetes.component.tls import TlsFiles
+from pybernetes.rpc.etcd import rpc_pb2, rpc_pb2_grpc
+from pybernetes.rpc.objects import v1_pb2 as pb
+from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
+from pybernetes.testing import custom_resources
+from pybernetes.testing.api_session import JSON, MERGE, STRATEGIC, ApiSession
+from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
+from pybernetes.testing.webhook_server import WebhookServer
+
+pytestmark = pytest.mark.timeout(300)
+
+NAME, HOME = "probe", "default"
+BY_NAME = f"metadata.name={NAME}"
+EVERYWHERE, TENANT, STREAMER = "everywhere", "tenant", "streamer"
+"""Users with all rights in the cluster, all rights in HOME, and rights on STREAMS only."""
+STREAMS = ("attach", "exec", "log", "portforward", "proxy")
+METHODS = {"get": "GET", "create": "POST", "update": "PUT", "patch": "PATCH", "delete": "DELETE"}
+METHODS |= {"list": "GET", "watch": "GET", "deletecollection": "DELETE"}
+OF_COLLECTIONS = ("list", "watch", "deletecollection")
+RBAC = "/apis/rbac.authorization.k8s.io/v1"
+POLICY = {
+    "kind": "Policy",
+    "apiVersion": "audit.k8s.io/v1",
+    "omitStages": ["RequestReceived"],
+    "rules": [{"level": "None", "users": [ADMIN]}, {"level": "Metadata"}],
+}
+REQUIRED = {
+    "customresourcedefinitions": {"spec": custom_resources.definition("probes")["spec"]},
+    "apiservices": {"spec": {"group": "probe.example.com", "version": "v1"}},
+    "widgets": {"spec": {"replicas": 1}},
+}
+"""Fields that the API server itself reads from stored objects."""
+IDS = itertools.count()
+
+
+@dataclass(frozen=True)
+class Call:
+    user: str
+    verb: str
+    group_version: str
+    resource: str
+    namespace: str = ""
+    name: str = ""
+    subresource: str = ""
+    body: bytes = b"{}"
+    patch_type: str = MERGE
+    headers: tuple[tuple[str, str], ...] = ()
+
+
+class World:
+    """An API server with an audit log, and a mutating webhook that sees every write."""
+
+    def __init__(self, server: ApiServerProcess, webhook: WebhookServer) -> None:
+        self.server, self.webhook = server, webhook
+        self.admin = ApiSession(server)
+        users = (EVERYWHERE, TENANT, STREAMER)
+        self.sessions = {user: ApiSession(server, user) for user in users}
+        self.channels = {user: channel(server.certificates[user], server.port) for user in users}
+
+    def close(self) -> None:
+        for each in (self.admin, *self.sessions.values(), *self.channels.values()):
+            each.close()
+
+    def rest(self, call: Call, audit_id: str) -> int:
+        root = "apis" if "/" in call.group_version else "api"
+        scope = ("namespaces", call.namespace) if call.namespace else ()
+        parts = (root, call.group_version, *scope, call.resource, call.name, call.subresource)
+        path = "/" + "/".join(filter(None, parts))
+        session, method = self.sessions[call.user], METHODS[call.verb]
+        session.headers = {"Audit-Id": audit_id, **dict(call.headers)}
+        if call.verb == "watch":
+            connection = self.server.connect(call.user)
+            connection.request("GET", f"{path}?watch=1", headers=session.headers)
+            with connection.getresponse() as response:
+                connection.close()
+                return response.status
+        if method == "GET":
+            return session.ask(method, path).status
+        body = None if method == "DELETE" else call.body
+        content_type = call.patch_type if method == "PATCH" else JSON
+        query = f"&fieldSelector={BY_NAME}" if call.verb == "deletecollection" else ""
+        path += f"?dryRun=All{query}"
+        return session.ask(method, path, body, content_type=content_type).status
+
+    def grpc(self, call: Call, audit_id: str) -> int:
+        """Return the HTTP code of the error, or 200."""
+        stub = ObjectsStub(self.channels[call.user])
+        metadata = (("audit-id", audit_id), *call.headers)
+        method, request = rpc_of(call)
+        try:
+            reply = getattr(stub, method)(request, metadata=metadata, timeout=60)
+            if call.verb == "watch":
+                next(reply)
+                reply.cancel()
+        except grpc.RpcError as error:
+            return json.loads(dict(error.trailing_metadata())[STATUS_METADATA_KEY])["code"]
+        return 200
+
+    def send(self, protocol: str, call: Call) -> tuple[str, int, list[Any]]:
+        """Return the audit ID, the status code and what admission was asked."""
+        self.webhook.asked.clear()
+        audit_id = f"call-{next(IDS)}"
+        code = getattr(self, protocol)(call, audit_id)
+        keys = ("operation", "kind", "resource", "subResource", "namespace", "name", "dryRun")
+        asked = [review["request"] for _, review in self.webhook.asked]
+        admitted = [
+            json.dumps([each["userInfo"]["username"], *map(each.get, keys)])
+            for each in asked
+            if each["userInfo"]["username"] in self.sessions or call.headers
+        ]
+        return audit_id, 200 if code < 300 else code, sorted(admitted)
+
+    def audit(self, ids: set[str]) -> dict[str, list[Any]]:
+        """Wait until the requests are complete in the log; return their events."""
+        deadline = time.monotonic() + 60
+        while True:
+            lines = (self.server.directory / "audit.log").read_text().split("\n")[:-1]
+            events = [each for line in lines if (each := json.loads(line))["auditID"] in ids]
+            if ids == {each["auditID"] for each in events if each["stage"] == "ResponseComplete"}:
+                break
+            assert time.monotonic() < deadline
+            time.sleep(0.05)
+        found: dict[str, list[Any]] = {}
+        for event in events:
+            event["user"].pop("extra", None)
+            keys = ("stage", "verb", "user", "impersonatedUser", "objectRef", "annotations")
+            record = {key: event.get(key) for key in keys}
+            record["path"] = event["requestURI"].partition("?")[0]
+            record["code"] = event["responseStatus"]["code"]
+            found.setdefault(event["auditID"], []).append(record)
+        return found
+
+    def compare(self, calls: list[Call]) -> dict[Call, tuple[int, list[Any]]]:
+        """Assert that both protocols agree; return the code and admission reviews of each call."""
+        sent = {call: (self.send("rest", call), self.send("grpc", call)) for call in calls}
+        audit = self.audit({each[0] for pair in sent.values() for each in pair})
+        differences = []
+        for call, ((rest_id, *over_rest), (grpc_id, *over_grpc)) in sent.items():
+            wanted, found = (over_rest, audit[rest_id]), (over_grpc, audit[grpc_id])
+            if call.subresource in STREAMS and over_rest[0] != 403 and over_grpc[0] != 404:
+                # REST opens the stream; gRPC has none, and must do nothing at all.
+                record = audit[rest_id][-1]
+                notes = {k: v for k, v in record["annotations"].items() if "authorization" in k}
+                wanted = [405, []], [{**record, "annotations": notes, "code": 405}]
+            if found != wanted:
+                differences.append(f"{call}\n  REST {wanted}\n  gRPC {found}")
+        assert not differences, f"{len(differences)} differ:\n" + "\n".join(differences[:10])
+        return {call: over_grpc[1:] for call, (_, over_grpc) in sent.items()}
+
+
+def channel(files: TlsFiles, port: int) -> grpc.Channel:
+    pems = (path.read_bytes() for path in (files.ca, files.key, files.cert))
+    return grpc.secure_channel(f"127.0.0.1:{port}", grpc.ssl_channel_credentials(*pems))
+
+
+def rpc_of(call: Call) -> tuple[str, Any]:
+    group, _, version = call.group_version.rpartition("/")
+    ref = pb.ResourceRef(group=group, version=version, resource=call.resource)
+    ref.namespace, ref.name, ref.subresource = call.namespace, call.name, call.subresource
+    dry, deletion = pb.WriteOptions(dry_run=True), b'{"dryRun": ["All"]}'
+    kind = pb.PATCH_TYPE_MERGE if call.patch_type == MERGE else pb.PATCH_TYPE_STRATEGIC
+    return {
+        "get": ("Get", pb.GetRequest(ref=ref)),
+        "list": ("List", pb.ListRequest(ref=ref)),
+        "watch": ("Watch", pb.WatchRequest(ref=ref)),
+        "create": ("Create", pb.CreateRequest(ref=ref, object=call.body, options=dry)),
+        "update": ("Update", pb.UpdateRequest(ref=ref, object=call.body, options=dry)),
+        "patch": ("Patch", pb.PatchRequest(ref=ref, type=kind, patch=call.body, options=dry)),
+        "delete": ("Delete", pb.DeleteRequest(ref=ref, options=deletion)),
+        "deletecollection": (
+            "DeleteCollection",
+            pb.DeleteCollectionRequest(
+                ref=ref, options=deletion, selection={"field_selector": BY_NAME}
+            ),
+        ),
+    }[call.verb]
+
+
+def allow(_path: str, review: Any) -> Any:
+    response = {"uid": review["request"]["uid"], "allowed": True}
+    return {"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response}
+
+
+def configure(world: World) -> None:
+    def create(path: str, name: str, **fields: Any) -> None:
+        answer = world.admin.ask("POST", path, {"metadata": {"name": name}, **fields})
+        assert answer.status == 201, answer.body
+
+    def bind(place: str, user: str, role: str) -> None:
+        role_ref = {"kind": "ClusterRole", "name": role}
+        create(f"{RBAC}/{place}", user, roleRef=role_ref, subjects=[{"kind": "User", "name": user}])
+
+    rule = {"apiGroups": ["*"], "resources": [f"*/{each}" for each in STREAMS], "verbs": ["*"]}
+    create(f"{RBAC}/clusterroles", STREAMER, rules=[rule])
+    bind("clusterrolebindings", STREAMER, STREAMER)
+    bind("clusterrolebindings", EVERYWHERE, "cluster-admin")
+    bind(f"namespaces/{HOME}/rolebindings", TENANT, "cluster-admin")
+    scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+    version = custom_resources.version(subresources={"status": {}, "scale": scale})
+    custom_resources.define(world.server, "widgets", version)
+    gadgets = custom_resources.definition("gadgets")
+    create(
+        custom_resources.DEFINITIONS,
+        gadgets["metadata"]["name"],
+        spec=gadgets["spec"] | {"scope": "Cluster"},
+    )
+    custom_resources.condition(world.server, gadgets["metadata"]["name"], "Established")
+    bundle = base64.b64encode(world.webhook.files.ca.read_bytes()).decode()
+    everything = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"]}
+    hook = {
+        "name": "all.example.com",
+        "clientConfig": {"url": world.webhook.url, "caBundle": bundle},
+        "rules": [everything | {"resources": ["*/*"]}],
+        "sideEffects": "None",
+        "timeoutSeconds": 30,
+        "admissionReviewVersions": ["v1"],
+    }
+    hooks = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
+    create(hooks, "all", webhooks=[hook])
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    directory = tmp_path_factory.mktemp("protocols")
+    server = ApiServerProcess(directory, "pybernetes")
+    for user in (EVERYWHERE, TENANT, STREAMER):
+        server.certificates[user] = pki.issue(pki.make_ca(server.pki), user, [], [], server.pki)
+    (directory / "policy.json").write_text(json.dumps(POLICY))
+    server.flags = (
+        f"--audit-policy-file={directory}/policy.json",
+        f"--audit-log-path={directory}/audit.log",
+    )
+    with WebhookServer(tmp_path_factory.mktemp("webhook"), allow) as webhook:
+        made = World(server, webhook)
+        try:
+            server.start_store()
+            server.start_apiserver()
+            configure(made)
+            yield made
+        finally:
+            made.close()
+            server.stop_all()
+
+
+def discovered(world: World) -> Iterator[tuple[str, Any, list[str]]]:
+    """Yield each resource of each group version, with the names of its subresources."""
+    groups = world.admin.ask("GET", "/apis").body["groups"]
+    for version in ["v1", *(v["groupVersion"] for group in groups for v in group["versions"])]:
+        root = "apis" if "/" in version else "api"
+        listed = world.admin.ask("GET", f"/{root}/{version}").body["resources"]
+        names = [each["name"].partition("/") for each in listed]
+        for resource in listed:
+            if "/" not in resource["name"]:
+                parts = [sub for parent, _, sub in names if parent == resource["name"] and sub]
+                yield version, resource, parts
+
+
+@pytest.fixture(scope="module")
+def resources(world: World) -> list[tuple[str, Any, list[str]]]:
+    """Discovery. Each stored resource gets an object NAME, put in past validation."""
+    found = list(discovered(world))
+    with grpc.insecure_channel(f"127.0.0.1:{world.server.store_port}") as store:
+        for version, resource, _ in reversed(found):  # the preferred version is written last
+            if "watch" not in resource["verbs"]:
+                continue
+            home = HOME if resource["namespaced"] else ""
+            meta = {"name": NAME, "uid": NAME, "creationTimestamp": "2026-01-01T00:00:00Z"}
+            meta |= {"namespace": home} if home else {}
+            tree = {"kind": resource["kind"], "apiVersion": version, "metadata": meta}
+            tree |= REQUIRED.get(resource["name"], {})
+            parts = (version.rpartition("/")[0], resource["name"], home, NAME)
+            key = "/registry/" + "/".join(filter(None, parts))
+            put = rpc_pb2.PutRequest(
+                key=key.encode(), value=json.dumps(tree, separators=(",", ":")).encode()
+            )
+            rpc_pb2_grpc.KVStub(store).Put(put)
+    return found
+
+
+def calls_to(version: str, resource: Any, subresources: list[str]) -> Iterator[Call]:
+    home = HOME if resource["namespaced"] else ""
+    body = json.dumps({"metadata": {"name": NAME}}).encode()
+    base = Call(EVERYWHERE, "", version, resource["name"], home, NAME, body=body)
+    wrong = ("unknown", next(each for each in ("proxy", "token") if each not in subresources))
+    if resource["name"] == "namespaces":  # over REST these would name resources in the namespace
+        wrong = ()
+    for verb in METHODS:
+        name = "" if verb in (*OF_COLLECTIONS, "create") else NAME
+        yield replace(base, verb=verb, name=name)
+        if not home:  # a RoleBinding must not reach a cluster-scoped resource
+            yield replace(base, user=TENANT, verb=verb, name=name, namespace=HOME)
+        if verb in OF_COLLECTIONS:
+            continue
+        for subresource in (*subresources, *wrong):
+            user = STREAMER if subresource in STREAMS else EVERYWHERE
+            yield replace(base, user=user, verb=verb, subresource=subresource)
+    yield replace(base, verb="create")
+    yield replace(base, verb="update", name="")
+    yield replace(base, verb="patch", patch_type=STRATEGIC)
+    yield replace(base, verb="get", namespace="")
+    for verb in ("watch", "delete"):
+        yield replace(base, user=STREAMER, verb=verb, name="" if verb == "watch" else NAME)
+
+
+def test_every_resource_subresource_and_verb(world: World, resources: list[Any]) -> None:
+    results = world.compare([call for each in resources for call in calls_to(*each)])
+    assert {"pods", "nodes", "widgets", "gadgets"} <= {call.resource for call in results}
+    assert {code for code, _ in results.values()} >= {200, 403, 404, 405, 415, 422}
+    assert [call for call, (code, _) in results.items() if code >= 500] == []
+    admitted = {(call.resource, call.subresource) for call, (_, asked) in results.items() if asked}
+    assert admitted >= {("pods", ""), ("pods", "eviction"), ("widgets", "status"), ("gadgets", "")}
+    allowed = {call.user for call, (code, _) in results.items() if code == 200}
+    assert allowed == {EVERYWHERE}
+
+
+@pytest.mark.usefixtures("resources")
+def test_impersonation_is_the_same(world: World) -> None:
+    call = Call(EVERYWHERE, "delete", "v1", "configmaps", HOME, NAME)
+    jo, masters = ("impersonate-user", "jo"), ("impersonate-group", "system:masters")
+    expected = {
+        replace(call, headers=(jo,)): 403,
+        replace(call, headers=(jo, masters)): 200,
+        replace(call, headers=(masters,)): 400,
+        replace(call, headers=(("impersonate-user", TENANT),)): 200,
+        replace(call, headers=(("impersonate-user", "system:anonymous"),)): 403,
+        replace(call, headers=(("impersonate-user", "system:serviceaccount:a:b"),)): 403,
+        replace(call, headers=(jo,), user=TENANT): 403,
+    }
+    assert {call: code for call, (code, _) in world.compare([*expected]).items()} == expected
+
+
+@pytest.mark.parametrize(
+    ("call", "code"),
+    [
+        *((Call(STREAMER, verb, "v1", "pods", HOME, "", "proxy"), 405) for verb in METHODS),
+        *((Call(EVERYWHERE, verb, "v1", "pods", HOME), 405) for verb in ("get", "delete")),
+        (Call(EVERYWHERE, "list", "v1", "pods", HOME, subresource="status"), 405),
+        (Call(EVERYWHERE, "get", "v1", "pods", name=f"{HOME}/{NAME}"), 400),
+        (Call(TENANT, "create", "v1", "namespaces", name=HOME), 405),
+    ],
+)
+def test_a_ref_that_no_path_can_express_is_refused(world: World, call: Call, code: int) -> None:
+    assert world.send("grpc", call)[1:] == (code, [])
+
+
+def test_a_certificate_of_another_ca_is_refused_on_both_ports(world: World, tmp_path: Path) -> None:
+    files = pki.issue(pki.make_ca(tmp_path), "mallory", ["system:masters"], [], tmp_path)
+    files = replace(files, ca=world.server.certificates[ADMIN].ca)
+    request = pb.ListRequest(ref=pb.ResourceRef(version="v1", resource="secrets"))
+    for port in (world.server.port, world.server.grpc_port):
+        with channel(files, port) as opened, pytest.raises(grpc.RpcError) as refused:
+            ObjectsStub(opened).List(request, timeout=60)
+        assert refused.value.code() in (
+            grpc.StatusCode.UNAUTHENTICATED,
+            grpc.StatusCode.UNAVAILABLE,
+        )
