@@ -39,6 +39,8 @@ def names(cluster: LocalCluster, app: str = "guestbook") -> set[str]:
 
 
 def service_url(cluster: LocalCluster) -> str:
+    if not cluster.spec.privileged:  # a rootless proxy cannot listen on port 80
+        return node_url(cluster, "whoami")
     service = cluster.kubectl_json("get", "service", "guestbook")
     return f"http://{service['spec']['clusterIP']}:80/whoami"
 
@@ -92,6 +94,7 @@ def test_all_three_pods_answer_through_cluster_ip_and_node_port(guestbook: Local
     assert answer["secret"] == len("correct horse battery staple")
 
 
+@pytest.mark.needs("root")
 def test_pods_find_services_by_name(guestbook: LocalCluster) -> None:
     entries = node_url(guestbook, "entries")
     urllib.request.urlopen(urllib.request.Request(entries, data=b"signed"), timeout=10).close()

@@ -9,7 +9,7 @@ import pytest
 from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.testing.python_image import IMAGE
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = [pytest.mark.timeout(180), pytest.mark.needs("root")]
 
 Sizes = dict[str, tuple[str, str]]
 """Cpu and memory by container."""
