@@ -19,11 +19,12 @@ SEEDS ?= 1-10
 PODS ?= 3000
 SECONDS ?= 60
 SEED ?= 1
+MINUTES ?= 10
 STORE ?= ours
 # Tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
 
-.PHONY: help setup clients upgrade proto fmt lint check test unit integration robustness churn fuzz simulation imports up down status demo bench bench-store clean
+.PHONY: help setup clients upgrade proto fmt lint check test unit integration robustness soak churn fuzz simulation imports up down status demo bench bench-store clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -74,6 +75,9 @@ integration: setup  ## real processes only
 
 robustness: setup  ## break the store under load (SEEDS=1-10 STORE=ours|etcd), as root for all faults
 	$(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)
+
+soak: clients  ## a cluster under upgrades, rotations and restarts must not leak (MINUTES=10)
+	$(BIN)/python -m pybernetes.testing.soak --minutes $(MINUTES)
 
 churn: RUNTIME = process
 churn: setup  ## pods come and go while their agent is killed, as root (PODS=3000 RUNTIME=process)

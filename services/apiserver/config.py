@@ -6,11 +6,15 @@ from pathlib import Path
 
 from pybernetes.component.config import option
 from pybernetes.component.rpc_pair import Pair, chosen_pair
+from pybernetes.machinery import durations
 from pybernetes.machinery.dataclass import dataclass
 
 from .admission.selection import acting
 from .core.components import Endpoint, endpoints_of
 from .flow_control.options import FlowControlOptions
+
+TOKEN_LIFETIME_MIN_S = 10
+"""Differs: Kubernetes wants at least an hour, which is too long to test renewal."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,6 +58,9 @@ class Config(FlowControlOptions):
         "https://kubernetes.default.svc.cluster.local",
         "who issues tokens of service accounts, and for whom they are meant by default",
     )
+    service_account_max_token_expiration: str = option(
+        "", "longest lifetime of a service account token, as 24h; empty: whatever is requested"
+    )
     service_account_jwks_uri: str = option(
         "",
         "where others find the keys that check these tokens; by default at the issuer, which is "
@@ -76,6 +83,12 @@ class Config(FlowControlOptions):
         300.0, "the store's history is dropped after this long, twice this at most; 0: never"
     )
 
+    @property
+    def token_lifetime_max_s(self) -> int:
+        """The longest lifetime of a service account token. Raises ValueError."""
+        text = self.service_account_max_token_expiration
+        return durations.parse(text) // 1_000_000_000 if text else 1 << 32
+
     def __post_init__(self) -> None:
         """Refuse settings that make no sense: ValueError."""
         ipaddress.ip_network(self.service_cidr)
@@ -83,6 +96,10 @@ class Config(FlowControlOptions):
         endpoints_of(self.component_endpoints)
         if not self.etcd_servers:
             raise ValueError("etcd_servers: name at least one member of the store")
+        if self.token_lifetime_max_s < TOKEN_LIFETIME_MIN_S:
+            raise ValueError(
+                f"service_account_max_token_expiration: must be at least {TOKEN_LIFETIME_MIN_S}s"
+            )
         uri = self.service_account_jwks_uri
         if uri and not uri.startswith("https://"):
             raise ValueError(f"service_account_jwks_uri: requires https scheme, got {uri}")

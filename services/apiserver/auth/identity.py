@@ -69,7 +69,16 @@ def identity_of(
         _callers(config, authenticators, clock, tls, anonymous),
         authenticators,
         authorizers,
-        TokenRequests(resources, reader, signer, clock, ids, issuer=issuer, audiences=(issuer,)),
+        TokenRequests(
+            resources,
+            reader,
+            signer,
+            clock,
+            ids,
+            issuer=issuer,
+            audiences=(issuer,),
+            lifetime_max_s=config.token_lifetime_max_s,
+        ),
         signer,
         issuer,
     )

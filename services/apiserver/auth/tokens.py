@@ -73,7 +73,9 @@ class TokenRequests:
         *,
         issuer: str,
         audiences: Sequence[str],
+        lifetime_max_s: int = 1 << 32,
     ) -> None:
+        self._lifetime_max_s = lifetime_max_s
         self._objects = Objects(resources, reader)
         self._signer = signer
         self._clock = clock
@@ -86,7 +88,7 @@ class TokenRequests:
         account = (await self._objects.find("serviceaccounts", namespace, name)).tree()
         _check(request, namespace, name)
         audiences = tuple(trees.items(request, "spec.audiences")) or self._audiences
-        lifetime_s = trees.count(request, "spec.expirationSeconds")
+        lifetime_s = min(trees.count(request, "spec.expirationSeconds"), self._lifetime_max_s)
         bound = await self._bound(request, namespace, name)
         issued_s = int(self._clock.now().timestamp())
         ends_s = issued_s + lifetime_s
@@ -114,6 +116,7 @@ class TokenRequests:
             "creationTimestamp": timestamps.format(self._clock.now()),
         }
         spec = {**trees.members(request, "spec"), "audiences": list(audiences)}
+        spec["expirationSeconds"] = lifetime_s
         return {
             "kind": REQUEST.kind,
             "apiVersion": REQUEST.api_version,

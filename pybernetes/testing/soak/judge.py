@@ -1,0 +1,53 @@
+"""Decides whether a series of measurements levels off. Pure.
+
+The series is cut into three windows. It grows if its minimum and its maximum both rise from each
+window to the next. So neither a sawtooth (a log between snapshots) nor one step (a cache that
+fills) is a leak.
+"""
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from itertools import pairwise
+from typing import Final
+
+from pybernetes.machinery.dataclass import dataclass
+
+MEMORY: Final = "memory MiB"
+DISK: Final = "disk MiB"
+DESCRIPTORS: Final = "file descriptors"
+
+NOISE: Final[Mapping[str, float]] = {MEMORY: 1.0, DISK: 0.02, DESCRIPTORS: 1.0}
+"""A rise from one window to the next must exceed this."""
+
+WINDOWS: Final = 3
+WINDOW_SAMPLES_MIN: Final = 5
+
+
+class Verdict(StrEnum):
+    """What a series shows."""
+
+    LEVEL = "level"
+    GROWS = "GROWS"
+    TOO_SHORT = "too short to tell"
+
+
+@dataclass(frozen=True, slots=True)
+class Trend:
+    """A verdict, and the maximum of each window."""
+
+    verdict: Verdict
+    peaks: tuple[float, ...]
+
+
+def judge(measure: str, samples: Sequence[float]) -> Trend:
+    """Return the trend of samples that were taken after equal amounts of work."""
+    size = len(samples) // WINDOWS
+    if size < WINDOW_SAMPLES_MIN:
+        return Trend(Verdict.TOO_SHORT, (max(samples),))
+    recent = samples[-size * WINDOWS :]
+    windows = [recent[at : at + size] for at in range(0, len(recent), size)]
+    grows = all(
+        min(min(later) - min(earlier), max(later) - max(earlier)) > NOISE[measure]
+        for earlier, later in pairwise(windows)
+    )
+    return Trend(Verdict.GROWS if grows else Verdict.LEVEL, tuple(map(max, windows)))
