@@ -1,6 +1,7 @@
 """A registry of images for tests: on a port of this machine, with the faults that they want."""
 
 import base64
+import gzip
 import json
 import re
 from collections.abc import Mapping
@@ -39,6 +40,8 @@ class ImageRegistry(HttpServer):
         """Who may pull, as `user:password`, or by a token; empty: everybody."""
         self.sells_tokens = False
         """Whether it wants a token for them, not the password itself."""
+        self.token_padding = 0
+        """Extra bytes in the response with a token."""
         self.blobs_at = ""
         """Address of another one, to which it sends those who want a blob."""
         self.breaks_after = 0
@@ -112,7 +115,12 @@ class _Handler(Handler):
 
     def _give_token(self, asked: Asked) -> None:
         if self._login(asked) in self.owner.logins:
-            self._send(200, json.dumps({"token": TOKEN}).encode())
+            # As real token services: compressed if the client offers that, and in several reads.
+            body = json.dumps({"padding": " " * self.owner.token_padding, "token": TOKEN}).encode()
+            if "gzip" in self.headers.get("Accept-Encoding", ""):
+                self._send(200, gzip.compress(body), Content_Encoding="gzip")
+            else:
+                self._send(200, body)
         else:
             self._refuse(401, "UNAUTHORIZED", "incorrect username or password")
 

@@ -67,8 +67,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     informers = Informers(client, tasks, managed_fields=False)
     pods = informers.of(Pod, field_selector=f"spec.nodeName={config.node_name}")
     services = informers.of(Service)
-    addresses = AddressPool(config.pod_cidr)
-    sources = Sources(informers)
+    addresses, sources = AddressPool(config.pod_cidr), Sources(informers)
     actions = PodActions(
         config=config,
         runtime=runtime,
@@ -80,6 +79,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         addresses=addresses,
         groups=groups,
         backoff=Backoff(max_s=int(settings.crash_loop_back_off.max_container_restart_period)),
+        seccomp_default=settings.seccomp_default,
     )
     local_volumes = LocalVolumes(client, informers, config)
     manager = PodManager(pods, actions, client, clock, tasks)

@@ -4,20 +4,26 @@ import asyncio
 import subprocess
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
+from pybernetes.services.nodeagent.core.images.garbage import Policy, removable
 from pybernetes.services.nodeagent.core.images.logins import Login
 from pybernetes.services.nodeagent.core.pods.observed import Limits
 from pybernetes.services.nodeagent.core.pods.security import Security
+from pybernetes.services.nodeagent.runtime.docker.engine import connect
+from pybernetes.services.nodeagent.runtime.docker.images import DockerImages
 from pybernetes.services.nodeagent.runtime.protocol import (
     BoundMount,
     ContainerConfig,
     StartError,
 )
-from pybernetes.testing.image_layers import busybox, image
+from pybernetes.services.nodeagent.volumes import layers, mounting
+from pybernetes.testing.image_layers import Entry, busybox, image, layer
 from pybernetes.testing.image_registry import ImageRegistry
+from pybernetes.testing.local_containerd import PAUSE
 from pybernetes.testing.requirements import require_runtime
 from pybernetes.testing.runtime_bench import WITHIN_S, Bench, running
 
@@ -206,3 +212,33 @@ async def test_a_command_that_is_not_there_says_so(bench: Bench) -> None:
         assert await session.wait() != 0
     finally:
         await session.close()
+
+
+async def test_a_cri_runtime_pins_its_sandbox_image_and_names_its_image_disk(bench: Bench) -> None:
+    if bench.kind != "cri":
+        pytest.skip("Docker's images are never collected")
+    images, now = await bench.runtime.images(), datetime.now(UTC)
+    seen = {each.id: now - timedelta(days=1) for each in images}
+    collected = removable(images, (), seen, Policy(), now)
+    assert [each.names[0] for each in images if each not in collected] == [PAUSE]
+    assert bench.runtime.folder.name == "io.containerd.snapshotter.v1.overlayfs"
+
+
+async def test_an_image_volume_is_unpacked_if_docker_names_no_layers(
+    bench: Bench, registry: ImageRegistry, tmp_path: Path
+) -> None:
+    if bench.kind != "docker":
+        pytest.skip("only Docker exports images")
+    made = image(layer(Entry("kept", b"1"), Entry("gone")), layer(Entry(".wh.gone"), Entry("new")))
+    name = registry.add("team/files:1", made)
+    async with connect() as docker:
+        images = DockerImages(docker)
+        pulled = await images.pull_image(ContainerConfig(name="files", attempt=0, image=name))
+        found = await images.unpack(pulled.id, tmp_path / "copies")
+        await images.remove(pulled.id)
+        assert await images.unpack(pulled.id, tmp_path / "copies") == found
+    volume = layers.mount(found, tmp_path / "volume")
+    try:
+        assert sorted(each.name for each in volume.iterdir()) == ["kept", "new"]
+    finally:
+        mounting.unmount(volume)

@@ -161,3 +161,11 @@ def test_nodes_with_an_engine_get_archives_by_it(
             subprocess.run(["docker", "image", "rm", name], check=True, capture_output=True)
     assert command("images", spec) == 1
     assert f"those of their runtime, {runtime}" in capsys.readouterr().err
+
+
+def test_an_image_with_more_layers_than_an_overlay_takes_is_refused(
+    cluster: ClusterSpec, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    made = image(*(layer(Entry(f"file-{number}")) for number in range(128)))
+    assert command("load", cluster, docker_archive(tmp_path / "deep", made, "deep:1")) == 1
+    assert "it has 128 layers, and at most 127 can be mounted" in capsys.readouterr().err

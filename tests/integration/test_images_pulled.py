@@ -1,6 +1,7 @@
 """Images from a registry of this machine, whole or with something wrong, into a store."""
 
 import asyncio
+import json
 import os
 import signal
 import stat
@@ -18,7 +19,16 @@ from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.images import registry
 from pybernetes.services.nodeagent.images.pull import Puller
 from pybernetes.services.nodeagent.images.store import Store, StoredImage
-from pybernetes.testing.image_layers import Entry, digest_of, folder, image, layer, link
+from pybernetes.testing.image_layers import (
+    OCI,
+    Entry,
+    describe,
+    digest_of,
+    folder,
+    image,
+    layer,
+    link,
+)
 from pybernetes.testing.image_registry import SIGNED, ImageRegistry
 
 if sys.version_info >= (3, 14):
@@ -91,6 +101,29 @@ async def test_a_pulled_image_has_its_layers_ready_to_be_mounted(
     digest = f"{name.removesuffix(':1')}@{registry_.tags['team/app:1']}"
     assert [each.names for each in store.images()] == [(name, digest)]
     assert store.find(digest) == store.find(name) == pulled
+
+
+async def test_a_token_that_arrives_in_several_pieces_is_read_whole(
+    store: Store, registry_: ImageRegistry
+) -> None:
+    registry_.logins, registry_.sells_tokens, registry_.token_padding = {"a:b"}, True, 3 * MIB
+    name = registry_.add("app:1", image(Cmd=["run"]))
+    assert (await pull(store, name, Login("a", "b"))).configuration.command == ("run",)
+
+
+async def test_an_index_may_list_another_index(store: Store, registry_: ImageRegistry) -> None:
+    def nest() -> None:
+        inner = describe(registry_.content[registry_.tags["app:1"]], f"{OCI}.index.v1+json")
+        outer = json.dumps({"mediaType": inner["mediaType"], "manifests": [inner]}).encode()
+        registry_.tags["app:1"], registry_.content[digest_of(outer)] = digest_of(outer), outer
+
+    name = registry_.add("app:1", {"amd64": image(Cmd=["run"])})
+    for _ in range(7):
+        nest()
+    assert (await pull(store, name)).configuration.command == ("run",)
+    nest()
+    with pytest.raises(ImageError, match="nested more than 8 deep"):
+        await pull(store, name)
 
 
 async def test_what_is_here_is_not_sent_again(store: Store, registry_: ImageRegistry) -> None:

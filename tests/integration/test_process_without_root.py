@@ -127,3 +127,12 @@ def test_programs_of_images_switch_to_users_that_are_set_apart(tmp_path: Path) -
     assert run.returncode == 0, run.stderr
     said = [line.split(" ", 3)[3] for line in run.stdout.splitlines() if line]
     assert said == ["0", "101:101", "101"]
+
+
+@pytest.mark.needs("root", "setpriv")
+def test_memory_of_a_process_that_cannot_be_traced_is_measured() -> None:
+    if subprocess.run([*somebody(), "test", "-r", __file__], check=False).returncode != 0:
+        pytest.skip("who is not root cannot read these files")
+    meter = "from pybernetes.services.nodeagent.node import meter"
+    program = f"{meter}; print(meter._memory_bytes({os.getpid()}))"
+    assert int(subprocess.check_output([*somebody(), sys.executable, "-c", program])) > 1 << 20

@@ -247,6 +247,7 @@ class ImageServiceStub:
     """Has no image where there is none."""
     PullImage: _grpc.UnaryUnaryMultiCallable[_v1_pb2.PullImageRequest, _v1_pb2.PullImageResponse]
     RemoveImage: _grpc.UnaryUnaryMultiCallable[_v1_pb2.RemoveImageRequest, _v1_pb2.RemoveImageResponse]
+    ImageFsInfo: _grpc.UnaryUnaryMultiCallable[_v1_pb2.ImageFsInfoRequest, _v1_pb2.ImageFsInfoResponse]
 
 @_typing.type_check_only
 class ImageServiceAsyncStub(ImageServiceStub):
@@ -256,6 +257,7 @@ class ImageServiceAsyncStub(ImageServiceStub):
     """Has no image where there is none."""
     PullImage: _aio.UnaryUnaryMultiCallable[_v1_pb2.PullImageRequest, _v1_pb2.PullImageResponse]  # type: ignore[assignment]
     RemoveImage: _aio.UnaryUnaryMultiCallable[_v1_pb2.RemoveImageRequest, _v1_pb2.RemoveImageResponse]  # type: ignore[assignment]
+    ImageFsInfo: _aio.UnaryUnaryMultiCallable[_v1_pb2.ImageFsInfoRequest, _v1_pb2.ImageFsInfoResponse]  # type: ignore[assignment]
 
 class ImageServiceServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -286,5 +288,12 @@ class ImageServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _v1_pb2.RemoveImageRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_v1_pb2.RemoveImageResponse, _abc.Awaitable[_v1_pb2.RemoveImageResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ImageFsInfo(
+        self,
+        request: _v1_pb2.ImageFsInfoRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_v1_pb2.ImageFsInfoResponse, _abc.Awaitable[_v1_pb2.ImageFsInfoResponse]]: ...
 
 def add_ImageServiceServicer_to_server(servicer: ImageServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -58,6 +58,7 @@ class Archive:
             yield from self._layout()
             return
         for each in described:
+            manifests.check_layer_count(len(each["Layers"]))
             layers = tuple(Blob(name, self._size(name)) for name in each["Layers"])
             with self._open(each["Config"]) as file:
                 data = file.read(DOCUMENT_BYTES_MAX)

@@ -7,11 +7,13 @@ from pybernetes.component.logs import get_logger
 
 from ..core.images import manifests
 from ..core.images.logins import Login, key_of
-from ..core.images.manifests import ImageError
+from ..core.images.manifests import ImageError, Manifest
 from ..core.images.references import Reference
 from .keep import keep
 from .registry import Refused, Registry, is_loopback, registry_of
 from .store import Store, StoredImage
+
+INDEX_DEPTH_MAX = 8
 
 log = get_logger("images")
 
@@ -60,10 +62,7 @@ class Puller:
             if known := await self._known(image, registry, key_of(login)):
                 return known
             document, digest = await registry.manifest(image.version)
-            chosen = manifests.choose(document, self._machine)
-            if chosen is not None:
-                document, _ = await registry.manifest(chosen.digest)
-            manifest = manifests.parse(document)
+            manifest = await self._resolve(registry, document)
             config = await registry.configuration(manifest.config)
             names = [str(image), f"{image.name}@{digest}"]
             return await keep(
@@ -71,6 +70,15 @@ class Puller:
                 digest=digest,
                 key=key_of(login),
             )
+
+    async def _resolve(self, registry: Registry, document: object) -> Manifest:
+        """Follow indexes, which may list other indexes, to the manifest for this machine."""
+        for _ in range(INDEX_DEPTH_MAX + 1):
+            chosen = manifests.choose(document, self._machine)
+            if chosen is None:
+                return manifests.parse(document)
+            document, _digest = await registry.manifest(chosen.digest)
+        raise ImageError(f"its indexes are nested more than {INDEX_DEPTH_MAX} deep")
 
     async def _known(self, image: Reference, registry: Registry, key: str) -> StoredImage | None:
         """Return what a tag that is here means today: asking for digests costs no quota."""

@@ -63,6 +63,7 @@ async def registry_of(
         timeout=timeout,
         connector=connector,
         read_bufsize=READ_BYTES,
+        headers={"Accept-Encoding": "identity"},
         auto_decompress=False,  # digests are those of what is sent
         requote_redirect_url=False,  # and so are signatures of addresses
     ) as session:
@@ -133,12 +134,8 @@ class Registry:
                 await asyncio.sleep(RETRY_S * 2**tries)
 
     async def _document(self, path: str, accept: str, wanted: str) -> tuple[Any, str]:
-        data = b""
         async with self._answered("GET", path, {"Accept": accept}) as response:
-            async for chunk in response.content.iter_any():
-                data += chunk
-                if len(data) > DOCUMENT_BYTES_MAX:
-                    raise ImageError(f"{path} is longer than {DOCUMENT_BYTES_MAX} bytes")
+            data = await _body(response, path)
         digest = digest_of(data)
         if wanted.startswith("sha256:") and digest != wanted:
             raise ImageError(f"{path} came as {digest}")
@@ -190,7 +187,7 @@ class Registry:
         self, method: str, path: str, headers: dict[str, str]
     ) -> aiohttp.ClientResponse:
         """Send a request to the first address that answers; the others are forgotten then."""
-        sent = {"Accept-Encoding": "identity", **headers, **self._authorization}
+        sent = {**headers, **self._authorization}
         while True:
             url = f"{self._addresses[0]}/v2/{self._image.path}/{path}"
             try:
@@ -240,7 +237,7 @@ class Registry:
             if response.status >= BAD_REQUEST:
                 raise await _refusal(response, self._image)
             try:
-                answer = json.loads(await response.content.read(DOCUMENT_BYTES_MAX))
+                answer = json.loads(await _body(response, f"the token of {realm}"))
                 return str(answer.get("token") or answer["access_token"])
             except (ValueError, KeyError, AttributeError) as error:
                 raise ImageError(f"{realm} gave no token") from error
@@ -276,13 +273,23 @@ def _proxy(url: str) -> str | None:
     return getproxies().get(target.scheme)
 
 
+async def _body(response: aiohttp.ClientResponse, what: str) -> bytes:
+    """Read a response to its end. Raises ImageError if it is too long for a document."""
+    data = bytearray()
+    async for chunk in response.content.iter_any():
+        data += chunk
+        if len(data) > DOCUMENT_BYTES_MAX:
+            raise ImageError(f"{what} is longer than {DOCUMENT_BYTES_MAX} bytes")
+    return bytes(data)
+
+
 async def _refusal(response: aiohttp.ClientResponse, image: Reference) -> Exception:
     """Return the error that an answer means, in the registry's own words if it has any."""
     text = f"{response.status} {response.reason}"
     try:
-        for each in json.loads(await response.content.read(DOCUMENT_BYTES_MAX))["errors"]:
+        for each in json.loads(await _body(response, "the error"))["errors"]:
             text = str(each.get("message") or each.get("code") or text)
-    except (ValueError, KeyError, TypeError, AttributeError, *NETWORK_ERRORS):
+    except (ValueError, KeyError, TypeError, AttributeError, ImageError, *NETWORK_ERRORS):
         log.debug("a registry refused without a reason", url=str(response.url))
     if response.status in (UNAUTHORIZED, FORBIDDEN):
         return Refused(f"{image.registry} denies access to {image.path}: {text}")

@@ -158,4 +158,8 @@ def _processes() -> Iterator[tuple[int, Process]]:
 
 
 def _memory_bytes(pid: int) -> int:
-    return usage.proportional_bytes(told(pid, "smaps_rollup") or "")
+    """Return a process's proportional set size; of a setuid program, which denies that, its RSS."""
+    if (rollup := told(pid, "smaps_rollup")) is not None:
+        return usage.proportional_bytes(rollup)
+    pages = (told(pid, "statm") or "0 0").split()[1]
+    return int(pages) * os.sysconf("SC_PAGE_SIZE")

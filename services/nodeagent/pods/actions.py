@@ -62,6 +62,7 @@ class PodActions:
     groups: PodGroups
     backoff: Backoff = Backoff()
     """How long a container that ended for the first time waits, and any at most."""
+    seccomp_default: bool = False
 
     async def create_sandbox(self, pod: Pod) -> None:
         """Make the pod's network. Raises StartError when no address is left."""
@@ -188,7 +189,7 @@ class PodActions:
             target=target_of(pod, container.name),
             limits=limits_of(kept, _container(kept, container.name)),
             oom_score=oom_score(pod, container, self.groups.machine_bytes),
-            security=security_of(pod, container),
+            security=security_of(pod, container, seccomp_default=self.seccomp_default),
             stop_signal=(container.lifecycle.stop_signal or "") if container.lifecycle else "",
             logins=logins_of(self._pull_secrets(pod, references)),
         )

@@ -7,7 +7,7 @@ from time import perf_counter
 from pybernetes.api.core_v1 import Container, HTTPGetAction, Pod, Probe, TCPSocketAction
 from pybernetes.component.logs import get_logger
 
-from ..core.pods.environment import probe_command
+from ..core.pods.environment import ConfigError, probe_command
 from ..core.pods.probes import Kind, Verdict
 from ..runtime.protocol import ContainerRuntime, StartError
 from . import grpc_probe, http_probe
@@ -45,6 +45,8 @@ class Prober:
                 if probe.grpc is not None:
                     said = await grpc_probe.check(probe.grpc, ip)
                     return not said, said
+        except ConfigError as error:
+            return False, str(error)
         except TimeoutError:
             return False, _late(container, probe, ip, timeout_s)
         return False, f"missing probe handler for {container.name}"

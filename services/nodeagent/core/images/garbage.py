@@ -58,6 +58,8 @@ def removable(
     old = [
         each
         for each in images
-        if each.id not in used and now - first_seen.get(each.id, now) >= policy.age_min
+        if not each.pinned
+        and each.id not in used
+        and now - first_seen.get(each.id, now) >= policy.age_min
     ]
     return sorted(old, key=lambda each: (each.used_at or first_seen[each.id], each.id))

@@ -58,6 +58,12 @@ class Manifest:
         return self.config.size + sum(each.size for each in self.layers)
 
 
+def check_layer_count(count: int) -> None:
+    """Raise ImageError for more layers than an overlay takes."""
+    if count > LAYERS_MAX:
+        raise ImageError(f"it has {count} layers, and at most {LAYERS_MAX} can be mounted")
+
+
 def choose(document: Any, machine: str) -> Blob | None:
     """Return the manifest for a machine if this is a list of several; None: it is one itself."""
     listed = _mapping(document).get("manifests")
@@ -89,8 +95,7 @@ def parse(document: Any) -> Manifest:
     if "config" not in tree or "layers" not in tree:
         raise ImageError("its manifest names no configuration and layers")
     layers = tuple(_blob(each) for each in _sequence(tree["layers"]))
-    if len(layers) > LAYERS_MAX:
-        raise ImageError(f"it has {len(layers)} layers, and at most {LAYERS_MAX} can be mounted")
+    check_layer_count(len(layers))
     return Manifest(_blob(tree["config"]), layers)
 
 

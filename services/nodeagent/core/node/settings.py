@@ -43,7 +43,7 @@ nodeLeaseDurationSeconds nodeStatusMaxImages nodeStatusReportFrequency nodeStatu
 oomScoreAdj podCIDR podLogsDir podsPerCore port preloadedImagesVerificationAllowlist
 protectKernelDefaults providerID qosReserved readOnlyPort registerNode registerWithTaints
 registryBurst registryPullQPS reservedMemory reservedSystemCPUs resolvConf rotateCertificates
-runOnce runtimeRequestTimeout seccompDefault serializeImagePulls serverTLSBootstrap
+runOnce runtimeRequestTimeout serializeImagePulls serverTLSBootstrap
 showHiddenMetricsForVersion shutdownGracePeriod shutdownGracePeriodByPodPriority
 shutdownGracePeriodCriticalPods singleProcessOOMKill staticPodPath staticPodURL staticPodURLHeader
 streamingConnectionIdleTimeout syncFrequency systemCgroups systemReservedCgroup tlsCertFile
@@ -104,6 +104,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     merge_default_eviction_settings: bool = False
     container_log_max_size: Bytes = Bytes(10 << 20)
     container_log_max_files: int = 5
+    seccomp_default: bool = False
+    """Containers that name no seccomp profile get RuntimeDefault."""
     allowed_unsafe_sysctls: tuple[str, ...] = ()
     """Kernel settings that pods may have beside the safe ones; with `*`, how they begin."""
     image_gc_high: int = msgspec.field(name="imageGCHighThresholdPercent", default=85)

@@ -33,6 +33,10 @@ SUBSCRIPT = re.compile(r"^metadata\.(labels|annotations)\['(.+)'\]$")
 RESOURCE = re.compile(r"^(limits|requests)\.(cpu|memory|ephemeral-storage|hugepages-.+)$")
 SHARED = ("cpu", "memory", "ephemeral-storage")
 """Without a limit a container may use all of these that the node can give."""
+EXPANDED_MAX = 128 << 10
+"""Characters of one value or argument after expansion. Source: Linux, MAX_ARG_STRLEN."""
+EXPANDED_TOTAL_MAX = 6 << 20
+"""The same for all variables, and for all arguments: the most that Linux passes to a program."""
 
 
 class ConfigError(Exception):
@@ -95,38 +99,65 @@ def environment(
         else:
             continue
         found |= {source.prefix + key: value for key, value in data.items()}
+    total = 0
     for variable in container.env:
         value = _value(pod, container, variable, references, (host_ip, pod_ip), found)
         if value is not None:
             found[variable.name] = value
+            total = _within_total(total + len(value), "environment variables")
     if broken := next((name for name, value in found.items() if "\0" in name + value), None):
         raise ConfigError(f"environment variable {broken!r} holds a NUL byte")
     return found
 
 
-def expand(text: str, variables: Mapping[str, str]) -> str:
-    """Replace $(NAME) by its value; $$ escapes, an unknown name stays as it is."""
+def expand(text: str, variables: Mapping[str, str], what: str = "a value") -> str:
+    """Replace $(NAME) by its value; $$ escapes, an unknown name stays as it is.
+
+    Raises ConfigError, which names `what`, if references make the text longer than EXPANDED_MAX.
+    """
+    growth = 0
 
     def replacement(match: re.Match[str]) -> str:
-        if match[1] == "$":
-            return "$"
-        return variables.get(match[2], match[0])
+        nonlocal growth
+        value = "$" if match[1] == "$" else variables.get(match[2], match[0])
+        growth += len(value) - len(match[0])
+        if growth > 0 and match.end() + growth > EXPANDED_MAX:
+            raise ConfigError(too_long)
+        return value
 
-    return REFERENCE.sub(replacement, text)
+    too_long = f"{what} expands to more than {EXPANDED_MAX >> 10} KiB"
+    expanded = REFERENCE.sub(replacement, text)
+    if growth > 0 and len(expanded) > EXPANDED_MAX:
+        raise ConfigError(too_long)
+    return expanded
+
+
+def _expand_words(words: Sequence[str], variables: Mapping[str, str], field: str) -> list[str]:
+    expanded, total = [], 0
+    for index, word in enumerate(words):
+        expanded.append(expand(word, variables, f"{field}[{index}]"))
+        total = _within_total(total + len(expanded[-1]), f"words of {field}")
+    return expanded
+
+
+def _within_total(total: int, what: str) -> int:
+    if total > EXPANDED_TOTAL_MAX:
+        raise ConfigError(f"the {what} expand to more than {EXPANDED_TOTAL_MAX >> 20} MiB")
+    return total
 
 
 def command(container: Container, variables: Mapping[str, str]) -> tuple[list[str], list[str]]:
-    """Return the container's command and arguments, expanded."""
+    """Return the container's command and arguments, expanded. Raises ConfigError."""
     return (
-        [expand(word, variables) for word in container.command],
-        [expand(word, variables) for word in container.args],
+        _expand_words(container.command, variables, "command"),
+        _expand_words(container.args, variables, "args"),
     )
 
 
 def probe_command(container: Container, words: Sequence[str]) -> list[str]:
-    """Return the command of a probe; it knows only the values that stand in the container."""
+    """Return the command of a probe, expanded with literal values only. Raises ConfigError."""
     given = {each.name: each.value for each in container.env}
-    return [expand(word, given) for word in words]
+    return _expand_words(words, given, "command")
 
 
 def config_map_data(references: References, name: str, *, optional: bool) -> dict[str, str]:
@@ -210,7 +241,7 @@ def _value(
 ) -> str | None:
     source = variable.value_from
     if source is None:
-        return expand(variable.value, found)
+        return expand(variable.value, found, f"environment variable {variable.name}")
     if source.field_ref is not None:
         return field_value(pod, source.field_ref.field_path, *ips)
     if source.resource_field_ref is not None:

@@ -39,6 +39,8 @@ class Image:
     """Who its programs are, as its configuration says: a name or a number, perhaps with a group."""
     used_at: datetime | None = None
     """When a container last began to use it, as far as known."""
+    pinned: bool = False
+    """The runtime needs it, so it is never garbage collected."""
 
 
 @dataclass(frozen=True, slots=True)

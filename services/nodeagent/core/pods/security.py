@@ -30,7 +30,7 @@ class Security:
     """The same, or the name of a loaded profile; empty: the runtime's default, if there is one."""
 
 
-def security_of(pod: Pod, container: Container) -> Security:
+def security_of(pod: Pod, container: Container, *, seccomp_default: bool = False) -> Security:
     """Return what a container may do: what it says itself goes before what its pod says."""
     own, common = container.security_context, pod.spec.security_context
     given = [each for each in (own, common) if each is not None]
@@ -39,7 +39,7 @@ def security_of(pod: Pod, container: Container) -> Security:
     non_root = [each.run_as_non_root for each in given if each.run_as_non_root is not None]
     more = Security(
         must_not_be_root=bool(non_root and non_root[0]),
-        seccomp=_profile(seccomp) or UNCONFINED,
+        seccomp=_profile(seccomp) or (RUNTIME_DEFAULT if seccomp_default else UNCONFINED),
         apparmor=_profile(apparmor),
     )
     if own is None:

@@ -111,6 +111,7 @@ def _csi(volume: Volume, found: PersistentVolume, *, read_only: bool) -> Csi:
         attributes=source.volume_attributes,
         type=source.fs_type,
         access_mode=spec.access_modes[0] if spec.access_modes else "",
+        other_access_modes=tuple(spec.access_modes[1:]),
         options=spec.mount_options,
         read_only=read_only or source.read_only,
         is_device=spec.volume_mode == "Block",

@@ -52,7 +52,8 @@ def gives_group(volume: Csi, driver: CSIDriver | None) -> bool:
     policy = (driver.spec.fs_group_policy if driver else None) or "ReadWriteOnceWithFSType"
     if volume.read_only or volume.is_device or policy == "None":
         return False
-    is_single = not volume.volume or volume.access_mode == "ReadWriteOnce"
+    modes = {volume.access_mode, *volume.other_access_modes}
+    is_single = not volume.volume or not modes.isdisjoint(("ReadWriteOnce", "ReadWriteOncePod"))
     return policy == "File" or (bool(volume.type) and is_single)
 
 

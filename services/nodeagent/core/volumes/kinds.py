@@ -100,6 +100,8 @@ class Csi:
     type: str = ""
     """Of its file system; empty: the driver's usual one."""
     access_mode: str = ""
+    """The first of the volume's, which its driver is told."""
+    other_access_modes: tuple[str, ...] = ()
     options: tuple[str, ...] = ()
     read_only: bool = False
     is_device: bool = False

@@ -69,7 +69,7 @@ def _sub_path(mount: VolumeMount, variables: Mapping[str, str]) -> str:
     names = [match[2] for match in REFERENCE.finditer(mount.sub_path_expr) if match[1] != "$"]
     if missing := sorted({name for name in names if not variables.get(name)}):
         raise ConfigError(f"missing value for {', '.join(missing)}")
-    return inside(expand(mount.sub_path_expr, variables))
+    return inside(expand(mount.sub_path_expr, variables, "subPathExpr"))
 
 
 def _propagation(mount: VolumeMount) -> str:

@@ -1,5 +1,8 @@
 """The images of a CRI runtime."""
 
+from dataclasses import replace
+from pathlib import Path
+
 import grpc
 
 from pybernetes.rpc.cri import v1_pb2 as pb
@@ -21,11 +24,23 @@ class CriImages:
 
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self._stub = pb_grpc.ImageServiceStub(channel)
+        self.sandbox_image = ""
+        """Older versions of containerd name it in their status, but do not pin it."""
+
+    async def folder(self) -> Path | None:
+        """Return where the runtime keeps images; None if that is not on this machine."""
+        told = await self._stub.ImageFsInfo(pb.ImageFsInfoRequest(), timeout=CALL_TIMEOUT_S)
+        paths = (Path(each.fs_id.mountpoint) for each in told.image_filesystems)
+        return next((each for each in paths if each.is_absolute() and each.is_dir()), None)
 
     async def list(self) -> list[Image]:
         """Return the images that are here."""
         told = await self._stub.ListImages(pb.ListImagesRequest(), timeout=CALL_TIMEOUT_S)
-        return [image_of(each) for each in told.images]
+        sandbox = await self.find_image(self.sandbox_image) if self.sandbox_image else None
+        images = map(image_of, told.images)
+        return [
+            replace(it, pinned=True) if sandbox and it.id == sandbox.id else it for it in images
+        ]
 
     async def remove(self, id: str) -> None:
         """Remove an image; it is for the caller to know whether one is used."""

@@ -160,6 +160,7 @@ def image_of(told: pb.Image) -> Image:
         names=(*told.repo_tags, *told.repo_digests),
         size_bytes=told.size,
         user=str(told.uid.value) if told.HasField("uid") else told.username,
+        pinned=told.pinned,
     )
 
 

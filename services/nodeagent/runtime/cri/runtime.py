@@ -13,6 +13,8 @@ from dataclasses import replace
 from math import ceil
 from pathlib import Path
 
+import orjson
+
 from pybernetes.component.clock import Clock
 from pybernetes.component.pids import gone
 from pybernetes.rpc.cri import v1_pb2 as pb
@@ -77,6 +79,9 @@ class CriRuntime(ContainerRuntime):
         self.handlers = tuple(
             Handler(each.name, each.features.recursive_read_only_mounts) for each in handlers
         )
+        settings = orjson.loads(status.info.get("config", "{}"))
+        self._images.sandbox_image = settings.get("sandboxImage", "")
+        self.folder = await self._images.folder()
         await self._sandboxes.start(status)
 
     async def run_events(self) -> None:
@@ -218,9 +223,9 @@ class CriRuntime(ContainerRuntime):
 
     async def remove_image(self, id: str) -> None:
         """Remove an image that no container uses; one that is used stays."""
-        if not any(
-            id in (each.image_id, each.image_ref) for each in await self._client.containers()
-        ):
+        request = pb.ListContainersRequest()  # all: other nodes may share the runtime
+        found = await self._client.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)
+        if not any(id in (each.image_id, each.image_ref) for each in found.containers):
             await self._images.remove(id)
 
     async def image_layers(

@@ -16,8 +16,19 @@ from ...config import Config
 from .trees import CLUSTER, pairs
 
 BAD_REQUEST, NOT_FOUND, CONFLICT = 400, 404, 409
+API_VERSION = (1, 45)
+"""That of Docker 26.1, the newest that we are tested with. Later ones drop fields."""
 NETWORK_LOOKS, NETWORK_LOOK_S = 50, 0.1
 """How long another node may take to make the network."""
+
+
+def api_version(engine: Mapping[str, Any]) -> str:
+    """Return the API version closest to the tested one that an engine's `/version` offers."""
+    oldest, newest = (
+        tuple(map(int, engine.get(key, "1.0").split(".")))
+        for key in ("MinAPIVersion", "ApiVersion")
+    )
+    return "v{}.{}".format(*max(oldest, min(newest, API_VERSION)))
 
 
 def connect() -> Docker:

@@ -11,8 +11,10 @@ import aiohttp
 import orjson
 
 from ...core.images.logins import Login, matching
+from ...core.images.manifests import ImageError
 from ...core.images.references import parse
 from ...core.pods.observed import Image
+from ...uninterrupted import in_thread
 from ..protocol import ContainerConfig, StartError
 from . import pause
 from .engine import BAD_REQUEST, CONFLICT, NOT_FOUND, Docker, DockerError
@@ -70,17 +72,46 @@ class DockerImages:
                 return found
         raise StartError("ErrImagePull", failure or f"{config.image} is gone again")
 
-    async def layers(self, id: str) -> Sequence[Path]:
-        """Return where an image's layers are, the top first. Raises StartError."""
+    async def layers(self, id: str, copies: Path) -> Sequence[Path]:
+        """Return where an image's layers are, the top first. Raises StartError.
+
+        If the engine names no directories, as with the containerd image store, the image is
+        unpacked below `copies`.
+        """
         driver = (await self._docker.images.inspect(id)).get("GraphDriver") or {}
         if driver.get("Name") != OVERLAY:
-            text = (
-                f"the engine's storage driver is {driver.get('Name')}, not {OVERLAY}: no volumes of"
-            )
-            raise StartError("CreateContainerError", f"{text} images")
+            return await self.unpack(id, copies)
         data = driver["Data"]
         below = data.get("LowerDir", "").split(":")
         return [Path(each) for each in (data["UpperDir"], *below) if each]
+
+    async def unpack(self, id: str, directory: Path) -> Sequence[Path]:
+        """Export an image and unpack it, once; return its layers. Raises StartError."""
+        from ...images.archives import load  # few nodes need it
+        from ...images.store import Store
+
+        store, name = Store(directory), f"localhost/volume:{id.partition(':')[2]}"
+        await in_thread(store.open)
+        if (found := store.find(name)) is None:
+            archive = directory / "export.tar"
+            try:
+                await self._export(id, archive)
+                await load(store, archive, platform.machine(), name)
+            except (DockerError, ImageError, OSError) as error:
+                text = f"cannot unpack image {id} as a volume: {error}"
+                raise StartError("CreateContainerError", text) from error
+            finally:
+                archive.unlink(missing_ok=True)
+            found = store.find(name)
+            assert found is not None  # `load` has named it so
+        return [store.layer(each) for each in found.layers]
+
+    async def _export(self, id: str, path: Path) -> None:
+        query = self._docker._query(f"images/{id}/get", timeout=PULL_TIMEOUT)
+        with await in_thread(path.open, "wb") as file:
+            async with query as answer, answer:
+                async for data in answer.content.iter_any():
+                    await in_thread(file.write, data)
 
     async def called(self, id: str) -> str:
         """Return what the status of a container calls its image, as Kubernetes' tools know it."""
@@ -124,11 +155,16 @@ class DockerImages:
         try:
             async with query as answer, answer:
                 async for line in answer.content:  # its status was sent before the pull began
-                    if error := orjson.loads(line).get("error"):
-                        return str(error)
+                    if error := pull_error(orjson.loads(line)):
+                        return error
         except DockerError as error:
             return str(error.message)
         return ""
+
+
+def pull_error(progress: dict[str, Any]) -> str:
+    """Return the error in a line of a pull's progress, if any; API 1.48 deprecates `error`."""
+    return str((progress.get("errorDetail") or {}).get("message") or progress.get("error") or "")
 
 
 def _header(registry: str, login: Login) -> str:

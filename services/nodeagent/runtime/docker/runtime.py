@@ -40,7 +40,15 @@ from ..pulling import ensure_image
 from ..refusals import refuse_apparmor, refuse_root, seccomp_text
 from ..sandbox_files import SandboxFiles
 from .containers import DockerContainers
-from .engine import CONFLICT, DockerError, connect, ensure_network, find, remove_network
+from .engine import (
+    CONFLICT,
+    DockerError,
+    api_version,
+    connect,
+    ensure_network,
+    find,
+    remove_network,
+)
 from .images import DockerImages
 from .logs import LogParser
 from .sandboxes import DockerSandboxes, is_sandbox
@@ -99,6 +107,7 @@ class DockerRuntime(ContainerRuntime):
     async def start(self, on_change: OnChange) -> None:
         """Make the network and the sandbox image, unless they are there."""
         self._on_change = on_change
+        self._docker.api_version = api_version(await self._docker.version())
         engine = await self._docker.system.info()
         self.version = str(engine["ServerVersion"])
         has_users = any(each.startswith("name=userns") for each in engine["SecurityOptions"] or ())
@@ -277,7 +286,7 @@ class DockerRuntime(ContainerRuntime):
         except DockerError as error:
             if error.status != CONFLICT:
                 raise StartError("CreateContainerError", error.message) from error
-        return await self._images.layers(image.id)
+        return await self._images.layers(image.id, self._files.folder(uid) / "images")
 
     async def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None

@@ -8,8 +8,9 @@ import ctypes
 import json
 import os
 import struct
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from functools import lru_cache
+from itertools import product
 from typing import Any, Final
 
 from pybernetes.transport.memory_files import memory_file
@@ -38,6 +39,12 @@ NO_NEW_PRIVILEGES, OPTIMIZE, TREE = 3, 8, 2
 """Attributes of a filter: whether loading it forbids new privileges; how it looks for a call."""
 UNKNOWN_CALL = -1
 PROFILES_MAX = 64
+PERMISSIVE: Final = (ACTIONS["SCMP_ACT_ALLOW"], ACTIONS["SCMP_ACT_LOG"])
+X32 = 0x4000003E
+ARM_PRIVATE_CALLS = 0xF0000
+"""Numbers from here on are in no order of age: ARM's private calls, and above them those of x32."""
+LOAD, IF_EQUAL, IF_GREATER, IF_AT_LEAST, RETURN = 0x20, 0x15, 0x25, 0x35, 0x06
+NUMBER_OFFSET, ARCHITECTURE_OFFSET = 0, 4
 
 DENIED = {
     "": "add_key keyctl request_key io_uring_enter io_uring_register io_uring_setup userfaultfd"
@@ -100,7 +107,8 @@ def compiled(text: str, capabilities: frozenset[str]) -> str:
         context = ctypes.c_void_p(library.seccomp_init(ctypes.c_uint32(default)))
         try:
             _fill(library, context, profile, default, capabilities)
-            return _exported(library, context)
+            guard = b"" if default in PERMISSIVE else _newer_calls_guard(library, profile)
+            return base64.b64encode(guard + _exported(library, context)).decode()
         finally:
             library.seccomp_release(context)
     except (KeyError, TypeError, AttributeError, json.JSONDecodeError) as error:
@@ -123,8 +131,7 @@ def _fill(
         action = _action(rule["action"], rule.get("errnoRet", EPERM))
         if action == default or not _applies(rule, machine, capabilities):
             continue
-        tests = [_test(each) for each in rule.get("args") or ()]
-        for name in rule.get("names") or [rule["name"]]:
+        for name, tests in product(_names(rule), _alternatives(rule.get("args") or ())):
             number = library.seccomp_syscall_resolve_name(name.encode())
             if number == UNKNOWN_CALL:
                 continue  # newer than this machine's library, or another machine's
@@ -133,6 +140,41 @@ def _fill(
             )
             if code != 0:
                 raise ValueError(f"seccomp rule of {name}: {os.strerror(-code)}")
+
+
+def _names(rule: dict[str, Any]) -> list[str]:
+    return list(rule.get("names") or [rule["name"]])
+
+
+def _alternatives(comparisons: Sequence[dict[str, Any]]) -> list[list[bytes]]:
+    """Return the comparisons of each rule to add. As in runc, two of one argument mean either."""
+    tests = [_test(each) for each in comparisons]
+    is_repeated = len({each["index"] for each in comparisons}) < len(tests)
+    return [[each] for each in tests] if is_repeated else [tests]
+
+
+def _newer_calls_guard(library: ctypes.CDLL, profile: dict[str, Any]) -> bytes:
+    """Return instructions that fail calls newer than any in the profile with ENOSYS, as runc does.
+
+    A C library tries new calls first, and falls back to old ones only on that error.
+    """
+    names = [name.encode() for rule in profile.get("syscalls") or () for name in _names(rule)]
+    native = library.seccomp_arch_native() & 0xFFFFFFFF
+    program: list[tuple[int, int, int, int]] = []
+    for architecture in sorted({native, *MACHINES[os.uname().machine][1]} - {X32}):
+        token = ctypes.c_uint32(architecture)
+        numbers = (library.seccomp_syscall_resolve_name_arch(token, name) for name in names)
+        newest = max((each for each in numbers if each < ARM_PRIVATE_CALLS), default=UNKNOWN_CALL)
+        if newest >= 0:
+            program += [
+                (LOAD, 0, 0, ARCHITECTURE_OFFSET),
+                (IF_EQUAL, 0, 4, architecture),
+                (LOAD, 0, 0, NUMBER_OFFSET),
+                (IF_GREATER, 0, 2, newest),
+                (IF_AT_LEAST, 1, 0, ARM_PRIVATE_CALLS),
+                (RETURN, 0, 0, ACTIONS["SCMP_ACT_ERRNO"] | ENOSYS),
+            ]
+    return b"".join(struct.pack("HBBI", *each) for each in program)
 
 
 def _applies(rule: dict[str, Any], machine: str, capabilities: frozenset[str]) -> bool:
@@ -159,10 +201,10 @@ def _test(given: dict[str, Any]) -> bytes:
     return struct.pack("IIQQ", given["index"], operation, given["value"], given.get("valueTwo", 0))
 
 
-def _exported(library: ctypes.CDLL, context: ctypes.c_void_p) -> str:
+def _exported(library: ctypes.CDLL, context: ctypes.c_void_p) -> bytes:
     descriptor = memory_file("seccomp")
     with open(descriptor, "rb") as file:
         if code := library.seccomp_export_bpf(context, descriptor):
             raise ValueError(f"seccomp: {os.strerror(-code)}")
         file.seek(0)
-        return base64.b64encode(file.read()).decode()
+        return file.read()

@@ -12,6 +12,7 @@ from pybernetes.machinery import local_volumes
 from pybernetes.machinery import volumes as words
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.core.volumes.contents import contents
+from pybernetes.services.nodeagent.core.volumes.csi import gives_group
 from pybernetes.services.nodeagent.core.volumes.kinds import Csi, Host, Local, Remote
 from pybernetes.services.nodeagent.core.volumes.mounts import mounts
 from pybernetes.services.nodeagent.volumes import files as volumes
@@ -124,3 +125,25 @@ def test_a_path_of_the_node_is_made_if_it_may_be_and_is_what_it_should_be(tmp_pa
             prepare(name, type_)
     with pytest.raises(NotMounted, match="No such file or directory"):
         prepare("gone/text", "FileOrCreate")
+
+
+@pytest.mark.parametrize(
+    ("modes", "applies"),
+    [
+        (["ReadWriteOncePod"], True),
+        (["ReadOnlyMany", "ReadWriteOnce"], True),
+        (["ReadWriteMany"], False),
+    ],
+)
+def test_fs_group_applies_if_any_access_mode_has_one_writer(
+    modes: list[str], applies: bool
+) -> None:
+    disk = {"driver": "disk.example.com", "volumeHandle": "1", "fsType": "ext4"}
+    [content] = contents(pod(), references(local=None, csi=disk, accessModes=modes), "", "")
+    assert gives_group(content, None) is applies
+
+
+def test_a_pvc_directory_is_open_to_containers_but_not_to_the_hosts_users(tmp_path: Path) -> None:
+    path = tmp_path / "local-volumes" / "pv"
+    volumes.prepare(tmp_path / "pod", contents(pod(), references(path), "", ""))
+    assert [each.stat().st_mode & 0o777 for each in (path.parent, path)] == [0o700, 0o777]

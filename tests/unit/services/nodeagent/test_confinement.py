@@ -2,19 +2,25 @@
 
 import base64
 import json
+import os
+import subprocess
+import sys
 
+import msgspec
 import pytest
 
+from pybernetes.api.core_v1 import Pod
 from pybernetes.services.nodeagent.core.pods.capabilities import (
     NAMES,
     USUAL,
     capabilities,
     numbers,
 )
-from pybernetes.services.nodeagent.core.pods.security import Security
+from pybernetes.services.nodeagent.core.pods.security import Security, security_of
 from pybernetes.services.nodeagent.runtime.process.sandbox import USERS, first_user
 from pybernetes.services.nodeagent.runtime.process.seccomp import compiled, runtime_default
 from pybernetes.services.nodeagent.runtime.process.stopping import number_of
+from pybernetes.testing.builders import pod_tree
 
 
 @pytest.mark.parametrize(
@@ -73,3 +79,48 @@ def test_pods_with_users_of_their_own_share_none() -> None:
 )
 def test_signals_have_the_names_that_images_use(name: str, number: int) -> None:
     assert number_of(name) == number
+
+
+@pytest.mark.parametrize(
+    ("context", "profile"),
+    [
+        ({}, "RuntimeDefault"),
+        ({"seccompProfile": {"type": "Unconfined"}}, "Unconfined"),
+        ({"privileged": True}, "Unconfined"),
+    ],
+)
+def test_seccomp_default_applies_to_containers_that_name_no_profile(
+    context: dict[str, object], profile: str
+) -> None:
+    container = {"name": "main", "image": "app", "securityContext": context}
+    pod = msgspec.convert(pod_tree(containers=[container]), Pod)
+    assert security_of(pod, pod.spec.containers[0], seccomp_default=True).seccomp == profile
+
+
+UNDER_PROFILE = """
+import ctypes, os, sys
+from pybernetes.services.nodeagent.runtime.process.shim import confine
+libc = ctypes.CDLL(None, use_errno=True)
+libc.prctl(confine.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+confine.load(sys.argv[1])
+for call in sys.argv[2:]:
+    result = libc.syscall(*map(int, call.split()))
+    os.write(1, b"%d " % (ctypes.get_errno() if result < 0 else 0))
+os._exit(0)
+"""
+
+
+@pytest.mark.needs("libseccomp")
+@pytest.mark.skipif(os.uname().machine != "x86_64", reason="uses the numbers of x86-64")
+def test_a_profile_means_what_it_means_to_runc() -> None:
+    either = [{"index": 0, "op": "SCMP_CMP_EQ", "value": each} for each in (1, 2)]
+    rules = [
+        {"names": ["write", "brk", "mmap", "munmap", "exit_group"], "action": "SCMP_ACT_ALLOW"},
+        {"names": ["umask"], "action": "SCMP_ACT_ALLOW", "args": either},
+    ]
+    profile = json.dumps({"defaultAction": "SCMP_ACT_ERRNO", "syscalls": rules})
+    umask, getpid, clone3 = 95, 39, 435
+    calls = [f"{umask} 1", f"{umask} 2", f"{umask} 3", f"{getpid}", f"{clone3} 0 0"]
+    command = [sys.executable, "-c", UNDER_PROFILE, compiled(profile, frozenset()), *calls]
+    errors = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
+    assert errors == ["0", "0", "1", "1", "38"]  # EPERM, and ENOSYS for what is newer than all

@@ -12,6 +12,8 @@ from pybernetes.services.nodeagent.core.pods.observed import Image, Limits, Phas
 from pybernetes.services.nodeagent.core.pods.security import Security, root_refused
 from pybernetes.services.nodeagent.runtime.cri import logs, messages, network
 from pybernetes.services.nodeagent.runtime.cri.sessions import exit_code
+from pybernetes.services.nodeagent.runtime.docker.engine import api_version
+from pybernetes.services.nodeagent.runtime.docker.images import pull_error
 from pybernetes.services.nodeagent.runtime.docker.privileges import privileges
 from pybernetes.services.nodeagent.runtime.docker.trees import limits_of
 from pybernetes.services.nodeagent.runtime.protocol import (
@@ -167,3 +169,18 @@ def test_no_more_files_of_a_log_are_kept_than_wanted(tmp_path: Path) -> None:
 )
 def test_root_is_refused_whoever_wants_it(user: int | None, image_user: str, text: str) -> None:
     assert root_refused(user, image_user) == text
+
+
+@pytest.mark.parametrize(
+    ("oldest", "newest", "asked"),
+    [("1.12", "1.41", "v1.41"), ("1.44", "1.52", "v1.45"), ("1.50", "1.60", "v1.50")],
+)
+def test_docker_is_asked_for_the_api_version_closest_to_the_tested_one(
+    oldest: str, newest: str, asked: str
+) -> None:
+    assert api_version({"MinAPIVersion": oldest, "ApiVersion": newest}) == asked
+
+
+def test_a_pull_error_is_found_in_the_old_and_the_new_field() -> None:
+    lines = [{"error": "denied"}, {"errorDetail": {"message": "denied"}}, {"status": "Pulling"}]
+    assert [pull_error(each) for each in lines] == ["denied", "denied", ""]

@@ -9,6 +9,7 @@ from pybernetes.api.core_v1 import ConfigMap, Pod, ResourceFieldSelector, Secret
 from pybernetes.services.nodeagent.core.pods.environment import (
     ConfigError,
     References,
+    command,
     environment,
     expand,
     resource_value,
@@ -108,3 +109,26 @@ def test_a_pod_is_called_as_it_says() -> None:
     assert names(hostname="a" * 62 + "-b") == ("a" * 62,) * 2
     with pytest.raises(ValueError, match="is too long"):
         names(hostname="a" * 40, subdomain="db", setHostnameAsFQDN=True)
+
+
+def test_nested_references_are_refused_before_they_exhaust_memory() -> None:
+    env = [{"name": "V0", "value": "x"}]
+    env += [{"name": f"V{i}", "value": f"$(V{i - 1})" * 2} for i in range(1, 64)]
+    assert len(variables(pod({"env": env[:18]}))["V17"]) == 128 << 10
+    with pytest.raises(ConfigError, match="environment variable V18 expands to more than 128 KiB"):
+        variables(pod({"env": env}))
+    copies = [{"name": f"C{i}", "value": "$(V17)"} for i in range(50)]
+    with pytest.raises(ConfigError, match="environment variables expand to more than 6 MiB"):
+        variables(pod({"env": env[:18] + copies}))
+
+
+@pytest.mark.parametrize(
+    ("args", "why"),
+    [
+        (["-c", "$(BIG)x"], r"args\[1\] expands to more than 128 KiB"),
+        (["$(BIG)"] * 50, "words of args expand to more than 6 MiB"),
+    ],
+)
+def test_arguments_have_the_same_limits(args: list[str], why: str) -> None:
+    with pytest.raises(ConfigError, match=why):
+        command(pod({"args": args}).spec.containers[0], {"BIG": "x" * (128 << 10)})

@@ -1,0 +1,34 @@
+"""Data directories are closed to other users, and known to the user's other nodes."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.node import private_dirs
+
+
+@pytest.fixture(autouse=True)
+def registry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    return tmp_path / "state" / "pybernetes" / "data-dirs"
+
+
+def test_the_data_directory_of_a_joined_node_is_closed_and_registered(tmp_path: Path) -> None:
+    data_dir = tmp_path / "joined"
+    data_dir.mkdir(mode=0o755)
+    for _ in range(2):
+        private_dirs.protect(Config(data_dir=data_dir))
+    assert (data_dir.stat().st_mode & 0o777, private_dirs.registered()) == (0o700, [data_dir])
+
+
+def test_a_directory_that_is_reused_for_something_else_is_forgotten(
+    tmp_path: Path, registry: Path
+) -> None:
+    private_dirs.protect(Config(data_dir=tmp_path / "old"))
+    shutil.rmtree(tmp_path / "old")
+    (tmp_path / "old").mkdir()
+    assert private_dirs.registered() == []
+    private_dirs.protect(Config(data_dir=tmp_path / "new"))
+    assert [each.resolve() for each in registry.iterdir()] == [tmp_path / "new"]
