@@ -238,9 +238,9 @@ def strict_message(problems: Iterable[Problem], repeated: Sequence[str] = ()) ->
 
 def _strict_errors(problems: Iterable[Problem], said: Sequence[str]) -> list[str]:
     """Return what is wrong in the order of the text: there, every field might be unknown."""
-    unknown = [problem.message for problem in problems]
+    unknown = dict.fromkeys(problem.message for problem in problems)
     found = [each for each in said if each in unknown or not each.startswith("unknown")]
-    return [*found, *(message for message in unknown if message not in found)]
+    return list(dict.fromkeys((*found, *unknown)))
 
 
 def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation) -> Sent:

@@ -8,7 +8,6 @@ Source: sigs.k8s.io/json and Go's encoding/json/scanner.go.
 
 import json
 import re
-from collections.abc import Iterator
 from typing import Any, Final
 
 import orjson
@@ -18,6 +17,14 @@ DEPTH_MARGIN: Final = 16
 
 NODES_MAX: Final = 200_000
 """Values in one body; each costs us a hundred times the bytes that it may take there."""
+
+SCAN_STEPS_MAX: Final = 20_000
+"""Tokens that are scanned for Go's wording of an error; a later error is worded by orjson."""
+DUPLICATES_MAX: Final = 100
+"""Duplicate fields that are reported. Source: sigs.k8s.io/json."""
+ORDERED_FIELDS_MAX: Final = 10_000
+"""Fields whose strict errors are reported in the order of the text."""
+PATH_CHARS_MAX: Final = 512
 
 _NODE_BYTES_MIN: Final = 2
 _ENDED: Final = "unexpected end of JSON input"
@@ -32,7 +39,10 @@ def load(text: bytes) -> Any:
     try:
         return orjson.loads(text)
     except orjson.JSONDecodeError as error:
-        raise JsonError(fault(text) or f"invalid UTF-8 or number: {error}") from None
+        found = fault(text)
+        if found is None:
+            raise JsonError(str(error)) from None
+        raise JsonError(found or f"invalid UTF-8 or number: {error}") from None
 
 
 def check(value: Any, size: int) -> bytes:
@@ -66,34 +76,58 @@ def strict_errors(text: bytes, written: bytes) -> list[str]:
     That is of every field that it is unknown, and of some that they are duplicates; nothing of a
     text without. `written` is what `check` made of the text: a field that was dropped took its
     colon along, so most texts need no second look.
+
+    Raises JsonError if the dropped fields exceed a limit.
     """
     if text.count(b":") == written.count(b":") and b"\\u003" not in text:
         return []
-    fields = list(_fields(json.loads(text, object_pairs_hook=_Pairs), ""))
-    if all(fault == "unknown" for fault, _ in fields):
-        return []
-    return list(dict.fromkeys(f'{fault} field "{path}"' for fault, path in fields))
+    fields = _Fields()
+    try:
+        fields.visit(json.loads(text, object_pairs_hook=_Pairs), "")
+    except RecursionError:
+        raise JsonError("exceeded max depth") from None
+    return list(fields.errors) if fields.duplicates else []
 
 
 class _Pairs(list[tuple[str, Any]]):
     """An object with all its fields."""
 
 
-def _fields(value: Any, path: str) -> Iterator[tuple[str, str]]:
-    if isinstance(value, _Pairs):
+class _Fields:
+    """Collects the possible strict errors of a text, within the limits above."""
+
+    def __init__(self) -> None:
+        self.errors: dict[str, None] = {}
+        self.duplicates = 0
+        self._values = 0
+
+    def visit(self, value: Any, path: str) -> None:
+        if not isinstance(value, list):
+            return
+        self._values += len(value)
+        if self._values > NODES_MAX:
+            raise JsonError(f"more than {NODES_MAX} values")
+        if not isinstance(value, _Pairs):
+            for index, inner in enumerate(value):
+                if inner and isinstance(inner, list):
+                    self.visit(inner, f"{path}[{index}]"[:PATH_CHARS_MAX])
+            return
         seen: set[str] = set()
         for key, inner in value:
-            place = f"{path}.{key}" if path else key
-            yield ("duplicate" if key in seen else "unknown"), place
-            seen.add(key)
-            yield from _fields(inner, place)
-    elif isinstance(value, list):
-        for index, inner in enumerate(value):
-            yield from _fields(inner, f"{path}[{index}]")
+            place = (f"{path}.{key}" if path else key)[:PATH_CHARS_MAX]
+            if key not in seen:
+                seen.add(key)
+                if len(self.errors) < ORDERED_FIELDS_MAX:
+                    self.errors[f'unknown field "{place}"'] = None
+            elif self.duplicates < DUPLICATES_MAX:
+                self.duplicates += 1
+                self.errors[f'duplicate field "{place}"'] = None
+            self.visit(inner, place)
 
 
 _SPACE: Final = re.compile(rb"[ \t\r\n]*")
-_STRING: Final = re.compile(rb'"(?:[^"\\\x00-\x1f]|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4}))*')
+_STRING: Final = re.compile(rb'(?:[^"\\\x00-\x1f]+|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})){1,256}')
+"""A part of a string: `re` keeps state for every repetition of a group."""
 _ESCAPED: Final = re.compile(rb"u[0-9a-fA-F]{0,4}")
 _DIGITS: Final = re.compile(rb"[0-9]*")
 _LITERALS: Final = {b"t": b"true", b"f": b"false", b"n": b"null"}
@@ -103,26 +137,26 @@ class _Fault(Exception):
     """Where a text stops being JSON, in Go's words."""
 
 
-def fault(text: bytes) -> str:
-    """Return what is wrong with a text, "" if the grammar allows it."""
+def fault(text: bytes) -> str | None:
+    """Return what is wrong with a text, "" if the grammar allows it, None if it is too long."""
     try:
-        _scan(text)
+        return "" if _scan(text) else None
     except _Fault as found:
         return str(found)
-    return ""
 
 
-def _scan(text: bytes) -> None:
+def _scan(text: bytes) -> bool:
+    """Return whether the end was reached within SCAN_STEPS_MAX. Raises _Fault."""
     at, open_ = 0, list[bytes]()
     state = "value"
-    while True:
+    for _ in range(SCAN_STEPS_MAX):
         at = _space(text, at)
         char = text[at : at + 1]
         if state == "after":
             if not open_:
                 if char:
                     raise _unexpected(text, at, "after top-level value")
-                return
+                return True
             in_object = open_[-1] == b"{"
             if char == b",":
                 state = "key" if in_object else "value"
@@ -148,6 +182,7 @@ def _scan(text: bytes) -> None:
             state, at = "first key" if char == b"{" else "first item", at + 1
         else:
             state, at = "after", _scalar(text, at)
+    return False
 
 
 def _space(text: bytes, at: int) -> int:
@@ -174,9 +209,9 @@ def _scalar(text: bytes, at: int) -> int:
 
 
 def _string(text: bytes, at: int) -> int:
-    found = _STRING.match(text, at)
-    assert found is not None
-    at = found.end()
+    at += 1
+    while found := _STRING.match(text, at):
+        at = found.end()
     char = text[at : at + 1]
     if char == b'"':
         return at + 1

@@ -11,7 +11,13 @@ DEPTH_MAX: Final = 250
 """What orjson writes; no object of ours comes near it."""
 
 NODES_MAX: Final = 300_000
-"""Values in one text, those that aliases repeat included."""
+"""Keys and values in one text, those that aliases repeat included."""
+
+ALIASED_CHARS_MAX: Final = 8 << 20
+"""Text that aliases may repeat: more than fits into any object."""
+
+DIRECTIVES_MAX: Final = 100
+"""%TAG directives in one text: libyaml compares each with all before it."""
 
 
 class YamlError(ValueError):

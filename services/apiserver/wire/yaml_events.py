@@ -1,20 +1,25 @@
 """Texts of YAML, event by event.
 
-The parser is libyaml, which builds nested values by recursion and shares what aliases name: a
-short text could exhaust the stack or the memory. So a text is measured before anything is built
-of it.
+The parser is libyaml. Values are built here, in one pass that counts them: PyYAML's own
+construction is several times slower and has no limits on depth or on what aliases repeat.
 """
 
+import codecs
 import math
 import re
+from collections.abc import Iterator
+from itertools import islice
 from typing import Any, Final
 
 import yaml
 
-from .yaml_bodies import DEPTH_MAX, NODES_MAX, YamlError
+from .json_bodies import DUPLICATES_MAX
+from .yaml_bodies import ALIASED_CHARS_MAX, DEPTH_MAX, DIRECTIVES_MAX, NODES_MAX, YamlError
 
 _INT_MIN: Final = -(1 << 63)
 _INT_MAX: Final = (1 << 64) - 1
+_EVENTS_MAX: Final = 2 * NODES_MAX + 4
+"""Two for each node at most, and those of the stream and the document."""
 _STARTS: Final = (yaml.SequenceStartEvent, yaml.MappingStartEvent)
 _VALUES: Final = (*_STARTS, yaml.ScalarEvent, yaml.AliasEvent)
 _ENDS: Final = (yaml.SequenceEndEvent, yaml.MappingEndEvent)
@@ -41,26 +46,143 @@ _Loader.yaml_implicit_resolvers = {
 }
 
 
+_PATTERNS: Final = {
+    tag: pattern for known in _Loader.yaml_implicit_resolvers.values() for tag, pattern in known
+}
+_CONSTRUCTED: Final = frozenset(f"{_TAG}{name}" for name in ("bool", "float", "int", "null"))
+_STR, _INT, _MERGE_TAG = f"{_TAG}str", f"{_TAG}int", f"{_TAG}merge"
+_MERGE: Final = object()
+"""The key `<<`."""
+_DIRECTIVE: Final = re.compile(rb"[\r\n\x85\xa8\xa9]%TAG[ \t]")
+"""After any of YAML's line breaks, in UTF-8."""
+
+
 def load(text: bytes) -> Any:
     """Return the value in a text, as JSON would have it. Raises YamlError."""
     try:
-        _measure(text)
-        return _json(yaml.load(text, _Loader))
-    except YamlError as error:
-        raise YamlError(f"yaml: {error}") from None
+        _check_directives(text)
+        return _Builder(text).document()
     except (yaml.YAMLError, ValueError) as error:
         raise YamlError(f"yaml: {_worded(error)}") from None
+
+
+def _check_directives(text: bytes) -> None:
+    if text.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        text = text.decode("utf-16").encode()
+    if len(_DIRECTIVE.findall(text)) > DIRECTIVES_MAX:
+        raise YamlError(f"more than {DIRECTIVES_MAX} directives")
+
+
+class _Builder:
+    """Builds the JSON value of one document. Raises YamlError at the first limit exceeded."""
+
+    def __init__(self, text: bytes) -> None:
+        self._loader: Any = _Loader(text)
+        self._next = self._loader.get_event
+        self._anchors: dict[str, Any] = {}
+        self._nodes = self._aliased_chars = 0
+
+    def document(self) -> Any:
+        self._next()  # the start of the stream
+        if isinstance(self._next(), yaml.StreamEndEvent):
+            return None
+        value = self._value(self._next(), 0)
+        self._next()  # the end of the document
+        if not isinstance(after := self._next(), yaml.StreamEndEvent):
+            raise YamlError(f"line {_line(after)}: expected a single document, but found another")
+        return value
+
+    def _value(self, event: Any, depth: int, *, is_key: bool = False) -> Any:
+        kind = type(event)
+        if kind is yaml.AliasEvent:
+            if event.anchor not in self._anchors:
+                raise YamlError(f"anchor {event.anchor!r} is unknown, or contains itself")
+            return self._copy(self._anchors[event.anchor], depth)
+        self._nodes += 1
+        if self._nodes > NODES_MAX:
+            raise YamlError(f"more than {NODES_MAX} keys and values")
+        if kind is yaml.ScalarEvent:
+            value = self._scalar(event, is_key)
+            if value is _MERGE:
+                return value
+        elif depth >= DEPTH_MAX:
+            raise YamlError(f"exceeded max depth of {DEPTH_MAX}")
+        elif kind is yaml.MappingStartEvent and event.tag in (None, "!", f"{_TAG}map"):
+            value = self._mapping(depth + 1)
+        elif kind is yaml.SequenceStartEvent and event.tag in (None, "!", f"{_TAG}seq"):
+            value = []
+            while type(item := self._next()) is not yaml.SequenceEndEvent:
+                value.append(self._value(item, depth + 1))
+        else:
+            raise YamlError(f"line {_line(event)}: the tag {event.tag} has no JSON")
+        if event.anchor is not None:
+            self._anchors[event.anchor] = value
+        return value
+
+    def _scalar(self, event: Any, is_key: bool) -> Any:
+        tag, text = event.tag, event.value
+        if tag is None or tag == "!":
+            tag = _resolved(text) if event.implicit[0] else _STR
+        if tag == _STR:
+            return text
+        if tag == _MERGE_TAG:
+            return _MERGE if is_key else text
+        if tag not in _CONSTRUCTED or not (event.tag is None or _PATTERNS[tag].match(text)):
+            raise YamlError(f"line {_line(event)}: cannot decode this scalar as {tag}")
+        if text.isdigit() and text[0] != "0" and tag == _INT:  # most numbers, and quickly
+            value = int(text)
+        else:
+            value = self._loader.yaml_constructors[tag](self._loader, yaml.ScalarNode(tag, text))
+        if type(value) is int and not _INT_MIN <= value <= _INT_MAX:
+            return _large(value)
+        return _float(value) if type(value) is float else value
+
+    def _mapping(self, depth: int) -> dict[str, Any]:
+        own: dict[str, Any] = {}
+        merged: dict[str, Any] = {}
+        while type(event := self._next()) is not yaml.MappingEndEvent:
+            key = self._value(event, depth, is_key=True)
+            value = self._value(self._next(), depth)
+            if key is not _MERGE:
+                own[_key(key)] = value
+                continue
+            for source in reversed(value) if isinstance(value, list) else (value,):
+                if not isinstance(source, dict):
+                    raise YamlError(f"line {_line(event)}: expected a mapping for merging")
+                merged.update(source)
+        return merged | own if merged else own
+
+    def _copy(self, value: Any, depth: int) -> Any:
+        """Return a copy of an anchored value, counted as if it were written out."""
+        self._nodes += 1
+        if isinstance(value, str):
+            self._aliased_chars += len(value)
+        if self._nodes > NODES_MAX or self._aliased_chars > ALIASED_CHARS_MAX:
+            raise YamlError("document contains excessive aliasing")
+        if not isinstance(value, (dict, list)):
+            return value
+        if (depth := depth + 1) > DEPTH_MAX:
+            raise YamlError(f"exceeded max depth of {DEPTH_MAX}")
+        if isinstance(value, list):
+            return [self._copy(item, depth) for item in value]
+        return {self._copy(key, depth): self._copy(item, depth) for key, item in value.items()}
 
 
 def duplicates(text: bytes) -> str:
     """Return what a strict reader says of keys that come twice, "" without any."""
     try:
-        events = list(yaml.parse(text, yaml.CSafeLoader))
+        found = list(islice(_duplicates(text), DUPLICATES_MAX))
     except yaml.YAMLError:
         return ""
-    found: list[str] = []
+    return "yaml: unmarshal errors:\n  " + "\n  ".join(found) if found else ""
+
+
+def _duplicates(text: bytes) -> Iterator[str]:
     open_: list[_Keys | None] = []
-    for event in events:
+    for count, event in enumerate(iter(yaml.CSafeLoader(text).get_event, None)):
+        if count > _EVENTS_MAX or len(open_) > DEPTH_MAX:  # JSON with much in its duplicates
+            yield f"line {_line(event)}: too many or too deeply nested values in duplicate keys"
+            return
         if isinstance(event, _ENDS):
             open_.pop()
             continue
@@ -69,11 +191,10 @@ def duplicates(text: bytes) -> str:
             keys.is_key = not keys.is_key
             if keys.is_key and isinstance(event, yaml.ScalarEvent):
                 if event.value in keys.seen:
-                    found.append(f'line {_line(event)}: key "{event.value}" already set in map')
+                    yield f'line {_line(event)}: key "{event.value}" already set in map'
                 keys.seen.add(event.value)
         if isinstance(event, _STARTS):
             open_.append(_Keys() if isinstance(event, yaml.MappingStartEvent) else None)
-    return "yaml: unmarshal errors:\n  " + "\n  ".join(found) if found else ""
 
 
 class _Keys:
@@ -84,8 +205,8 @@ class _Keys:
         self.is_key = False
 
 
-def _line(event: yaml.Event) -> int:
-    return event.start_mark.line + 1 if event.start_mark is not None else 0
+def _line(event: yaml.Event | None) -> int:
+    return event.start_mark.line + 1 if event and event.start_mark else 0
 
 
 def _worded(error: Exception) -> str:
@@ -96,48 +217,12 @@ def _worded(error: Exception) -> str:
     return f"line {mark.line + 1}: {error.problem}" if mark is not None else error.problem
 
 
-def _measure(text: bytes) -> None:
-    """Raise YamlError for a text that is nested too deeply, or becomes too large."""
-    sizes: dict[str, int] = {}
-    open_: list[tuple[str | None, int]] = []
-    total = 0
-    for event in yaml.parse(text, yaml.CSafeLoader):
-        if isinstance(event, _STARTS):
-            open_.append((event.anchor, total))
-            if len(open_) > DEPTH_MAX:
-                raise YamlError(f"exceeded max depth of {DEPTH_MAX}")
-            total += 1
-        elif isinstance(event, _ENDS):
-            anchor, before = open_.pop()
-            if anchor is not None:
-                sizes[anchor] = total - before
-        elif isinstance(event, yaml.ScalarEvent):
-            total += 1
-            if event.anchor is not None:
-                sizes[event.anchor] = 1
-        elif isinstance(event, yaml.AliasEvent):
-            if event.anchor not in sizes:
-                raise YamlError(f"anchor {event.anchor!r} is unknown, or contains itself")
-            total += sizes[event.anchor]
-        if total > NODES_MAX:
-            raise YamlError("document contains excessive aliasing")
-
-
-def _json(value: Any, depth: int = 0) -> Any:
-    """Return a copy without shared parts, and with nothing in it that JSON has not."""
-    if depth > DEPTH_MAX:
-        raise YamlError(f"exceeded max depth of {DEPTH_MAX}")
-    if isinstance(value, dict):
-        return {_key(key): _json(item, depth + 1) for key, item in value.items()}
-    if isinstance(value, list):
-        return [_json(item, depth + 1) for item in value]
-    if value is None or isinstance(value, (str, bool)):
-        return value
-    if isinstance(value, int):
-        return value if _INT_MIN <= value <= _INT_MAX else _large(value)
-    if isinstance(value, float):
-        return _float(value)
-    raise YamlError(f"a {type(value).__name__} has no JSON")
+def _resolved(text: str) -> str:
+    """Return the tag of a plain scalar."""
+    for tag, pattern in _Loader.yaml_implicit_resolvers.get(text[:1], ()):
+        if pattern.match(text):
+            return str(tag)
+    return _STR
 
 
 def _large(value: int) -> float:

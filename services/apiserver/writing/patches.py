@@ -112,6 +112,7 @@ def _read(request: PatchRequest) -> tuple[Any, list[str]]:
     try:
         changes = json_bodies.load(request.body)
         written = json_bodies.check(changes, len(request.body))
+        said = json_bodies.strict_errors(request.body, written)
     except JsonError as error:
         raise BadRequest(f"{place}{error}") from None
     wanted, type_ = (list, "[]handlers.jsonPatchOp") if is_json else (dict, _OBJECT)
@@ -120,7 +121,6 @@ def _read(request: PatchRequest) -> tuple[Any, list[str]]:
     if not isinstance(changes, wanted):
         given = json_bodies.go_type(changes)
         raise BadRequest(f"{place}json: cannot unmarshal {given} into Go value of type {type_}")
-    said = json_bodies.strict_errors(request.body, written)
     doubts = [each for each in said if each.startswith("duplicate")]
     if not is_json:
         return changes, doubts

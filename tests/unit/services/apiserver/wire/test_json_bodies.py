@@ -1,6 +1,7 @@
 """JSON bodies: Go's words for what is wrong with them, and what orjson does not say."""
 
 import json
+import tracemalloc
 
 import orjson
 import pytest
@@ -125,3 +126,41 @@ def test_nesting_and_numbers_of_values_are_bounded() -> None:
         check(load(many), len(many))
     text = orjson.dumps({"data": {"a": "{},[]:" * 200_000}})
     check(load(text), len(text))
+
+
+def test_a_late_error_is_worded_without_scanning_up_to_it() -> None:
+    text = b"[" + b"1," * 100_000 + b"x]"
+    assert fault(text) is None
+    with pytest.raises(JsonError, match=r"line 1 column 200002 \(char 200001\)"):
+        load(text)
+
+
+def test_an_unterminated_string_takes_no_memory_per_character() -> None:
+    text = b'"' + b"a\\n" * 100_000
+    tracemalloc.start()
+    try:
+        assert fault(text) == "unexpected end of JSON input"
+        assert tracemalloc.get_traced_memory()[1] < len(text)
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.parametrize(
+    ("hidden", "message"),
+    [
+        (b"[" + b"1," * 200_000 + b"1]", "more than 200000 values"),
+        (b"[" * 1_000 + b"]" * 1_000, "exceeded max depth"),
+    ],
+    ids=["many", "deep"],
+)
+def test_limits_hold_for_values_that_a_duplicate_field_replaces(
+    hidden: bytes, message: str
+) -> None:
+    with pytest.raises(JsonError, match=message):
+        duplicates(b'{"a":%b,"a":1}' % hidden)
+
+
+def test_reports_of_duplicates_are_bounded_in_number_and_length() -> None:
+    fields = b",".join(b'"%d":1,"%d":1' % (n, n) for n in range(1_000))
+    assert duplicates(b"{%b}" % fields) == [str(n) for n in range(100)]
+    assert duplicates(b'{"%b":{%b}}' % (b"k" * 10_000, fields)) == ["k" * 512]

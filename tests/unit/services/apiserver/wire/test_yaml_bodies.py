@@ -61,6 +61,10 @@ def test_what_yaml_writes_is_read_back(value: Any) -> None:
         (b"a: 99999999999999999999999", {"a": 1e23}),
         (b"a: &x [1]\nb: *x", {"a": [1], "b": [1]}),
         (b"", None),
+        (b"a: [!!str 1, !!int '2', !!float 3, !!null ~, <<]", {"a": ["1", 2, 3.0, None, "<<"]}),
+        (b"- &a {x: 1, y: 1}\n- {y: 2, <<: *a}", [{"x": 1, "y": 1}, {"x": 1, "y": 2}]),
+        (b"<<: [{x: 1}, {x: 2, y: 2}]", {"x": 1, "y": 2}),
+        ("a: ü".encode("utf-16"), {"a": "ü"}),
     ],
 )
 def test_values_are_as_json_has_them(text: bytes, value: Any) -> None:
@@ -81,6 +85,12 @@ def test_an_alias_is_a_copy() -> None:
         b"- " * 100_000,
         b"a: &a [*a]",
         b"a: .inf",
+        b"a: !!bool x",
+        b"a: !!int ''",
+        b"a: !!timestamp x",
+        b"a: !!float " + b"1:" * 500 + b"1",
+        b"<<: 1",
+        b"- &a " + b"[" * 200 + b"]" * 200 + b"\n- " + b"[" * 200 + b"*a" + b"]" * 200,
         b"a: !!binary AAAA",
         b"!!set {a, b}",
         b"? [a]\n: b",
@@ -127,3 +137,20 @@ def test_a_fault_is_worded_with_its_line() -> None:
 def test_json_that_is_no_yaml_is_not_searched_for_keys_that_come_twice() -> None:
     assert duplicates(b'{"a": "\\ud83d\\udca9", "a": 1}') == ""
     assert "already set" in duplicates(b'{"a": "b", "a": 1}')
+
+
+def test_text_that_aliases_repeat_is_bounded() -> None:
+    with pytest.raises(YamlError, match="aliasing"):
+        load(b"a: &a " + b"x" * 100_000 + b"\nb: [" + b"*a," * 100 + b"]")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+@pytest.mark.parametrize("newline", ["\n", "\r", "\x85", "\u2028"])
+def test_directives_are_bounded(encoding: str, newline: str) -> None:
+    text = newline.join([*(f"%TAG !a{n}! x" for n in range(200)), "---", "a: 1"])
+    with pytest.raises(YamlError, match="more than 100 directives"):
+        load(text.encode(encoding))
+
+
+def test_a_hundred_duplicate_keys_are_reported() -> None:
+    assert duplicates(b"a: 1\n" * 1_000).count("already set") == 100
