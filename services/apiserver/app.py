@@ -5,6 +5,7 @@ import random
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack
 from functools import partial
+from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
 from pybernetes.component.clock import Clock, SystemClock
@@ -198,6 +199,7 @@ def _judges(
         acting=acting,
         toleration_s=config.default_toleration_s,
         controlled_toleration_s=config.controlled_pod_toleration_s,
+        is_rootless=ip_network(config.service_cidr).is_loopback,
         configurations=read_configurations(config.admission_control_config_file),
         make_namespace=lambda name: make_namespace(webhooks.resources, registry(), name),
         webhooks=webhooks,

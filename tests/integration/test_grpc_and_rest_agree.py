@@ -122,7 +122,7 @@ class World:
         admitted = [
             json.dumps([each["userInfo"]["username"], *map(each.get, keys)])
             for each in asked
-            if each["userInfo"]["username"] in self.sessions or call.headers
+            if each["userInfo"]["username"] != "system:apiserver"  # it updates statuses meanwhile
         ]
         return audit_id, 200 if code < 300 else code, sorted(admitted)
 
@@ -370,3 +370,17 @@ def test_a_certificate_of_another_ca_is_refused_on_both_ports(world: World, tmp_
             grpc.StatusCode.UNAUTHENTICATED,
             grpc.StatusCode.UNAVAILABLE,
         )
+
+
+def test_loopback_endpoints_are_refused_over_both(world: World) -> None:
+    def creating(ip: str) -> Call:
+        tree = {
+            "metadata": {"name": "a"},
+            "addressType": "IPv4",
+            "endpoints": [{"addresses": [ip]}],
+        }
+        body = json.dumps(tree).encode()
+        return Call(TENANT, "create", "discovery.k8s.io/v1", "endpointslices", HOME, body=body)
+
+    results = world.compare([creating("127.0.0.1"), creating("10.0.0.1")])
+    assert [code for code, _ in results.values()] == [422, 200]

@@ -61,7 +61,7 @@ OFF: Final = frozenset(
 """Those that act only if they are enabled."""
 
 
-ALWAYS: Final = frozenset({"RoleEscalation"})
+ALWAYS: Final = frozenset({"LoopbackEndpoints", "RoleEscalation"})
 """Those that are no plugins in Kubernetes: nobody can disable them."""
 
 

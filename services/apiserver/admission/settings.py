@@ -29,6 +29,8 @@ class Settings:
     """How long pods stay on a node in trouble, unless they say how long."""
     controlled_toleration_s: int | None = None
     """The same for pods that have a controller; None: no different."""
+    is_rootless: bool = False
+    """Whether Services and pods have addresses in 127/8."""
     configurations: Mapping[str, Json]
     """What the file says, by plugin."""
     make_namespace: Callable[[str], Awaitable[None]]

@@ -13,6 +13,7 @@ from .certificates import (
 from .chain import Validating
 from .device_admins import DeviceAdmins
 from .limit_ranger import LimitRanger
+from .loopback_endpoints import LoopbackEndpoints
 from .namespace_lifecycle import ImmortalNamespaces
 from .node_restriction import NodeRestriction
 from .pod_resize import PodResizeValidator
@@ -86,6 +87,8 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
         from .networking import DenyServiceExternalIPs
 
         yield DenyServiceExternalIPs()
+    if not settings.is_rootless:
+        yield LoopbackEndpoints()
     yield PodResizeValidator(caches)
     yield PolicyTypes(settings.policies.resources)
     yield ValidatingAdmissionPolicy(settings.policies)

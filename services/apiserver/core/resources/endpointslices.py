@@ -1,6 +1,6 @@
 """discovery.k8s.io/v1 EndpointSlice and v1 Endpoints.
 
-Differs: addresses may be in 127.0.0.0/8, where pods are when nothing runs as root.
+Differs: addresses in 127.0.0.0/8 are left to the admission plugin LoopbackEndpoints.
 
 Source: Kubernetes pkg/registry/discovery/endpointslice, pkg/apis/discovery/validation and, for
 Endpoints, pkg/apis/core/validation.

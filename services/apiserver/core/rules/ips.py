@@ -90,6 +90,13 @@ def not_an_address(field: str, host: str) -> Causes:
         yield checks.invalid(field, host, "must be a DNS name, not an IP address")
 
 
+@lru_cache(maxsize=KNOWN_MAX)
+def is_loopback(text: str) -> bool:
+    """Return whether a text is an address of the loopback interface."""
+    found = parse(text)
+    return found is not None and found.is_loopback
+
+
 def reachable(field: str, text: str, *, loopback: bool = False) -> Causes:
     """An address must be one that other machines can reach under it.
 

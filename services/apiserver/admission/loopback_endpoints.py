@@ -1,0 +1,68 @@
+"""LoopbackEndpoints: a Service may not lead pods to the host's loopback interface.
+
+Source: Kubernetes pkg/apis/core/validation (ValidateEndpointIP). Differs: this is an admission
+plugin, because the cluster's own components and simulated pods do have loopback addresses.
+"""
+
+from collections.abc import Iterator
+from ipaddress import IPv4Network
+from typing import Final
+
+from pybernetes.machinery import errors
+from pybernetes.machinery.resource import Json, Resource
+from pybernetes.machinery.service_accounts import user_of
+
+from ..auth.authn import UNSECURED
+from ..core import trees
+from ..core.rules import ips
+from .chain import Attributes
+
+_RESOURCES: Final = {("", "endpoints"), ("discovery.k8s.io", "endpointslices")}
+_UNRESTRICTED: Final = {UNSECURED.name, user_of("kube-system", "endpointslicemirroring-controller")}
+"""The mirroring controller copies Endpoints that were admitted already."""
+_POD_CONTROLLERS: Final = {
+    user_of("kube-system", name) for name in ("endpoint-controller", "endpointslice-controller")
+}
+_HOST: Final = IPv4Network("127.0.0.0/24")
+"""Where the host's own servers listen. No pod is there, whatever its status says."""
+
+
+class LoopbackEndpoints:
+    """Refuses new loopback addresses. Not used in rootless clusters, where every pod has one."""
+
+    name = "LoopbackEndpoints"
+
+    def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
+        """Endpoints and EndpointSlices that are created or updated."""
+        return verb in ("create", "update") and (resource.group, resource.plural) in _RESOURCES
+
+    async def validate(self, attributes: Attributes) -> None:
+        """Raise Invalid for a loopback address that the object did not have before."""
+        user = attributes.user
+        if user is None or user.name in _UNRESTRICTED:
+            return
+        follows_pods = user.name in _POD_CONTROLLERS
+        found = [
+            (path, address)
+            for path, address in _addresses(attributes.new)
+            if ips.is_loopback(address) and (not follows_pods or ips.parse(address) in _HOST)
+        ]
+        before = {address for _, address in _addresses(attributes.old)} if found else set()
+        causes = [c for path, ip in found if ip not in before for c in ips.reachable(path, ip)]
+        if causes:
+            raise errors.invalid(attributes.resource, attributes.shown_name, causes)
+
+    def basis(self, attributes: Attributes) -> str:
+        """Beside the object, the user decides."""
+        return attributes.user.name if attributes.user else ""
+
+
+def _addresses(tree: Json | None) -> Iterator[tuple[str, str]]:
+    """Yield the field path and the value of every address."""
+    for path, endpoint in trees.indexed(tree or {}, "endpoints"):
+        for index, address in enumerate(trees.items(endpoint, "addresses")):
+            yield f"{path}.addresses[{index}]", address
+    for path, subset in trees.indexed(tree or {}, "subsets"):
+        for listed in ("addresses", "notReadyAddresses"):
+            for place, address in trees.indexed(subset, listed, f"{path}."):
+                yield f"{place}.ip", trees.text(address, "ip")
