@@ -14,11 +14,14 @@ from datetime import timedelta
 from typing import Final
 
 from pybernetes.api.core_v1 import Node, Secret
-from pybernetes.api.rbac_v1 import ClusterRoleBinding
+from pybernetes.api.rbac_v1 import ClusterRole, ClusterRoleBinding
 from pybernetes.client.connect import connect
+from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists
+from pybernetes.machinery.resource import Json
+from pybernetes.machinery.signers import PROXY_RENEWAL, PROXY_USER
 
 from . import kubeconfig
 from .plan import HEARTBEAT_S
@@ -47,6 +50,10 @@ BINDINGS: Final = {
         "system:nodes",
     ),
 }
+PROXY_LABEL: Final = "pybernetes.io/proxy"
+"""On the bindings of one joined machine's proxy: the ID of its token."""
+PROXY_RENEWER: Final = "pybernetes:proxy-certificate-renewer"
+PROXY_ROLES: Final = ("system:node-proxier", "system:auth-delegator", PROXY_RENEWER)
 
 
 async def invite(spec: ClusterSpec) -> str:
@@ -72,7 +79,24 @@ async def invite(spec: ClusterSpec) -> str:
         metadata = {"name": f"bootstrap-token-{token_id}"}
         tree = {"metadata": metadata, "type": TOKEN_TYPE, "stringData": held}
         await client.create(Secret, tree, NAMESPACE)
+        await _authorize_proxy(client, token_id)
     return kubeconfig.for_node(spec, f"{token_id}.{secret}", node_settings(spec, pod_cidr))
+
+
+async def _authorize_proxy(client: ObjectsClient, token_id: str) -> None:
+    """Bind one machine's proxy to its roles: deleting these bindings revokes its certificate."""
+    csrs = "certificatesigningrequests"
+    verbs = {csrs: ["create", "get", "watch"], f"{csrs}/{PROXY_RENEWAL}": ["create"]}
+    rules = [
+        {"apiGroups": ["certificates.k8s.io"], "resources": [resource], "verbs": allowed}
+        for resource, allowed in verbs.items()
+    ]
+    with suppress(AlreadyExists):
+        await client.create(ClusterRole, {"metadata": {"name": PROXY_RENEWER}, "rules": rules})
+    for role in PROXY_ROLES:
+        tree = _binding(f"{role}:{token_id}", role, PROXY_USER + token_id, "User")
+        tree["metadata"]["labels"] = {PROXY_LABEL: token_id}
+        await client.create(ClusterRoleBinding, tree)
 
 
 def free_cidr(spec: ClusterSpec, taken: Container[str]) -> str:
@@ -102,12 +126,12 @@ def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:
     }
 
 
-def _binding(name: str, role: str, group: str) -> dict[str, object]:
+def _binding(name: str, role: str, subject: str, kind: str = "Group") -> Json:
     rbac = "rbac.authorization.k8s.io"
     return {
         "metadata": {"name": name},
         "roleRef": {"apiGroup": rbac, "kind": "ClusterRole", "name": role},
-        "subjects": [{"apiGroup": rbac, "kind": "Group", "name": group}],
+        "subjects": [{"apiGroup": rbac, "kind": kind, "name": subject}],
     }
 
 

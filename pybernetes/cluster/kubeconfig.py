@@ -2,14 +2,18 @@
 
 import base64
 from collections.abc import Mapping
+from datetime import timedelta
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import yaml
 
 from pybernetes.client.kubeconfig import NODE_SETTINGS, PROXY, KubeconfigError, replace_certificate
 from pybernetes.component.files import replace_file
 from pybernetes.machinery.resource import Json
+from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
 
+from .certificates import require_cas
 from .spec import ClusterSpec
 
 NAME = "pybernetes"
@@ -18,7 +22,7 @@ ADMIN = "kubernetes-admin"
 
 def render(spec: ClusterSpec) -> str:
     """Return the administrator's kubeconfig, certificates inside."""
-    tree = _tree(spec, ADMIN, _certificate(spec, "admin"))
+    tree = _tree(spec, ADMIN, _certificate(spec.pki / "admin.crt", spec.pki / "admin.key"))
     return yaml.safe_dump(tree, sort_keys=False)
 
 
@@ -39,22 +43,30 @@ def renew(spec: ClusterSpec) -> None:
 def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
     """Return the kubeconfig of a new node, and of the proxy beside it.
 
-    It has flags, too, that these are to have.
+    It also has their flags. The proxy gets a new key, and a user name with the token's ID.
     """
     tree = _tree(spec, "tls-bootstrap-token-user", {"token": token})
     extension = {"name": NODE_SETTINGS, "extension": dict(settings)}
     tree["clusters"][0]["cluster"]["extensions"] = [extension]
-    proxy = {"name": PROXY, "user": _certificate(spec, "proxy")}
+    proxy = {"name": PROXY, "user": _proxy_certificate(spec, token.partition(".")[0])}
     tree["users"].append(proxy)
     tree["contexts"].append({"name": PROXY, "context": {"cluster": NAME, "user": PROXY}})
     return yaml.safe_dump(tree, sort_keys=False)
 
 
-def _certificate(spec: ClusterSpec, name: str) -> dict[str, str]:
-    return {
-        "client-certificate-data": _base64(spec.pki / f"{name}.crt"),
-        "client-key-data": _base64(spec.pki / f"{name}.key"),
-    }
+def _proxy_certificate(spec: ClusterSpec, token_id: str) -> dict[str, str]:
+    from .pki import issue, make_ca  # takes a while to load
+
+    require_cas(spec, is_running=True)
+    lifetime = timedelta(seconds=spec.certificate_lifetime_s)
+    with TemporaryDirectory(prefix="pybernetes-token-") as scratch:
+        name, directory = PROXY_USER + token_id, Path(scratch)
+        files = issue(make_ca(spec.pki), name, (), PROXY_HOSTS, directory, lifetime=lifetime)
+        return _certificate(files.cert, files.key)
+
+
+def _certificate(cert: Path, key: Path) -> dict[str, str]:
+    return {"client-certificate-data": _base64(cert), "client-key-data": _base64(key)}
 
 
 def _tree(spec: ClusterSpec, name: str, user: Mapping[str, str]) -> Json:

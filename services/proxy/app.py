@@ -98,6 +98,10 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     if anyip.is_needed(config.service_cidr):
         elsewhere = Machines(informers.of(Node, label_selector=MACHINES), config.cluster_cidr)
         tasks.create_task(elsewhere.run(), name="machines")
+    if config.kubeconfig is not None and tls is not None:
+        from .renewal import renew  # only on a joined machine
+
+        tasks.create_task(renew(config.kubeconfig, tls, client, clock), name="renewal")
     tasks.create_task(events.run(), name="events")
     tasks.create_task(follower.run(), name="follower")
     tasks.create_task(follower.save(), name="save")

@@ -1,9 +1,11 @@
 """A cluster on two machines: each is a network namespace, and a wire joins them."""
 
+import json
 import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -15,11 +17,12 @@ from pybernetes.machinery.dataclass import dataclass
 
 pytestmark = [
     pytest.mark.needs("root", "ip", "iptables"),
-    pytest.mark.timeout(180),
+    pytest.mark.timeout(240),
 ]
 
 BIN = Path(sys.executable).parent
 STOP_S = 20
+LIFETIME_S = 40
 WEB = {
     "apiVersion": "apps/v1",
     "kind": "DaemonSet",
@@ -46,6 +49,12 @@ WEB = {
 GET = """
 import sys, urllib.request
 print(*(urllib.request.urlopen(each, timeout=5).status for each in sys.argv[1:]))
+"""
+WAIT = """
+import socket, sys, time
+while socket.socket().connect_ex((sys.argv[1], 80)):
+    time.sleep(0.1)
+print("connected")
 """
 
 
@@ -126,6 +135,7 @@ def test_a_machine_joins_with_a_token_and_its_pods_are_reached_like_all_others(
             data,
             "--runtime=process",
             f"--api-address={one.address}",
+            f"--certificate-lifetime={LIFETIME_S}s",
             "--images=never",
         )
         invitation.write_text(one.run(pybernetes, "token", data))
@@ -153,8 +163,27 @@ def test_a_machine_joins_with_a_token_and_its_pods_are_reached_like_all_others(
             assert machine.run(sys.executable, "-c", GET, *asked, *ports) == "200 200 200 200\n"
         requests = one.run(*kubectl, "get", "csr", "-o=name").split()
         one.run(*kubectl, "certificate", "approve", *requests)
+        approved_s = time.monotonic()
         for pod in one.run(*kubectl, "get", "pods", "-o=name").split():
             said = one.run(*kubectl, "exec", pod, "--", "python3", "-c", GET, *asked, "http://web/")
             assert said == "200 200 200\n"
+
+        # Once all first certificates have expired, a new API server accepts only renewed ones.
+        time.sleep(max(0.0, approved_s + LIFETIME_S - time.monotonic()))
+        processes = json.loads(one.run(pybernetes, "status", data, "--json"))["processes"]
+        os.kill(next(it["pid"] for it in processes if it["name"] == "apiserver"), signal.SIGKILL)
+        one.run(pybernetes, "up", data)
+        one.run(*kubectl, "expose", "service/web", "--name=later", "--target-port=8000")
+        later = one.run(*kubectl, "get", "service/later", "-o=jsonpath={.spec.clusterIP}")
+        assert two.run(sys.executable, "-c", WAIT, later) == "connected\n"
+        for pod in one.run(*kubectl, "get", "pods", "-o=name").split():
+            assert one.run(*kubectl, "exec", pod, "--", "echo", "hello") == "hello\n"
+
+        as_proxy = ("kubectl", f"--kubeconfig={invitation}", "--context=proxy", "auth")
+        name = one.run(*as_proxy, "whoami", "-o=jsonpath={.status.userInfo.username}")
+        label = name.replace("system:kube-proxy:", "pybernetes.io/proxy=")
+        assert "endpointslices" in one.run(*as_proxy, "can-i", "--list")
+        one.run(*kubectl, "delete", "clusterrolebindings", "-l", label)
+        assert "endpointslices" not in one.run(*as_proxy, "can-i", "--list")
         one.run(*kubectl, "delete", "ds/web")
     assert "10.24" not in two.run("ip", "route")

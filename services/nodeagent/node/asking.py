@@ -1,9 +1,7 @@
 """Asks the cluster for certificates: by gRPC, or by REST for those who have but a token."""
 
 import asyncio
-import base64
 import ssl
-from contextlib import aclosing, suppress
 from typing import Final, Protocol
 
 import msgspec
@@ -11,18 +9,12 @@ import orjson
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.client.kubeconfig import TokenAccess
-from pybernetes.client.objects import ObjectsClient
-from pybernetes.machinery.errors import AlreadyExists, Gone, Unavailable, from_status
+from pybernetes.client.signing_requests import WAIT_S, answer
+from pybernetes.machinery.errors import Unavailable, from_status
 from pybernetes.machinery.resource import Json
 
-WAIT_S: Final = 900.0
-"""For somebody to approve; then it is asked anew. Source: client-go certificateWaitTimeout."""
 REQUESTS: Final = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 CONFLICT: Final = 409
-
-
-class Refused(Exception):
-    """There will be no certificate for this request; the text says why."""
 
 
 class Asker(Protocol):
@@ -34,37 +26,6 @@ class Asker(Protocol):
         Raises Refused, ApiError when the cluster cannot be asked, TimeoutError when nobody decides.
         """
         ...
-
-
-class ByClient:
-    """Asks as a node that is one already."""
-
-    def __init__(self, client: ObjectsClient) -> None:
-        self._client = client
-
-    async def sign(self, tree: Json) -> bytes:
-        """Create the request and follow it."""
-        name = tree["metadata"]["name"]
-        with suppress(AlreadyExists):  # by us, before we were stopped
-            await self._client.create(CertificateSigningRequest, tree)
-        async with asyncio.timeout(WAIT_S):
-            while True:
-                found = await self._client.get(CertificateSigningRequest, name)
-                if certificate := answer(found):
-                    return certificate
-                with suppress(Gone):
-                    await self._changed(found)
-
-    async def _changed(self, known: CertificateSigningRequest) -> None:
-        changes = self._client.watch(
-            CertificateSigningRequest,
-            resource_version=known.metadata.resource_version,
-            field_selector=f"metadata.name={known.metadata.name}",
-            bookmarks=False,
-        )
-        async with aclosing(changes):
-            async for _ in changes:
-                return
 
 
 class ByToken:
@@ -103,14 +64,6 @@ class ByToken:
                                 return certificate
         except aiohttp.ClientError as error:
             raise Unavailable(f"{self._access.server}: {error}") from error
-
-
-def answer(request: CertificateSigningRequest) -> bytes:
-    """Return the certificate (PEM) of a request, nothing while there is none. Raises Refused."""
-    for each in request.status.conditions:
-        if each.type in ("Denied", "Failed") and each.status != "False":
-            raise Refused(f"{request.metadata.name} {each.type.lower()}: {each.message}")
-    return base64.b64decode(request.status.certificate)
 
 
 def _object(line: bytes) -> CertificateSigningRequest:

@@ -10,7 +10,6 @@ import asyncio
 import random
 from base64 import b64encode
 from collections.abc import Callable
-from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
@@ -19,22 +18,26 @@ import grpc
 from pybernetes.client import kubeconfig as kubeconfigs
 from pybernetes.client.kubeconfig import KubeconfigError, TokenAccess
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component import rpc_channel, tls
+from pybernetes.client.signing_requests import ByClient, Refused
+from pybernetes.component import rpc_channel
 from pybernetes.component.clock import Clock
 from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.signers import PREVIOUS_CERTIFICATE
 
 from ..config import Config
 from ..core.node.certificates import CLIENT, SERVING, Purpose, renewed_at, request_tree
 from ..uninterrupted import in_thread
-from .asking import Asker, ByClient, ByToken, Refused
+from .asking import Asker, ByToken
 from .credentials import Credentials
 from .key_files import KeyFiles, write
 
 RETRY_MIN_S: Final = 1.0
 RETRY_MAX_S: Final = 60.0
+CLOCK_CHECK_S: Final = 10.0
+"""The wall clock is read this often: a sleep does not count the time of a suspended machine."""
 
 log = get_logger("joining")
 
@@ -88,9 +91,7 @@ async def renew(
 ) -> None:
     """Renew both certificates, for ever."""
     assert credentials.directory is not None
-    assert credentials.serving is not None
-    serving = credentials.serving
-    uses = {CLIENT: lambda: rpc_channel.renew(channel), SERVING: lambda: tls.renew(serving)}
+    uses = {CLIENT: lambda: rpc_channel.renew(channel), SERVING: lambda: None}  # servers reload
     async with asyncio.TaskGroup() as tasks:
         for purpose, use in uses.items():
             files = KeyFiles(credentials.directory, purpose)
@@ -111,7 +112,8 @@ async def _renew(
         known = files.validity()
         if known is not None and not files.is_provisional:
             due = renewed_at(*known, rng.random())
-            await asyncio.sleep(max(0.0, (due - clock.now()) / timedelta(seconds=1)))
+            while (left_s := (due - clock.now()).total_seconds()) > 0:  # noqa: ASYNC110
+                await asyncio.sleep(min(left_s, CLOCK_CHECK_S))
         await _until_signed(purpose, config, clock, files, asker)
         use()
 
@@ -120,27 +122,33 @@ async def _until_signed(
     purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, asker: Asker
 ) -> None:
     """Ask until there is a certificate, and take it into use."""
-    hosts = _hosts(config) if purpose is SERVING else ()
     delay_s = RETRY_MIN_S
     while True:
-        key = await in_thread(files.pending_key)
-        tree = await in_thread(request_tree, purpose, config.node_name, hosts, key)
-        log.info(
-            "asking for a certificate", purpose=purpose.file_name, request=tree["metadata"]["name"]
-        )
         try:
-            certificate = await asker.sign(tree)
+            await _request(purpose, config, clock, files, asker)
         except Refused as error:
             log.error("no certificate", why=str(error))
             await in_thread(files.forget_key)
-        except (ApiError, TimeoutError, OSError) as error:
+        except (ApiError, TimeoutError, OSError) as error:  # OSError: also a full disk
             log.warning("cannot ask for a certificate", why=str(error) or "nobody has approved it")
         else:
-            await in_thread(files.replace, certificate, clock.now())
             log.info("certificate renewed", purpose=purpose.file_name)
             return
         await asyncio.sleep(delay_s)
         delay_s = min(2 * delay_s, RETRY_MAX_S)
+
+
+async def _request(
+    purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, asker: Asker
+) -> None:
+    hosts = _hosts(config) if purpose is SERVING else ()
+    key = await in_thread(files.pending_key)
+    tree = await in_thread(request_tree, purpose, config.node_name, hosts, key)
+    if purpose is SERVING and not files.is_provisional:  # a renewal needs no manual approval
+        tree["metadata"]["annotations"] = {PREVIOUS_CERTIFICATE: files.certificate()}
+    name = tree["metadata"]["name"]
+    log.info("asking for a certificate", purpose=purpose.file_name, request=name)
+    await in_thread(files.replace, await asker.sign(tree), clock.now())
 
 
 def _hosts(config: Config) -> tuple[str, ...]:

@@ -4,13 +4,13 @@ A link leads to the newest; it is replaced whole. Source: client-go util/certifi
 (certificate_store.go), whose names the files have.
 """
 
-import os
 import ssl
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from pybernetes.component.files import replace_file
 from pybernetes.transport.subjects import validity_of
 
 from ..core.node.certificates import Purpose
@@ -35,11 +35,14 @@ class KeyFiles:
     def validity(self) -> tuple[datetime, datetime] | None:
         """Return from when and until when the certificate is good; None: there is none."""
         try:
-            text = self.current.read_text()
+            return validity_of(ssl.PEM_cert_to_DER_cert(self.certificate()))
         except FileNotFoundError:
             return None
-        begin, end = text.index(ssl.PEM_HEADER), text.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER)
-        return validity_of(ssl.PEM_cert_to_DER_cert(text[begin:end]))
+
+    def certificate(self) -> str:
+        """Return the certificate (PEM) without its key. Raises FileNotFoundError."""
+        text = self.current.read_text()
+        return text[text.index(ssl.PEM_HEADER) : text.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER)]
 
     @property
     def is_provisional(self) -> bool:
@@ -110,13 +113,7 @@ class KeyFiles:
 def write(path: Path, content: bytes) -> None:
     """Put a file that only we read in place, whole or not at all."""
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    partial = path.with_name(f"{path.name}.partial")
-    descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
-    partial.rename(path)
+    replace_file(path, content)
 
 
 def _pem(key: "EllipticCurvePrivateKey") -> bytes:

@@ -1,6 +1,7 @@
 """The roles of control loops, and those in namespaces, in the form of `default_roles.py`.
 
-Differs: the vertical autoscaler is one of them, and the node controller may read Leases.
+Differs: the vertical autoscaler is one of them, and the node controller may read Leases. The
+certificate controller may approve kubelet-serving renewals, and approve and sign for proxies.
 
 Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy/{controller,namespace}_policy.go.
 """
@@ -24,6 +25,8 @@ system:controller:certificate-controller
   sign certificates.k8s.io signers kubernetes.io/kube-apiserver-client,
       kubernetes.io/kube-apiserver-client-kubelet,kubernetes.io/kubelet-serving,
       kubernetes.io/legacy-unknown
+  approve certificates.k8s.io signers kubernetes.io/kubelet-serving
+  approve,sign certificates.k8s.io signers pybernetes.io/proxy
   create authorization.k8s.io subjectaccessreviews
   create,update,patch core,events.k8s.io events
 system:controller:clusterrole-aggregation-controller

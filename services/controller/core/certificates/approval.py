@@ -1,5 +1,6 @@
 """Approve the requests of nodes for their own certificates, if they have the right to ask.
 
+Differs: renewals of a node's serving certificate and of a proxy's certificate are approved too.
 Source: Kubernetes pkg/controller/certificates/approver/sarapprove.go.
 """
 
@@ -7,7 +8,7 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
-from pybernetes.machinery import timestamps
+from pybernetes.machinery import signers, timestamps
 from pybernetes.machinery.dataclass import dataclass
 
 from ..actions import Action, Patch, RecheckAt, tree_of
@@ -19,7 +20,9 @@ RECHECK_AFTER = timedelta(minutes=1)
 _MESSAGES = {
     "selfnodeclient": "Auto approving self kubelet client certificate after SubjectAccessReview.",
     "nodeclient": "Auto approving kubelet client certificate after SubjectAccessReview.",
+    signers.PROXY_RENEWAL: "Auto approving self proxy certificate after SubjectAccessReview.",
 }
+_SERVING_MESSAGE = "Auto approving the renewal of a kubelet serving certificate for the same names."
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,11 +40,12 @@ def reconcile(seen: Observed) -> Iterator[Action]:
     if not seen.right:
         yield RecheckAt(seen.now + RECHECK_AFTER)
         return
+    is_serving = seen.request.spec.signer_name == requests.NODE_SERVING
     decision = {
         "type": "Approved",
         "status": "True",
         "reason": "AutoApproved",
-        "message": _MESSAGES[seen.right],
+        "message": _SERVING_MESSAGE if is_serving else _MESSAGES[seen.right],
         "lastUpdateTime": timestamps.format(seen.now),
     }
     conditions = [*map(tree_of, seen.request.status.conditions), decision]
@@ -50,17 +54,45 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 def is_open(request: CertificateSigningRequest) -> bool:
     """Return whether nobody has decided yet, and we might."""
+    signer, annotations = request.spec.signer_name, request.metadata.annotations
+    is_renewal = signer == requests.NODE_SERVING and signers.PREVIOUS_CERTIFICATE in annotations
     return (
-        request.spec.signer_name == requests.NODE_CLIENT
+        (is_renewal or signer in (requests.NODE_CLIENT, signers.PROXY_SIGNER))
         and not request.status.certificate
         and not any(requests.condition(request, type_) for type_ in ("Approved", "Denied"))
     )
 
 
-def rights(request: CertificateSigningRequest) -> tuple[str, ...]:
-    """Return the rights of which each would be enough: subresources that one may create."""
-    names = requests.names_of(requests.read(request))
-    if requests.fault(requests.NODE_CLIENT, names, request.spec.usages):
+def rights(request: CertificateSigningRequest, ca: bytes = b"") -> tuple[str, ...]:
+    """Return the rights of which each would be enough: subresources that one may create.
+
+    `ca` is the signer's certificate, in PEM.
+    """
+    signer, names = request.spec.signer_name, requests.names_of(requests.read(request))
+    if requests.fault(signer, names, request.spec.usages):
         return ()
     is_own = request.spec.username == names.common_name
-    return ("selfnodeclient", "nodeclient") if is_own else ("nodeclient",)
+    if signer == requests.NODE_CLIENT:
+        return ("selfnodeclient", "nodeclient") if is_own else ("nodeclient",)
+    if signer == signers.PROXY_SIGNER and is_own:
+        return (signers.PROXY_RENEWAL,)
+    if signer == requests.NODE_SERVING and is_own and _was_granted(request, ca):
+        return ("selfnodeclient",)
+    return ()
+
+
+def _was_granted(request: CertificateSigningRequest, ca: bytes) -> bool:
+    """Say whether the CA has signed this subject and these names before; it may have expired."""
+    from cryptography import x509
+    from cryptography.exceptions import InvalidSignature
+
+    pem = request.metadata.annotations.get(signers.PREVIOUS_CERTIFICATE, "")
+    try:
+        previous = x509.load_pem_x509_certificate(pem.encode())
+        previous.verify_directly_issued_by(x509.load_pem_x509_certificate(ca))
+        granted = previous.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (ValueError, TypeError, InvalidSignature, x509.InvalidVersion, x509.ExtensionNotFound):
+        return False
+    asked = requests.read(request)
+    wanted = set(requests.alternatives(asked) or ())
+    return previous.subject == asked.subject and wanted <= set(granted)

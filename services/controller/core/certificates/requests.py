@@ -11,6 +11,7 @@ from pybernetes.api.certificates_v1 import (
     CertificateSigningRequest,
     CertificateSigningRequestCondition,
 )
+from pybernetes.machinery import signers
 from pybernetes.machinery.dataclass import dataclass
 
 if TYPE_CHECKING:
@@ -22,7 +23,7 @@ API_CLIENT = "kubernetes.io/kube-apiserver-client"
 NODE_CLIENT = "kubernetes.io/kube-apiserver-client-kubelet"
 NODE_SERVING = "kubernetes.io/kubelet-serving"
 LEGACY = "kubernetes.io/legacy-unknown"
-SIGNERS = (API_CLIENT, NODE_CLIENT, NODE_SERVING, LEGACY)
+SIGNERS = (API_CLIENT, NODE_CLIENT, NODE_SERVING, LEGACY, signers.PROXY_SIGNER)
 """Those for which the cluster's authority signs."""
 
 _NODES = ("system:nodes",)
@@ -89,6 +90,8 @@ def fault(signer: str, names: Names, usages: Sequence[str]) -> str:
         return _node_fault(names, usages, is_server=False)
     if signer == NODE_SERVING:
         return _node_fault(names, usages, is_server=True)
+    if signer == signers.PROXY_SIGNER:
+        return _proxy_fault(names, usages)
     return ""
 
 
@@ -112,6 +115,16 @@ def _client_fault(usages: Sequence[str]) -> str:
             return f"invalid usage for client certificate: {usage}"
     if "client auth" not in usages:
         return "missing required usage for client certificate: client auth"
+    return ""
+
+
+def _proxy_fault(names: Names, usages: Sequence[str]) -> str:
+    if not names.common_name.startswith(signers.PROXY_USER) or names.organizations:
+        return f"the subject must be a common name that begins with {signers.PROXY_USER}"
+    if names.emails or names.uris or {*names.hosts, *names.addresses} - {*signers.PROXY_HOSTS}:
+        return f"subjectAltNames other than {' and '.join(signers.PROXY_HOSTS)} are not allowed"
+    if set(usages) != set(signers.PROXY_USAGES):
+        return f"usages did not match [{' '.join(signers.PROXY_USAGES)}]"
     return ""
 
 

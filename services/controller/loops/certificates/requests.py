@@ -15,7 +15,7 @@ from ..parts import Loop, Parts
 END = "-----END CERTIFICATE-----"
 
 
-def approvals(parts: Parts, _: Config) -> Loop:
+def approvals(parts: Parts, config: Config) -> Loop:
     """Approve what nodes ask for themselves."""
     requests = parts.caches.of(CertificateSigningRequest)
 
@@ -23,7 +23,8 @@ def approvals(parts: Parts, _: Config) -> Loop:
         found = requests.get("", name)
         if found is None or not approval.is_open(found):
             return None
-        enough = approval.rights(found)
+        ca = config.cluster_signing_cert
+        enough = approval.rights(found, b"" if ca is None else ca.read_bytes())
         if not enough:
             return None
         held = [right for right in enough if await may(found, right)]

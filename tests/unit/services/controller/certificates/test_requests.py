@@ -10,8 +10,9 @@ import pytest
 from cryptography import x509
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
-from pybernetes.cluster.pki import make_ca
+from pybernetes.cluster.pki import issue, make_ca
 from pybernetes.component.clock import FakeClock
+from pybernetes.machinery import signers
 from pybernetes.services.controller.core.actions import Action, Delete, Patch, RecheckAt
 from pybernetes.services.controller.core.certificates import approval, cleaning, requests, signing
 from pybernetes.testing.certificate_requests import private_key, request_tree
@@ -180,3 +181,44 @@ def test_requests_go_when_nobody_needs_them(type_: str, certificate: str, hours:
     assert list(cleaning.reconcile(early)) == [RecheckAt(ends)]
     assert list(cleaning.reconcile(cleaning.Observed(old, None, ends))) == [Delete(old)]
     assert list(cleaning.reconcile(cleaning.Observed(old, NOW, NOW))) == [Delete(old)]
+
+
+@pytest.mark.parametrize(
+    ("granted_to", "ca", "username", "hosts", "is_approved"),
+    [
+        ("n", "ours", "system:node:n", ["n", "10.0.0.1"], True),
+        ("n", "ours", "system:node:n", ["n", "10.0.0.2"], False),
+        ("n", "ours", "system:node:other", ["n"], False),
+        ("other", "ours", "system:node:n", ["n"], False),
+        ("n", "theirs", "system:node:n", ["n"], False),
+    ],
+)
+def test_a_serving_certificate_is_renewed_only_for_the_names_that_were_granted(
+    tmp_path: Path, granted_to: str, ca: str, username: str, hosts: list[str], is_approved: bool
+) -> None:
+    subject = (f"system:node:{granted_to}", ["system:nodes"], ["n", "10.0.0.1"])
+    previous = issue(make_ca(tmp_path / ca), *subject, tmp_path).cert.read_text()
+    ours = make_ca(tmp_path / "ours").file.read_bytes()
+    serving = {"signer": "kubelet-serving", "usages": SERVER, "hosts": hosts, "username": username}
+    first = request("system:node:n", "system:nodes", **serving)
+    assert not approval.is_open(first)
+    for text, expected in ((previous, is_approved), ("garbage", False)):
+        annotations = {signers.PREVIOUS_CERTIFICATE: text}
+        metadata = msgspec.structs.replace(first.metadata, annotations=annotations)
+        renewal = msgspec.structs.replace(first, metadata=metadata)
+        assert approval.is_open(renewal)
+        assert approval.rights(renewal, ours) == (("selfnodeclient",) if expected else ())
+
+
+def test_a_proxy_may_renew_only_its_own_certificate() -> None:
+    def rights(*subject: str, **more: Any) -> tuple[str, ...]:
+        usual = {"signerName": signers.PROXY_SIGNER, "usages": signers.PROXY_USAGES}
+        return approval.rights(request(*subject, **{**usual, "username": subject[0], **more}))
+
+    own = "system:kube-proxy:abcdef"
+    assert rights(own, hosts=signers.PROXY_HOSTS) == ("selfproxy",)
+    assert rights(own, username="system:kube-proxy:other") == ()
+    assert rights(own, "system:masters") == ()
+    assert rights(own, hosts=["kubernetes.default"]) == ()
+    assert rights(own, usages=[*signers.PROXY_USAGES, "cert sign"]) == ()
+    assert rights("anna") == ()

@@ -1,0 +1,58 @@
+"""Getting a certificate through a CertificateSigningRequest."""
+
+import asyncio
+import base64
+from contextlib import aclosing, suppress
+from typing import Final
+
+from pybernetes.api.certificates_v1 import CertificateSigningRequest
+from pybernetes.machinery.errors import AlreadyExists, Gone
+from pybernetes.machinery.resource import Json
+
+from .objects import ObjectsClient
+
+WAIT_S: Final = 900.0
+"""For somebody to approve; then it is asked anew. Source: client-go certificateWaitTimeout."""
+
+
+class Refused(Exception):
+    """There will be no certificate for this request; the text says why."""
+
+
+class ByClient:
+    """Requests certificates as a client that already has one."""
+
+    def __init__(self, client: ObjectsClient) -> None:
+        self._client = client
+
+    async def sign(self, tree: Json) -> bytes:
+        """Create the request and follow it."""
+        name = tree["metadata"]["name"]
+        with suppress(AlreadyExists):  # by us, before we were stopped
+            await self._client.create(CertificateSigningRequest, tree)
+        async with asyncio.timeout(WAIT_S):
+            while True:
+                found = await self._client.get(CertificateSigningRequest, name)
+                if certificate := answer(found):
+                    return certificate
+                with suppress(Gone):
+                    await self._changed(found)
+
+    async def _changed(self, known: CertificateSigningRequest) -> None:
+        changes = self._client.watch(
+            CertificateSigningRequest,
+            resource_version=known.metadata.resource_version,
+            field_selector=f"metadata.name={known.metadata.name}",
+            bookmarks=False,
+        )
+        async with aclosing(changes):
+            async for _ in changes:
+                return
+
+
+def answer(request: CertificateSigningRequest) -> bytes:
+    """Return the certificate (PEM) of a request, nothing while there is none. Raises Refused."""
+    for each in request.status.conditions:
+        if each.type in ("Denied", "Failed") and each.status != "False":
+            raise Refused(f"{request.metadata.name} {each.type.lower()}: {each.message}")
+    return base64.b64decode(request.status.certificate)

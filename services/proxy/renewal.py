@@ -1,0 +1,85 @@
+"""Renews the certificate of a joined machine's proxy, and saves it in its kubeconfig."""
+
+import asyncio
+import base64
+import ipaddress
+import secrets
+import ssl
+from pathlib import Path
+from typing import Final
+
+from pybernetes.client import kubeconfig as kubeconfigs
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.signing_requests import ByClient, Refused
+from pybernetes.component.clock import Clock
+from pybernetes.component.files import replace_file
+from pybernetes.component.logs import get_logger
+from pybernetes.component.tls import TlsFiles
+from pybernetes.machinery import signers, timestamps
+from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.resource import Json
+from pybernetes.transport.subjects import names_of, validity_of
+
+RENEWED_AT: Final = 0.6
+"""The part of a certificate's validity after which it is renewed."""
+CHECK_MAX_S: Final = 60.0
+CHECKS_PER_LIFETIME: Final = 30
+
+log = get_logger("renewal")
+
+
+async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock: Clock) -> None:
+    """Keep the certificate in `files` and in the kubeconfig valid, until cancelled."""
+    pair = saved = (files.cert.read_bytes(), files.key.read_bytes())
+    in_use = pair
+    while True:
+        leaf = pair[0].decode().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
+        der = ssl.PEM_cert_to_DER_cert(leaf)
+        user, (begins, ends) = names_of(der).common_name, validity_of(der)
+        if not user.startswith(signers.PROXY_USER):
+            log.warning(
+                "this certificate is not renewed; `pybernetes token` gives one that is",
+                expires=timestamps.format(ends),
+            )
+            return
+        try:
+            if clock.now() >= begins + (ends - begins) * RENEWED_AT:
+                tree, key = _request(user)
+                pair = (await ByClient(client).sign(tree), key)
+            if pair != in_use:  # without an await in between: connections see both or neither
+                replace_file(files.key, pair[1])
+                replace_file(files.cert, pair[0])
+                in_use = pair
+            if pair != saved:
+                kubeconfigs.replace_certificate(kubeconfig, kubeconfigs.PROXY, *pair)
+                saved = pair
+                log.info("certificate renewed", user=user)
+        except (ApiError, Refused, OSError, kubeconfigs.KubeconfigError) as error:
+            reason = str(error) or "the request was not approved"
+            log.error("cannot renew the certificate", error=reason, expires=timestamps.format(ends))
+        await asyncio.sleep(min(CHECK_MAX_S, (ends - begins).total_seconds() / CHECKS_PER_LIFETIME))
+
+
+def _request(user: str) -> tuple[Json, bytes]:
+    """Return a CertificateSigningRequest and its new key (PEM)."""
+    from cryptography import x509
+    from cryptography.hazmat.primitives import hashes, serialization
+    from cryptography.hazmat.primitives.asymmetric import ec
+
+    key, pem = ec.generate_private_key(ec.SECP256R1()), serialization.Encoding.PEM
+    address, host = signers.PROXY_HOSTS
+    names = [x509.IPAddress(ipaddress.ip_address(address)), x509.DNSName(host)]
+    request = (
+        x509.CertificateSigningRequestBuilder()
+        .subject_name(x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, user)]))
+        .add_extension(x509.SubjectAlternativeName(names), critical=False)
+        .sign(key, hashes.SHA256())
+    )
+    spec = {
+        "request": base64.b64encode(request.public_bytes(pem)).decode(),
+        "signerName": signers.PROXY_SIGNER,
+        "usages": list(signers.PROXY_USAGES),
+    }
+    tree = {"metadata": {"name": f"proxy-csr-{secrets.token_hex(10)}"}, "spec": spec}
+    plain = serialization.NoEncryption()
+    return tree, key.private_bytes(pem, serialization.PrivateFormat.PKCS8, plain)
