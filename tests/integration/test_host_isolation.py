@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 import venv
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,12 @@ from pybernetes.testing.runtime_bench import running
 from .test_process_without_root import somebody
 
 WAIT = "echo ready; exec sleep 1000"
+ON_OVERLAY = """
+mount -t tmpfs top "$0"; cd "$0"; mkdir upper work root
+mount -t overlay root -o xino=on,lowerdir=/,upperdir=upper,workdir=work root
+for each in proc sys dev; do mount --rbind /$each root/$each; done
+cd root; mkdir old; PATH=$PATH:/usr/sbin pivot_root . old; umount --lazy /old; exec "$@"
+"""
 ALWAYS_HIDDEN = {"own", "own-node", "other", "in-project", "kube", "ssh", "through-proc"}
 
 
@@ -68,7 +75,9 @@ async def observe(kind: str, top: Path, *, has_volume: bool) -> dict[str, Any]:
     return {"said": said, "read": read}
 
 
-def run_observer(kind: str, *, rootless: bool, has_volume: bool) -> list[str]:
+def run_observer(
+    kind: str, *, rootless: bool, has_volume: bool, wrapper: Sequence[str] = ()
+) -> list[str]:
     """Return the secrets that were read, having checked that the developer's script ran."""
     user = somebody() if rootless else ()
     for check in (("unshare", "--user", "--mount", "true"), ("test", "-r", __file__)):
@@ -77,7 +86,7 @@ def run_observer(kind: str, *, rootless: bool, has_volume: bool) -> list[str]:
     program = f"from {__name__} import main; main({kind!r}, {has_volume})"
     root = Path(__file__).parents[__name__.count(".")]
     environment = {**os.environ, "TMPDIR": "/tmp", "PYTHONPATH": str(root)}
-    command = [*user, sys.executable, "-c", program]
+    command = [*wrapper, *user, sys.executable, "-c", program]
     done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
     assert done.returncode == 0, done.stderr
     found = json.loads(done.stdout)
@@ -102,6 +111,15 @@ def is_on_overlay() -> bool:
 def test_as_root_not_even_a_cluster_that_is_created_later_is_readable() -> None:
     read = run_observer("process", rootless=False, has_volume=False)
     assert read == (["later-in-project"] if is_on_overlay() else [])
+
+
+@pytest.mark.needs("root")
+def test_on_an_overlay_root_pods_start_and_existing_clusters_are_hidden(tmp_path: Path) -> None:
+    if is_on_overlay() or Path(__file__).stat().st_dev != Path("/").stat().st_dev:
+        pytest.skip("the tests would not be visible in an overlay of /")
+    wrapper = ["unshare", "--mount", "sh", "-ec", ON_OVERLAY, str(tmp_path)]
+    read = run_observer("process", rootless=False, has_volume=False, wrapper=wrapper)
+    assert read == ["later-in-project"]
 
 
 @pytest.mark.needs("setpriv")

@@ -64,20 +64,21 @@ def mount_public(source: str, place: str) -> str:
 
 def mount_writable(source: str, place: str, flags: int, options: str, *, public_only: bool) -> str:
     """Mount a directory below a layer for writes, in `place`; return where. Raises StartError."""
-    for name in ("upper", "work", "root"):
+    for name in ("upper", "root"):
         os.makedirs(f"{place}/{name}", 0o755, exist_ok=True)
 
-    def over(lower: str) -> None:
+    def over(lower: str, work: str) -> None:
+        os.makedirs(f"{place}/{work}", exist_ok=True)  # a failed attempt leaves its own unusable
         with opened(lower) as low, opened(place) as near:
-            layers = f"lowerdir={low},upperdir={near}/upper,workdir={near}/work"
+            layers = f"lowerdir={low},upperdir={near}/upper,workdir={near}/{work}"
             mount("overlay", f"{place}/root", "overlay", flags, f"{options},{layers}")
 
     if public_only:
         # Overlays stack two deep: if the host's files are on one, only the masks protect them.
         with suppress(StartError):
-            over(mount_public(source, place))
+            over(mount_public(source, place), "public-work")
             return f"{place}/root"
-    over(source)
+    over(source, "work")
     return f"{place}/root"
 
 
