@@ -24,7 +24,7 @@ STORE ?= ours
 # Tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
 
-.PHONY: help setup clients upgrade proto fmt lint check test unit integration robustness soak churn fuzz simulation imports up down status demo bench bench-store clean
+.PHONY: help setup clients upgrade proto fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-store clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -72,6 +72,10 @@ unit: setup  ## unit and property tests only
 
 integration: setup  ## real processes only
 	$(BIN)/pytest -q tests/integration
+
+chaos: RUNTIME = process
+chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker)
+	$(BIN)/python -m pybernetes.testing.chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)'
 
 robustness: setup  ## break the store under load (SEEDS=1-10 STORE=ours|etcd), as root for all faults
 	$(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +20,8 @@ SUPERVISOR = "supervisor"
 PYBERNETES = (sys.executable, "-m", "pybernetes")
 DISK_BYTES_MAX = 8 * 2**30
 """A larger file system is unlikely to belong to the cluster alone, and is not filled."""
+RESTART_TIMEOUT_S = 10.0
+POLL_S = 0.01
 FILL_STEP_BYTES = 64 * 2**20
 
 
@@ -36,6 +39,14 @@ def check_target(spec: ClusterSpec, name: str) -> None:
     if name not in targets(spec):
         known = ", ".join(f'"{each}"' for each in targets(spec))
         raise ClusterError(f'Unsupported value: "{name}": the processes of this cluster: {known}')
+
+
+def wait_running(spec: ClusterSpec, name: str) -> None:
+    """Wait a moment for a service that is being restarted. Raises ClusterError."""
+    check_target(spec, name)
+    deadline_s = time.monotonic() + RESTART_TIMEOUT_S
+    while not _pid(spec, name) and name != SUPERVISOR and time.monotonic() < deadline_s:
+        time.sleep(POLL_S)  # the new process writes its pid file
 
 
 def kill(spec: ClusterSpec, name: str) -> int:
@@ -83,12 +94,15 @@ def run(*arguments: str, command: Sequence[str] = PYBERNETES) -> None:
 
 def _signal(spec: ClusterSpec, name: str, number: int) -> int:
     check_target(spec, name)
-    pid = leftovers.locked_by(spec.run) if name == SUPERVISOR else leftovers.pid_of(spec.run, name)
-    if pid:
+    if pid := _pid(spec, name):
         with suppress(ProcessLookupError):
             os.kill(pid, number)
             return pid
     raise NotRunning(f"{name} is not running")
+
+
+def _pid(spec: ClusterSpec, name: str) -> int | None:
+    return leftovers.locked_by(spec.run) if name == SUPERVISOR else leftovers.pid_of(spec.run, name)
 
 
 def check_disk(directory: Path) -> None:

@@ -54,7 +54,7 @@ def bring_up(
     supervisor = leftovers.locked_by(spec.run)
     previous = launch.read(spec, supervisor)
     if supervisor is None or saved is None:
-        was_down = not leftovers.living(spec.run)
+        was_down = not (launch.exists(spec) or leftovers.living(spec.run))
         spec, supervisor = _start(spec, saved, given, previous, owner)
         _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
         return spec
@@ -226,7 +226,10 @@ def _wait_ready(
     if started is not None:
         launch.forget(spec)
     log = spec.logs / "supervisor.log"
-    raise ClusterError(last_line(log).removeprefix("pybernetes: ") or "the supervisor has exited")
+    line = last_line(log)
+    if line.startswith("pybernetes: "):
+        raise ClusterError(line.removeprefix("pybernetes: "))
+    raise ClusterError(f"the supervisor has exited. The last line of {log}: {line}")
 
 
 def _failure(spec: ClusterSpec, process: Mapping[str, Any], started: int | None) -> ClusterError:

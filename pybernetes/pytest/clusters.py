@@ -105,12 +105,16 @@ class Cluster:
         The supervisor restarts a service at once; `resume("supervisor")` replaces the supervisor.
         """
         __tracebackhide__ = True
-        faults.kill(self._of_processes("kill"), name)
+        spec = self._of_processes("kill")
+        faults.wait_running(spec, name)
+        faults.kill(spec, name)
 
     def pause(self, name: str) -> AbstractContextManager[object]:
         """Freeze a process until `resume`, or until the end of a `with` block."""
         __tracebackhide__ = True
-        faults.pause(self._of_processes("pause"), name)
+        spec = self._of_processes("pause")
+        faults.wait_running(spec, name)
+        faults.pause(spec, name)
         block = ExitStack()
         block.callback(self.resume, name)
         return block

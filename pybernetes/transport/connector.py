@@ -207,6 +207,7 @@ class Connector:
         def lost(connection: ClientConnection) -> None:
             if not ready.done():
                 ready.set_exception(ConnectionError(connection.reason))
+                ready.exception()  # nobody awaits it if connecting fails or is cancelled first
             self._lost(connection)
 
         def answered(connection: ClientConnection) -> None:

@@ -1,6 +1,7 @@
 """A cluster that is left alone: hung services, a dead supervisor, upgrades, a full disk."""
 
 import os
+import re
 import shutil
 import sys
 from dataclasses import replace
@@ -10,7 +11,9 @@ import pytest
 
 import pybernetes
 from pybernetes.cluster import control, faults, leftovers
+from pybernetes.cluster.spec import ClusterError
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from pybernetes.testing.ports import free_port
 from pybernetes.testing.small_disk import small_disk
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
@@ -172,3 +175,25 @@ def test_a_lone_store_does_not_start_empty(tmp_path):
         (cluster.data_dir / "store-1").mkdir()  # as a mount point whose disk is not mounted
         assert "restore a backup" in failing("up", f"--data-dir={cluster.data_dir}")
         assert list((cluster.data_dir / "store-1").iterdir()) == []
+
+
+def test_the_chaos_command_reports_its_faults_and_refuses_bad_input(tmp_path):
+    with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
+        chaos = ("chaos", f"--data-dir={cluster.data_dir}")
+        for flag, message in (
+            ("--targets=prxy", 'Unsupported value: "prxy": the processes of this cluster:'),
+            ("--faults=kill,melt", '--faults: Unsupported value: "melt"'),
+            ("--seconds=nan", "--seconds: Invalid value: nan"),
+            (f"--url=http://127.0.0.1:{free_port()}", "fails before any fault"),
+        ):
+            assert message in failing(*chaos, flag)
+        said = run(
+            PYBERNETES, *chaos, "--seconds=2", "--seed=1", "--faults=kill", "--targets=proxy"
+        )
+        assert re.search(r"^kill proxy +1 +[\d.]+ s +[\d.]+ s +0\nall +1 .* 0 of \d+$", said, re.M)
+        assert cluster.processes()["proxy"]["restarts"] == 1
+
+
+def test_the_disk_of_the_whole_machine_is_never_filled():
+    with pytest.raises(ClusterError, match="needs a file system of the cluster's own"):
+        faults.check_disk(Path("/"))

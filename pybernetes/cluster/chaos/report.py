@@ -2,7 +2,7 @@
 
 import math
 import statistics
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from pybernetes.machinery.dataclass import dataclass
 
@@ -30,7 +30,7 @@ class Request:
     """Empty if it succeeded."""
 
 
-def format_table(outcomes: Sequence[Outcome], requests: dict[str, Sequence[Request]]) -> str:
+def format_table(outcomes: Sequence[Outcome], requests: Mapping[str, Sequence[Request]]) -> str:
     """Return a row for each kind of fault and process, with a column for each kind of request.
 
     A failed request counts for every fault that was in effect, or not recovered from, meanwhile.

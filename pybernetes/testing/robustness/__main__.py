@@ -31,7 +31,7 @@ def main() -> int:
         return bool(violations)
     kind = Kind(arguments.store)
     totals: Counter[str] = Counter()
-    for seed in _seeds(arguments.seeds):
+    for seed in parse_seeds(arguments.seeds):
         plan = Plan(
             kind=kind,
             members=arguments.members,
@@ -71,7 +71,8 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _seeds(text: str) -> range:
+def parse_seeds(text: str) -> range:
+    """Return the seeds of `7` or `1-10`."""
     first, _, last = text.partition("-")
     return range(int(first), int(last or first) + 1)
 

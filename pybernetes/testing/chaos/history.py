@@ -1,0 +1,81 @@
+"""What a chaos run has observed. The checkers read nothing else."""
+
+from dataclasses import field
+
+from pybernetes.cluster.chaos.report import Request
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+
+@dataclass(frozen=True, slots=True)
+class Write:
+    """An acknowledged create of a ConfigMap."""
+
+    name: str
+    revision: int
+    floor: int
+    """The highest revision that was acknowledged before this request began."""
+
+
+@dataclass(slots=True)
+class WatchLog:
+    """A watch from one list until Gone, across any number of reconnects."""
+
+    start: int
+    listed: list[Json]
+    events: list[Json] = field(default_factory=list)
+    """The object of each event."""
+
+    @property
+    def revisions(self) -> list[int]:
+        """The revisions of the events, as they arrived."""
+        return [int(each["metadata"]["resourceVersion"]) for each in self.events]
+
+    @property
+    def end(self) -> int:
+        """The revision that it has reached."""
+        return int(self.events[-1]["metadata"]["resourceVersion"]) if self.events else self.start
+
+
+@dataclass(slots=True)
+class State:
+    """The cluster at one moment after the last fault."""
+
+    objects: list[Json] = field(default_factory=list)
+    """Nodes, and the workloads' objects, each with its `kind`."""
+    unready: list[str] = field(default_factory=list)
+    """What the supervisor waits for, and requests that still fail."""
+    containers: set[str] = field(default_factory=set)
+    """The pod UIDs of the witness containers that run."""
+    guestbook: list[str] | None = None
+    """The guestbook's entries; None if they could not be read."""
+    hashes: dict[str, tuple[int, int]] = field(default_factory=dict)
+    """By store member: its compacted revision, and its hash at one common revision."""
+    allows_job_backoff: bool = False
+    """Whether a Job with failed pods may be incomplete: it waits 10 s or more to replace them."""
+
+
+@dataclass(slots=True)
+class History:
+    """One run."""
+
+    api_requests: list[Request] = field(default_factory=list)
+    http_requests: list[Request] = field(default_factory=list)
+    connects: list[Request] = field(default_factory=list)
+    """TCP connections to a port that the proxy always listens on."""
+    writes: list[Write] = field(default_factory=list)
+    stale_reads: list[str] = field(default_factory=list)
+    """ConfigMaps that were not found after their create was acknowledged."""
+    entries: list[str] = field(default_factory=list)
+    """Acknowledged guestbook entries."""
+    versions: set[str] = field(default_factory=set)
+    """Of the guestbook pods that responded through the Service."""
+    configmaps: list[WatchLog] = field(default_factory=list)
+    pods: list[WatchLog] = field(default_factory=list)
+    leaders: dict[int, set[int]] = field(default_factory=dict)
+    """By Raft term, the members that were reported as its leader."""
+    witnessed: list[tuple[str, str]] = field(default_factory=list)
+    """What witness containers have reported: an event and a pod's UID or name."""
+    last: State = field(default_factory=State)
+    leftovers: list[str] = field(default_factory=list)
+    """What was still on the machine after `down`."""

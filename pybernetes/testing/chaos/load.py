@@ -1,0 +1,126 @@
+"""The load of a chaos run: API writes, guestbook requests, Jobs and rollouts."""
+
+import asyncio
+import socket
+from collections.abc import Coroutine
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import orjson
+
+from pybernetes.api.apps_v1 import Deployment, StatefulSet
+from pybernetes.api.batch_v1 import Job
+from pybernetes.api.core_v1 import ConfigMap
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.chaos.load import fetch, repeat
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.machinery.errors import NotFound
+from pybernetes.machinery.resource import Json, Resource
+
+from . import workload
+from .check import is_settled
+from .history import History, Write
+
+NAMESPACE = "default"
+NODE_PORT = 30_080
+WRITE_INTERVAL_S = 0.1
+CONNECT_INTERVAL_S = 0.02
+WORKLOAD_INTERVAL_S = 0.5
+
+
+class Load:
+    """Makes requests and records their outcomes."""
+
+    def __init__(
+        self,
+        spec: ClusterSpec,
+        client: ObjectsClient,
+        http: aiohttp.ClientSession,
+        witness: Path,
+        history: History,
+    ) -> None:
+        self._spec = spec
+        self._client = client
+        self._http = http
+        self._witness = witness
+        self._history = history
+        self._numbers = count()
+        self._revision = 0
+        self.url = f"http://{spec.node_ip(1)}:{NODE_PORT}"
+        self.jobs = 0
+        """How many Jobs have completed."""
+        self.rollouts = {"guestbook": 0, workload.STATEFULSET: 0}
+        """How many rollouts have completed."""
+        self.warmed_up = asyncio.Event()
+        """Set once a Job and a rollout of each workload have completed."""
+
+    def loops(self) -> list[Coroutine[Any, Any, None]]:
+        """Return the loops that make requests, and keep a Job and two rollouts in progress."""
+        history = self._history
+        changes = (
+            self._next_job,
+            lambda: self._next_rollout(Deployment.resource, "guestbook"),
+            lambda: self._next_rollout(StatefulSet.resource, workload.STATEFULSET),
+        )
+        return [
+            *(repeat(self._write, history.api_requests, WRITE_INTERVAL_S) for _ in range(2)),
+            repeat(self._ask_who, history.http_requests, WRITE_INTERVAL_S),
+            repeat(self._sign, history.http_requests, 2 * WRITE_INTERVAL_S),
+            repeat(self._connect, history.connects, CONNECT_INTERVAL_S),
+            *(repeat(change, [], WORKLOAD_INTERVAL_S) for change in changes),
+        ]
+
+    async def _write(self) -> None:
+        name, floor = f"write-{next(self._numbers)}", self._revision
+        wanted = {"metadata": {"name": name}, "data": {"payload": name}}
+        created = await self._client.create_raw(ConfigMap.resource, wanted, NAMESPACE)
+        revision = int(created["metadata"].get("resourceVersion") or 0)
+        self._revision = max(self._revision, revision)
+        self._history.writes.append(Write(name, revision, floor))
+        try:
+            await self._client.get_raw(ConfigMap.resource, name, NAMESPACE)
+        except NotFound:
+            self._history.stale_reads.append(name)
+
+    async def _ask_who(self) -> None:
+        response = orjson.loads(await fetch(self._http, f"{self.url}/whoami"))
+        self._history.versions.add(response["version"])
+
+    async def _sign(self) -> None:
+        entry = f"{next(self._numbers):013}"  # 16 bytes in its file: a full disk cannot tear a line
+        await fetch(self._http, f"{self.url}/entries", entry.encode())
+        self._history.entries.append(entry)
+
+    async def _connect(self) -> None:
+        with socket.socket() as probe:
+            probe.setblocking(False)
+            address = self._spec.kubernetes_address, 443
+            await asyncio.get_running_loop().sock_connect(probe, address)
+
+    async def _next_job(self) -> None:
+        """Delete Jobs that are complete; create the next one when none is left."""
+        jobs = await self._client.list_raw(Job.resource, NAMESPACE)
+        for each in jobs:
+            if is_settled({**each, "kind": "Job"}):
+                name = each["metadata"]["name"]
+                await self._client.delete_raw(
+                    Job.resource, name, NAMESPACE, propagation="Background"
+                )
+                self.jobs += 1
+        if self.jobs and all(self.rollouts.values()):
+            self.warmed_up.set()
+        if not jobs:
+            job = workload.job(f"job-{next(self._numbers)}", self._witness)
+            await self._client.create_raw(Job.resource, job, NAMESPACE)
+
+    async def _next_rollout(self, resource: Resource, name: str) -> None:
+        found = await self._client.get_raw(resource, name, NAMESPACE)
+        if is_settled({**found, "kind": resource.kind}):
+            generation = found["metadata"]["generation"]
+            self.rollouts[name] = generation - 1
+            template: Json = {"metadata": {"annotations": {"rollout": str(generation)}}}
+            await self._client.patch_raw(
+                resource, name, {"spec": {"template": template}}, NAMESPACE
+            )

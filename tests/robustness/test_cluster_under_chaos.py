@@ -1,0 +1,24 @@
+"""A short run of `make chaos`, and the proof that its checkers find bugs."""
+
+import pytest
+
+from pybernetes.cluster.chaos.schedule import KINDS
+from pybernetes.testing.chaos.check import CHECKERS, violations
+from pybernetes.testing.chaos.run import Plan, run
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400), pytest.mark.needs("root")]
+
+
+def test_no_invariant_is_broken(tmp_path):
+    result = run(Plan(seed=12, seconds=12, converge_s=120), tmp_path, print)
+    assert violations(result.history) == {}
+    assert {each.fault.kind for each in result.outcomes} == set(KINDS)
+    assert "kill supervisor" in {each.fault.label for each in result.outcomes}
+    assert result.history.writes
+    assert result.history.entries
+
+
+def test_each_checker_finds_the_bug_that_was_planted_for_it(tmp_path):
+    """`make chaos PLANT=I4` plants one of them alone."""
+    plan = Plan(seconds=0, converge_s=5, planted=tuple(CHECKERS))
+    assert list(violations(run(plan, tmp_path, print).history)) == list(CHECKERS)
