@@ -163,6 +163,7 @@ def proxy_flags(spec: ClusterSpec) -> tuple[str, ...]:
         f"--service-cidr={spec.service_cidr}",
         f"--cluster-cidr={spec.pod_cidr}",
         f"--data-dir={spec.data_dir / 'proxy'}",
+        *((f"--local-bridge={spec.bridge}",) if spec.api_address.startswith("127.") else ()),
     )
 
 

@@ -91,11 +91,11 @@ class Netlink:
 
     def set_hardware_address(self, index: int, address: bytes) -> None:
         """Give a link a MAC address; a bridge keeps one that it was given."""
-        self._do(RTM_NEWLINK, 0, _link(index) + _attribute(IFLA_ADDRESS, address))
+        self._do(RTM_NEWLINK, 0, _link(index) + attribute(IFLA_ADDRESS, address))
 
     def add_bridge(self, name: str, hardware_address: bytes) -> None:
         """Make a bridge. Raises FileExistsError."""
-        body = _text(IFLA_IFNAME, name) + _attribute(IFLA_ADDRESS, hardware_address)
+        body = _text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
         self._do(RTM_NEWLINK, MAKE, _link() + body + _kind("bridge"))
 
     def add_pair(
@@ -105,10 +105,10 @@ class Netlink:
 
         `name` is the interface on the bridge, `peer` the one inside; neither is up yet.
         """
-        inside = _link() + _text(IFLA_IFNAME, peer) + _attribute(IFLA_ADDRESS, hardware_address)
+        inside = _link() + _text(IFLA_IFNAME, peer) + attribute(IFLA_ADDRESS, hardware_address)
         inside += _number(IFLA_NET_NS_FD, namespace)
         outside = _link() + _text(IFLA_IFNAME, name) + _number(IFLA_MASTER, bridge)
-        veth = _kind("veth", _attribute(VETH_INFO_PEER, inside))
+        veth = _kind("veth", attribute(VETH_INFO_PEER, inside))
         self._do(RTM_NEWLINK, MAKE, outside + veth)
 
     def set_up(self, index: int) -> None:
@@ -141,12 +141,12 @@ class Netlink:
         """Send what is not for a network of ours to a gateway. Raises FileExistsError."""
         where = (RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_UNIVERSE, RTN_UNICAST)
         body = RTMSG.pack(socket.AF_INET, 0, 0, 0, *where, 0)
-        self._do(RTM_NEWROUTE, MAKE, body + _attribute(RTA_GATEWAY, gateway.packed))
+        self._do(RTM_NEWROUTE, MAKE, body + attribute(RTA_GATEWAY, gateway.packed))
 
     def add_route(self, network: IPv4Network, gateway: IPv4Address) -> None:
         """Send what is for a network to a gateway; may be repeated. `routes` returns it."""
         flags = NLM_F_CREATE | NLM_F_REPLACE
-        self._do(RTM_NEWROUTE, flags, _route(network) + _attribute(RTA_GATEWAY, gateway.packed))
+        self._do(RTM_NEWROUTE, flags, _route(network) + attribute(RTA_GATEWAY, gateway.packed))
 
     def remove_route(self, network: IPv4Network) -> None:
         """Undo `add_route`; ESRCH when there is nothing to undo."""
@@ -177,7 +177,7 @@ class Netlink:
         assert loopback is not None, "every network has a loopback interface"
         where = (RT_TABLE_LOCAL, RTPROT_STATIC, RT_SCOPE_HOST, RTN_LOCAL)
         body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, 0)
-        body += _attribute(RTA_DST, network.network_address.packed)
+        body += attribute(RTA_DST, network.network_address.packed)
         return body + _number(RTA_OIF, loopback)
 
     def _do(self, kind: int, flags: int, body: bytes) -> None:
@@ -224,17 +224,18 @@ def _aligned(size: int) -> int:
     return -(-size // ALIGNMENT) * ALIGNMENT
 
 
-def _attribute(kind: int, value: bytes) -> bytes:
+def attribute(kind: int, value: bytes) -> bytes:
+    """Return one attribute of a message, padded."""
     size = RTATTR.size + len(value)
     return RTATTR.pack(size, kind) + value + bytes(_aligned(size) - size)
 
 
 def _text(kind: int, value: str) -> bytes:
-    return _attribute(kind, value.encode() + b"\0")
+    return attribute(kind, value.encode() + b"\0")
 
 
 def _number(kind: int, value: int) -> bytes:
-    return _attribute(kind, struct.pack("=I", value))
+    return attribute(kind, struct.pack("=I", value))
 
 
 def _link(index: int = 0, *, is_up: bool = False) -> bytes:
@@ -243,14 +244,14 @@ def _link(index: int = 0, *, is_up: bool = False) -> bytes:
 
 
 def _kind(name: str, data: bytes = b"") -> bytes:
-    more = _attribute(IFLA_INFO_DATA, data) if data else b""
-    return _attribute(IFLA_LINKINFO, _text(IFLA_INFO_KIND, name) + more)
+    more = attribute(IFLA_INFO_DATA, data) if data else b""
+    return attribute(IFLA_LINKINFO, _text(IFLA_INFO_KIND, name) + more)
 
 
 def _route(network: IPv4Network) -> bytes:
     where = (RT_TABLE_MAIN, RTPROT_OURS, RT_SCOPE_UNIVERSE, RTN_UNICAST)
     body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, 0)
-    return body + _attribute(RTA_DST, network.network_address.packed)
+    return body + attribute(RTA_DST, network.network_address.packed)
 
 
 def _address(index: int = 0, address: IPv4Interface | None = None) -> bytes:
@@ -258,4 +259,4 @@ def _address(index: int = 0, address: IPv4Interface | None = None) -> bytes:
         return IFADDRMSG.pack(socket.AF_INET, 0, 0, 0, index)
     raw = address.ip.packed
     head = IFADDRMSG.pack(socket.AF_INET, address.network.prefixlen, 0, 0, index)
-    return head + _attribute(IFA_LOCAL, raw) + _attribute(IFA_ADDRESS, raw)
+    return head + attribute(IFA_LOCAL, raw) + attribute(IFA_ADDRESS, raw)

@@ -78,6 +78,7 @@ REQUIREMENTS = {
     "etcdctl": Requirement("etcd-client"),
     "ip": Requirement("iproute2"),
     "iptables": Requirement("iptables"),
+    "nft": Requirement("nftables"),
     "libseccomp": Requirement("libseccomp2", check=lambda: bool(find_library("seccomp"))),
     "newuidmap": Requirement("uidmap"),
     "openssl": Requirement("openssl"),

@@ -16,7 +16,7 @@ def interfaces(spec: ClusterSpec) -> set[str]:
 
 
 def traces(spec: ClusterSpec, interfaces: set[str]) -> list[str]:
-    """Return those of the interfaces that exist, and the cluster's routes, mounts and processes."""
+    """Return those of the interfaces that exist, and its routes, rules, mounts and processes."""
     routes = [*_ip("route", "show", "table", "all"), *_ip("rule", "show")]
     networks = [f" {cidr.removesuffix('0.0/16')}" for cidr in (spec.pod_cidr, spec.service_cidr)]
     mounts = Path("/proc/self/mounts").read_text().splitlines()
@@ -25,14 +25,19 @@ def traces(spec: ClusterSpec, interfaces: set[str]) -> list[str]:
     return [
         *(interfaces & {name for _, name in socket.if_nameindex()}),
         *(route for route in routes if any(each in f" {route}" for each in networks)),
+        *(table for table in _lines("nft", "list", "tables") if spec.bridge in table),
         *(mount for mount in mounts if directory in mount),
         *(words for pid in pids if directory in (words := told(pid, "cmdline") or "")),
     ]
 
 
 def _ip(*arguments: str) -> list[str]:
-    """Return the lines of iproute2's `ip`; none where it is not installed."""
-    if shutil.which("ip") is None:
+    return _lines("ip", *arguments)
+
+
+def _lines(*command: str) -> list[str]:
+    """Return what a program prints; nothing where it is not installed."""
+    if shutil.which(command[0]) is None:
         return []
-    done = subprocess.run(["ip", *arguments], capture_output=True, text=True, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
     return done.stdout.splitlines()

@@ -20,8 +20,8 @@ from pybernetes.component.run import Service
 from pybernetes.component.status_server import StatusServer
 from pybernetes.component.tls import tls_files
 
-from . import anyip
-from .config import Config, joined
+from . import anyip, firewall
+from .config import Config, joined, protected_networks
 from .core.balancer import Load
 from .core.compiler import Compiler
 from .core.outliers import Outliers
@@ -88,6 +88,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     await status.start(is_serving=False)
     if dns is not None:
         tasks.create_task(dns.run(), name="dns")
+    if networks := protected_networks(config):
+        tasks.create_task(firewall.keep(config.local_bridge, networks), name="firewall")
     await _own_addresses(config.service_cidr)
 
     async def announce() -> None:

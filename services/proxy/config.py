@@ -8,6 +8,8 @@ from pathlib import Path
 from pybernetes.component.config import ConfigError, option, overlaid
 from pybernetes.machinery.dataclass import dataclass
 
+INTERFACE_NAME_BYTES_MAX = 15
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
@@ -23,16 +25,25 @@ class Config:
     cluster_domain: str = option("cluster.local", "the domain that DNS is authoritative for")
     resolv_conf: Path = option(Path("/etc/resolv.conf"), "name servers for every other name")
     data_dir: Path | None = option(None, "where the last known table is kept; unset: nowhere")
+    local_bridge: str = option("", "drop packets from other machines; pods are on this bridge")
     tls_ca: Path | None = option(None, "authority of the API server's certificate, PEM")
     tls_cert: Path | None = option(None, "our certificate, PEM")
     tls_key: Path | None = option(None, "our private key, PEM")
-    cleanup: bool = option(False, "remove our routes and the saved table, and exit")
+    cleanup: bool = option(False, "remove our routes, firewall rules and saved table; exit")
 
     def __post_init__(self) -> None:
         """Refuse addresses that are none: ValueError."""
         ipaddress.IPv4Network(self.service_cidr)
+        if len(self.local_bridge.encode()) > INTERFACE_NAME_BYTES_MAX:
+            raise ValueError(f"--local-bridge: {self.local_bridge!r} is not an interface name")
         if self.dns_address:
             ipaddress.IPv4Address(self.dns_address)
+
+
+def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:
+    """Return the networks that need firewall rules; the kernel itself protects 127/8."""
+    networks = map(ipaddress.IPv4Network, (config.cluster_cidr, config.service_cidr))
+    return [each for each in networks if config.local_bridge and not each.is_loopback]
 
 
 def told(config: Config) -> Config:

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from pybernetes.cluster.spec import load
 from pybernetes.machinery.dataclass import dataclass
 
 pytestmark = [
@@ -49,6 +50,16 @@ WEB = {
 GET = """
 import sys, urllib.request
 print(*(urllib.request.urlopen(each, timeout=5).status for each in sys.argv[1:]))
+"""
+REACHED = """
+import socket, sys
+from concurrent.futures import ThreadPoolExecutor
+def reached(target):
+    host, port = target.split(":")
+    with socket.socket() as client:
+        client.settimeout(float(sys.argv[1]))
+        return "" if client.connect_ex((host, int(port))) else target
+print(*ThreadPoolExecutor(10).map(reached, sys.argv[2:]))
 """
 WAIT = """
 import socket, sys, time
@@ -187,3 +198,46 @@ def test_a_machine_joins_with_a_token_and_its_pods_are_reached_like_all_others(
         assert "endpointslices" not in one.run(*as_proxy, "can-i", "--list")
         one.run(*kubectl, "delete", "ds/web")
     assert "10.24" not in two.run("ip", "route")
+
+
+@pytest.mark.needs("kubectl", "nft")
+def test_without_an_api_address_a_neighbor_with_a_route_gets_nothing(
+    machines: tuple[Machine, Machine], tmp_path: Path
+) -> None:
+    one, neighbor = machines
+    pybernetes, data = str(BIN / "pybernetes"), f"--data-dir={tmp_path / 'cluster'}"
+    kubectl = ("kubectl", f"--kubeconfig={tmp_path}/cluster/kubeconfig")
+    one.run("iptables", "-P", "FORWARD", "ACCEPT")
+    one.run("sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
+    neighbor.run("ip", "route", "add", "10.0.0.0/8", "via", one.address)
+    with ExitStack() as held:
+        held.callback(one.run, pybernetes, "down", data)
+        one.run(pybernetes, "up", data, "--runtime=process", "--images=never")
+        one.run(*kubectl, "create", "-f", "-", stdin=yaml.safe_dump(WEB))
+        one.run(*kubectl, "create", "service", "nodeport", "web", "--tcp=80:8000")
+        one.run(*kubectl, "rollout", "status", "ds/web", "--timeout=60s")
+        spec = load(tmp_path / "cluster")
+        (pod,) = json.loads(one.run(*kubectl, "get", "pods", "-o=json"))["items"]
+        service = json.loads(one.run(*kubectl, "get", "service/web", "-o=json"))["spec"]
+        one.run(sys.executable, "-c", WAIT, service["clusterIP"])
+        node_ports = (service["ports"][0]["nodePort"], 8080, spec.ports["node-1"])
+        targets = [
+            f"{pod['status']['podIP']}:8000",
+            f"{service['clusterIP']}:80",
+            f"{spec.kubernetes_address}:443",
+            f"{spec.dns_address}:53",
+            *(f"{spec.node_ip(1)}:{port}" for port in node_ports),
+        ]
+        probe = ("python3", "-c", REACHED)
+        assert one.run(*probe, "30", *targets).split() == targets
+        in_pod = (*kubectl, "exec", pod["metadata"]["name"], "--")
+        assert one.run(*in_pod, *probe, "30", *targets).split() == targets
+        assert neighbor.run(*probe, "1", *targets).split() == []
+
+        one.run("nft", "delete", "table", "ip", f"pybernetes-{spec.bridge}")
+        assert neighbor.run(*probe, "30", *targets).split() == targets  # it was the table
+        proxy = json.loads(one.run(pybernetes, "status", data, "--json"))["processes"]
+        os.kill(next(it["pid"] for it in proxy if it["name"] == "proxy"), signal.SIGKILL)
+        while spec.bridge not in one.run("nft", "list", "tables"):
+            time.sleep(0.1)
+    assert "pybernetes" not in one.run("nft", "list", "tables")
