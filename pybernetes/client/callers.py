@@ -138,6 +138,7 @@ class Callers:
             raise Unauthorized(f"the API server was not asked: {error.message}") from error
         if not review.status.authenticated:
             raise Unauthorized(review.status.error or "nobody has this token")
+        request.peer.authenticated()
         return _user_of(review.status.user)
 
     async def admit(self, request: Request) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import os
+import resource
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -21,6 +22,8 @@ C = TypeVar("C")
 
 DRAIN_GRACE_S = 5.0
 """How long calls in flight may take once we are told to stop."""
+DESCRIPTORS = 65_536
+"""The usual soft limit of 1,024 is raised to this. Not further: pods inherit it."""
 HEARTBEAT_S = 1.0
 """Between two heartbeats to the supervisor, which restarts a service that sends none."""
 
@@ -79,6 +82,7 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
     except configuration.ConfigError as error:
         sys.stderr.write(f"{program}: {error}\n")
         return 2
+    _raise_descriptor_limit()
     logs.configure(program)
     log = logs.get_logger("run")
     log.info("starting", pid=os.getpid(), **configuration.describe(settings))
@@ -100,6 +104,11 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
         return 1
     log.info("stopped")
     return 0
+
+
+def _raise_descriptor_limit() -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, DESCRIPTORS)), hard))
 
 
 def _send_heartbeats(loop: asyncio.AbstractEventLoop) -> None:

@@ -6,11 +6,13 @@ accepts a stream and returns its handler. Nothing here knows what the bytes mean
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import field
 from functools import partial
 from typing import Any, Final, Protocol
 
 from pybernetes.machinery.dataclass import dataclass
 
+from .anonymous import AnonymousConnections
 from .authority import AuthorityRepair
 from .client_certificates import shown_by
 from .engine import (
@@ -47,6 +49,8 @@ class Peer:
     """The one it has shown, if that is not good."""
     refusal: str = ""
     """Why not."""
+    authenticated: Callable[[], None] = field(default=lambda: None, compare=False, repr=False)
+    """Called for a valid token: the limits on anonymous connections no longer apply to this one."""
 
 
 class StreamHandler(Protocol):
@@ -182,10 +186,14 @@ class ServerConnection(Carrier):
         *,
         on_opened: Callable[["ServerConnection"], None] | None = None,
         on_closed: Callable[["ServerConnection"], None] | None = None,
+        anonymous: AnonymousConnections | None = None,
     ) -> None:
         super().__init__(limits or Limits())
         self._repair = AuthorityRepair()
         self._receive = self._receive_repaired
+        self._anonymous = anonymous or AnonymousConnections()
+        self._key = object()
+        """Stands for us among them, so that `peer` makes no reference cycle."""
         self._on_opened = on_opened
         self._accept = accept
         self._on_closed = on_closed
@@ -207,6 +215,7 @@ class ServerConnection(Carrier):
             self._peer = Peer(
                 _address(self._transport.get_extra_info("peername")),
                 *shown_by(ssl_object),
+                partial(self._anonymous.discard, self._key),
             )
         return self._peer
 
@@ -333,11 +342,14 @@ class ServerConnection(Carrier):
     def ticked(self) -> None:
         """Drain a connection that nobody has used for long."""
         limits = self.limits
+        timeout_s = limits.idle_timeout_s
+        if self._key in self._anonymous:
+            timeout_s = min(timeout_s or limits.anonymous_idle_s, limits.anonymous_idle_s)
         if self._streams:
             self._idle_s = 0.0
-        elif limits.idle_timeout_s is not None:
+        elif timeout_s is not None:
             self._idle_s += limits.keepalive_s or limits.handshake_timeout_s
-            if self._idle_s >= limits.idle_timeout_s:
+            if self._idle_s >= timeout_s:
                 self.drain()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -345,11 +357,14 @@ class ServerConnection(Carrier):
         if self._on_opened is not None:
             self._on_opened(self)
         super().connection_made(transport)
+        if self.peer.certificate is None:
+            self._anonymous.add(self._key, self.abort)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Tell every stream."""
         super().connection_lost(exc)
         self._receive = self.engine.receive_data  # or we would keep ourselves
+        self._anonymous.discard(self._key)
         streams = list(self._streams.values())
         self._streams.clear()
         self._waiting.clear()

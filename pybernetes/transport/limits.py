@@ -2,6 +2,8 @@
 
 from pybernetes.machinery.dataclass import dataclass
 
+from .anonymous import ANONYMOUS_IDLE_S
+
 
 @dataclass(frozen=True, slots=True)
 class Limits:
@@ -37,3 +39,5 @@ class Limits:
     """How long a peer may read nothing while we have something to write."""
     idle_timeout_s: float | None = None
     """A connection without a stream for so long is drained; None: it may stay."""
+    anonymous_idle_s: float = ANONYMOUS_IDLE_S
+    """The same while its client has not authenticated."""

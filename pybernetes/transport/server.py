@@ -7,10 +7,11 @@ from typing import Any
 
 import grpc
 
-from . import activation
+from .anonymous import AnonymousConnections
 from .context import RESPONSE_HEADERS
 from .http2 import GONE, ServerConnection, ServerStream, StreamHandler
 from .limits import Limits
+from .listener import BACKLOG, Listener, listen
 from .log import get_logger
 from .messages import ACCEPTED_ENCODINGS
 from .methods import Method, Methods
@@ -22,7 +23,6 @@ log = get_logger("grpc")
 Failure = Callable[[Exception, str], tuple[grpc.StatusCode, str, Iterable[tuple[str, Any]]]]
 """From a handler's exception and its method to status, details and trailing metadata."""
 
-BACKLOG = 1_024
 TLS_HANDSHAKE_TIMEOUT_S = 10.0
 CLOSE_TIMEOUT_S = 1.0
 """For the last bytes of a connection that the server ends; a frozen peer is cut off then."""
@@ -61,7 +61,8 @@ class Server:
         self.failure = failure
         self._limits = limits or Limits()
         self.methods = Methods()
-        self._listeners: list[asyncio.AbstractServer] = []
+        self._listeners: list[Listener] = []
+        self._anonymous = AnonymousConnections()
         self._connections: set[ServerConnection] = set()
         self._tasks: set[asyncio.Task[None]] = set()
         self._idle = asyncio.Event()
@@ -102,14 +103,7 @@ class Server:
             )
             self._listeners.append(listener)
             return 0
-        tcp = await loop.create_server(
-            self.connection,
-            **activation.place(address),
-            ssl=tls,
-            backlog=BACKLOG,
-            ssl_handshake_timeout=timeout_s,
-            start_serving=False,
-        )
+        tcp = await listen(address, self.connection, tls, self._anonymous, TLS_HANDSHAKE_TIMEOUT_S)
         self._listeners.append(tcp)
         return int(tcp.sockets[0].getsockname()[1])
 
@@ -168,8 +162,16 @@ class Server:
     def connection(self) -> ServerConnection:
         """Return the protocol of one more connection; another front may feed it, too."""
         return ServerConnection(
-            self.accept, self._limits, on_opened=self._opened, on_closed=self._closed
+            self._accept_own,
+            self._limits,
+            on_opened=self._opened,
+            on_closed=self._closed,
+            anonymous=self._anonymous,
         )
+
+    def _accept_own(self, stream: ServerStream) -> StreamHandler:
+        stream.peer.authenticated()  # TLS has checked the client, or this listener trusts everybody
+        return self.accept(stream)
 
     def _opened(self, connection: ServerConnection) -> None:
         self._connections.add(connection)

@@ -11,10 +11,12 @@ from datetime import datetime
 from email.utils import format_datetime
 from typing import Any, Final, Protocol, cast
 
-from .. import activation
+from ..anonymous import AnonymousConnections
 from ..client_certificates import shown_by
 from ..http2 import GONE, Peer, ServerConnection, ServerStream, StreamHandler
 from ..limits import Limits
+from ..listener import Listener
+from ..listener import listen as listen_on
 from ..log import get_logger
 from . import eager
 from .http1 import Http1Connection
@@ -26,7 +28,6 @@ log = get_logger("http")
 
 ALPN: Final = ("h2", "http/1.1")
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-BACKLOG: Final = 1024
 ABORT_S: Final = 1.0
 """For the loop to notice that connections are closed."""
 
@@ -73,6 +74,7 @@ class Front:
         """Connections run in `tasks`. `context` gets its ALPN from us."""
         self.handler = handler
         self.limits = limits or HttpLimits()
+        self.anonymous = AnonymousConnections(self.limits.anonymous_max)
         self.date_line = b""
         self.port = 0
         self._tasks = tasks
@@ -80,7 +82,7 @@ class Front:
         self._context = context
         self._grpc = grpc
         self._http2_limits = http2_limits or Limits()
-        self._server: asyncio.Server | None = None
+        self._server: Listener | None = None
         self._sweeper: asyncio.Task[None] | None = None
         self._connections: set[Connection] = set()
         self._http1: set[Http1Connection] = set()
@@ -97,15 +99,15 @@ class Front:
 
     async def start(self, listen: str) -> int:
         """Bind `host:port` and serve; return the port. Raises OSError."""
-        loop = asyncio.get_running_loop()
         try:
-            self._server = await loop.create_server(
+            self._server = await listen_on(
+                listen,
                 lambda: _Greeter(self),
-                **activation.place(listen),
-                ssl=self._context,
-                ssl_handshake_timeout=self.limits.handshake_s if self._context else None,
-                backlog=BACKLOG,
+                self._context,
+                self.anonymous,
+                self.limits.handshake_s,
             )
+            await self._server.start_serving()
         except OSError as error:
             raise OSError(f"cannot listen on {listen}: {error.strerror or error}") from error
         self.port = self._server.sockets[0].getsockname()[1]
@@ -115,8 +117,10 @@ class Front:
     async def drain(self, grace_s: float) -> None:
         """Accept nothing new, let what is in flight finish for `grace_s` seconds, then end it."""
         if self._server is not None:
-            self._server.close()
-            self._server = None
+            listener, self._server = self._server, None
+            listener.close()
+            if self._context is not None:  # a plain server would wait for its connections
+                await listener.wait_closed()
         for connection in list(self._connections):
             connection.drain()
         if not await self._are_gone_within(grace_s):
@@ -173,6 +177,7 @@ class Front:
     def gone(self, connection: Connection) -> None:
         """Forget a connection."""
         self._connections.discard(connection)
+        self.anonymous.discard(connection)
         if not self._connections:
             self._is_empty.set()
             self._is_used.clear()
@@ -181,7 +186,9 @@ class Front:
         """Return what serves a new connection; None: it is not wanted."""
         made: Http1Connection | ServerConnection
         if is_http2:
-            made = ServerConnection(self._accept, self._http2_limits, on_closed=self.gone)
+            made = ServerConnection(
+                self._accept, self._http2_limits, on_closed=self.gone, anonymous=self.anonymous
+            )
         else:
             made = Http1Connection(self, _peer_of(transport))
         return made if self.admit(made) else None
@@ -228,6 +235,7 @@ class _Greeter(asyncio.Protocol):
         if tls is not None:
             self._hand_over(is_http2=tls.selected_alpn_protocol() == "h2")
         elif self._front.admit(self):
+            self._front.anonymous.add(self, self.abort)
             loop = asyncio.get_running_loop()
             self._timer = loop.call_later(self._front.limits.head_s, self.drain)
         else:

@@ -6,8 +6,11 @@ some answer has to wait, so that an idle connection is no more than its buffers.
 
 import asyncio
 from collections.abc import Coroutine
+from dataclasses import replace
+from functools import partial
 from typing import Any, Final, Protocol, cast
 
+from ..anonymous import AnonymousConnections
 from ..http2 import Peer
 from ..log import get_logger
 from .http1_reply import Http1Duplex, Http1Reply
@@ -29,6 +32,7 @@ class Owner(Protocol):
     handler: Handler
     date_line: bytes
     """The header `Date`, ready to send."""
+    anonymous: AnonymousConnections
 
     def opened(self, connection: "Http1Connection") -> None:
         """Judge the connection from time to time."""
@@ -48,7 +52,8 @@ class Http1Connection(asyncio.Protocol):
 
     def __init__(self, owner: Owner, peer: Peer) -> None:
         self.owner = owner
-        self.peer = peer
+        self._key = object()
+        self.peer = peer = replace(peer, authenticated=partial(owner.anonymous.discard, self._key))
         self.transport = cast("asyncio.Transport", None)
         self.is_lost = False
         self.is_draining = False
@@ -72,7 +77,9 @@ class Http1Connection(asyncio.Protocol):
         """Start to serve."""
         self.transport = cast("asyncio.Transport", transport)
         self.transport.set_write_buffer_limits(WRITE_BUFFER_BYTES)
-        self._read_deadline = self._loop.time() + self._limits.idle_s
+        if self.peer.certificate is None:
+            self.owner.anonymous.add(self._key, self.abort)
+        self._wait()
         self.owner.opened(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -81,6 +88,7 @@ class Http1Connection(asyncio.Protocol):
         self._writable.set()
         if self.duplex is not None:
             self.duplex.feed(b"")
+        self.owner.anonymous.discard(self._key)
         self.owner.closed(self)
         if self._task is not None:
             self._task.cancel()
@@ -125,6 +133,8 @@ class Http1Connection(asyncio.Protocol):
         self._is_busy = False
         self._is_in_head = self._parser.in_head
         wait_s = self._limits.head_s if self._is_in_head else self._limits.idle_s
+        if self._key in self.owner.anonymous:
+            wait_s = min(wait_s, self._limits.anonymous_idle_s)
         self._read_deadline = self._loop.time() + wait_s
 
     # --- answering ---

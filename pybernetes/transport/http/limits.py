@@ -2,6 +2,8 @@
 
 from pybernetes.machinery.dataclass import dataclass
 
+from ..anonymous import ANONYMOUS_IDLE_S, ANONYMOUS_MAX
+
 
 @dataclass(frozen=True, slots=True)
 class HttpLimits:
@@ -34,9 +36,13 @@ class HttpLimits:
     """How long a peer may take nothing of what we have for it."""
     linger_s: float = 5.0
     """How long a peer may go on sending what was refused, so that it gets to read why."""
+    anonymous_max: int = ANONYMOUS_MAX
+    """Connections whose clients have not authenticated; the next closes the oldest."""
+    anonymous_idle_s: float = ANONYMOUS_IDLE_S
+    """How long one of these may be idle."""
 
     @property
     def sweep_s(self) -> float:
         """How often connections are judged: a second is exact enough for the defaults."""
         shortest = min(self.head_s, self.body_s, self.idle_s, self.stall_s, self.linger_s)
-        return min(1.0, shortest / 4)
+        return min(1.0, shortest / 4, self.anonymous_idle_s / 4)

@@ -66,10 +66,12 @@ class Callers:
         `token` is one that came some other way than in the header for it.
         """
         if not self._is_secure:
+            peer.authenticated()
             return UNSECURED
         if self._proxy is not None:
             shown = peer.certificate or peer.refused
             if (user := self._proxy.user_of(shown, headers)) is not None:
+                peer.authenticated()
                 return user
         user, why = self._certified(peer)
         if user is not None:
@@ -77,7 +79,9 @@ class Callers:
         token = bearer(headers.get("authorization", "")) or token
         if token:
             try:
-                return (await self._authenticators.identify(token, ())).user
+                user = (await self._authenticators.identify(token, ())).user
+                peer.authenticated()
+                return user
             except Unauthorized as error:
                 why = f"{why}; {error.message}" if why else error.message
         if not why and self._anonymous.may_ask(path):

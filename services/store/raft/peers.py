@@ -13,6 +13,9 @@ from typing import Protocol
 
 from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles, client_ssl_context, server_ssl_context
+from pybernetes.transport.anonymous import AnonymousConnections
+from pybernetes.transport.listener import Listener as Socket
+from pybernetes.transport.listener import listen as listen_on
 
 from ..core.members import Member, address
 from . import messages
@@ -129,15 +132,20 @@ class Peers:
         self._listener = listener
         self._removed = removed
         self._tasks = tasks
-        host, _, port = listen.rpartition(":")
 
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             tasks.create_task(self._talk(reader, writer, None))
 
+        def protocol() -> asyncio.Protocol:
+            return asyncio.StreamReaderProtocol(asyncio.StreamReader(), accept)
+
         try:
-            server = await asyncio.start_server(
-                accept, host.strip("[]"), int(port), ssl=self._server_tls
-            )
+            if self._server_tls is None:
+                host, _, port = listen.rpartition(":")
+                server: Socket = await asyncio.start_server(accept, host.strip("[]"), int(port))
+            else:
+                server = await listen_on(listen, protocol, self._server_tls, AnonymousConnections())
+                await server.start_serving()
         except OSError as error:
             raise OSError(f"cannot listen on {listen}: {error.strerror or error}") from error
         self._dial()

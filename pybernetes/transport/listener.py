@@ -1,0 +1,151 @@
+"""A TCP listener whose unfinished TLS handshakes count as anonymous connections.
+
+An event loop's own server hides a connection until its handshake is done, so with TLS we accept.
+"""
+
+import asyncio
+import errno
+import socket
+import ssl
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import Any, Final, Protocol
+
+from . import activation
+from .anonymous import AnonymousConnections
+from .log import get_logger
+
+BACKLOG: Final = 1_024
+HANDSHAKE_TIMEOUT_S: Final = 10.0
+ACCEPTS_MAX: Final = 16
+"""In one turn of the loop: handshakes must progress faster than newcomers can displace them."""
+REST_S: Final = 0.5
+"""Without descriptors or memory a listener rests this long; the backlog keeps its clients."""
+
+_EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+
+log = get_logger("connections")
+
+
+class Listener(Protocol):
+    """What we use of asyncio.Server."""
+
+    @property
+    def sockets(self) -> Sequence[Any]:
+        """The listening sockets."""
+        ...
+
+    async def start_serving(self) -> None:
+        """Accept connections."""
+
+    def close(self) -> None:
+        """Accept no more."""
+
+    async def wait_closed(self) -> None:
+        """Wait until `close` has taken effect."""
+
+
+async def listen(
+    address: str,
+    protocol: Callable[[], asyncio.BaseProtocol],
+    tls: ssl.SSLContext | None,
+    anonymous: AnonymousConnections,
+    handshake_s: float = HANDSHAKE_TIMEOUT_S,
+) -> Listener:
+    """Bind `host:port`; connections are accepted after `start_serving`. Raises OSError."""
+    place = activation.place(address)
+    if tls is None:
+        loop = asyncio.get_running_loop()
+        return await loop.create_server(protocol, **place, backlog=BACKLOG, start_serving=False)
+    sockets = [place["sock"]] if "sock" in place else _bind(place["host"], place["port"])
+    return _TlsListener(sockets, protocol, tls, anonymous, handshake_s)
+
+
+def _bind(host: str | None, port: int) -> list[socket.socket]:
+    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    addresses = dict.fromkeys((family, address) for family, *_, address in found)
+    sockets = []
+    with ExitStack() as on_failure:
+        for family, address in addresses:
+            try:
+                made = socket.create_server(address, family=family, backlog=BACKLOG)
+            except OSError as error:
+                has_no_ipv6 = error.errno in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
+                has_ipv4 = any(each == socket.AF_INET for each, _ in addresses)
+                if not (family == socket.AF_INET6 and has_no_ipv6 and has_ipv4):
+                    raise
+            else:
+                sockets.append(on_failure.enter_context(made))
+        on_failure.pop_all()
+    return sockets
+
+
+class _TlsListener:
+    def __init__(
+        self,
+        sockets: list[socket.socket],
+        protocol: Callable[[], asyncio.BaseProtocol],
+        tls: ssl.SSLContext,
+        anonymous: AnonymousConnections,
+        handshake_s: float,
+    ) -> None:
+        self.sockets = sockets
+        self._loop = asyncio.get_running_loop()
+        self._connect = partial(
+            self._loop.connect_accepted_socket, protocol, ssl=tls, ssl_handshake_timeout=handshake_s
+        )
+        self._anonymous = anonymous
+        self._handshakes: dict[asyncio.Task[Any], socket.socket] = {}
+
+    async def start_serving(self) -> None:
+        for listening in self.sockets:
+            listening.setblocking(False)
+            self._resume(listening)
+
+    def close(self) -> None:
+        while self.sockets:
+            with self.sockets.pop() as listening:
+                self._loop.remove_reader(listening.fileno())
+        for connection in self._handshakes.values():
+            _hang_up(connection)
+
+    async def wait_closed(self) -> None:
+        if self._handshakes:
+            await asyncio.wait(self._handshakes)
+
+    def _resume(self, listening: socket.socket) -> None:
+        if listening in self.sockets:
+            self._loop.add_reader(listening.fileno(), self._accept, listening)
+
+    def _accept(self, listening: socket.socket) -> None:
+        for _ in range(ACCEPTS_MAX):
+            try:
+                connection, _address = listening.accept()
+            except BlockingIOError:
+                return
+            except OSError as error:
+                if error.errno not in _EXHAUSTED:
+                    continue  # this client is gone already
+                if not self._anonymous.close_oldest():
+                    log.error("cannot accept connections", error=str(error))
+                    self._loop.remove_reader(listening.fileno())
+                    self._loop.call_later(REST_S, self._resume, listening)
+                return
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._anonymous.add(connection, partial(_hang_up, connection))
+            handshake = self._loop.create_task(self._connect(connection))
+            self._handshakes[handshake] = connection
+            handshake.add_done_callback(self._finished)
+
+    def _finished(self, handshake: "asyncio.Task[Any]") -> None:
+        self._anonymous.discard(self._handshakes.pop(handshake))
+        error = None if handshake.cancelled() else handshake.exception()
+        if error is not None and not isinstance(error, OSError):  # OSError: the client's failure
+            log.error("TLS handshake failed", exc_info=error)
+
+
+def _hang_up(connection: socket.socket) -> None:
+    """End a connection that the event loop owns: it reads the end, and closes the socket."""
+    with suppress(OSError):  # it has ended already
+        connection.shutdown(socket.SHUT_RDWR)

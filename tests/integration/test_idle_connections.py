@@ -1,0 +1,43 @@
+"""Idle connections without credentials lock nobody out, even with few file descriptors."""
+
+import resource
+import socket
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from pybernetes.testing.local_cluster import LocalCluster, run
+
+pytestmark = [pytest.mark.timeout(180), pytest.mark.needs("kubectl")]
+
+SOFT_LIMIT, HARD_LIMIT = 256, 512
+IDLE = 600
+
+
+def test_every_listener_makes_room_and_says_so(tmp_path: Path) -> None:
+    cluster = LocalCluster(tmp_path / "c")
+    limits = f'ulimit -Sn {SOFT_LIMIT} && ulimit -Hn {HARD_LIMIT} && exec "$@"'
+    with ExitStack() as held:
+        held.callback(cluster.down)
+        run("sh", "-c", limits, "-", *cluster.up_command)
+        spec, processes = cluster.spec, cluster.processes()
+        listeners = [("127.0.0.1", spec.api_port)] + [
+            (spec.node_ip(1) if name == "node-1" else "127.0.0.1", port)
+            for name, port in spec.ports.items()
+        ]
+        for address in listeners:
+            with ExitStack() as flood:
+                idle = [flood.enter_context(socket.create_connection(address)) for _ in range(IDLE)]
+                idle[-HARD_LIMIT // 4 - 1].settimeout(60)
+                assert idle[-HARD_LIMIT // 4 - 1].recv(1) == b""
+                if address == listeners[0]:
+                    assert "node-1" in cluster.kubectl("get", "nodes")
+        assert {name: it["pid"] for name, it in cluster.processes().items()} == {
+            name: it["pid"] for name, it in processes.items()
+        }
+        for name, process in processes.items():
+            assert resource.prlimit(process["pid"], resource.RLIMIT_NOFILE)[0] == HARD_LIMIT
+            log = (spec.logs / f"{name}.log").read_text()
+            assert "too many unauthenticated connections" in log, name
+            assert "Too many open files" not in log, name
