@@ -88,9 +88,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     await status.start(is_serving=False)
     if dns is not None:
         tasks.create_task(dns.run(), name="dns")
-    if networks := protected_networks(config):
-        tasks.create_task(firewall.keep(config.local_bridge, networks), name="firewall")
-    await _own_addresses(config.service_cidr)
+    await _own_addresses(config, tasks)
 
     async def announce() -> None:
         await follower.synced.wait()
@@ -124,8 +122,11 @@ def _dns(config: Config, tasks: asyncio.TaskGroup, rng: random.Random) -> DnsSer
     return DnsServer(config.dns_address, config.dns_port, resolvers, tasks, rng)
 
 
-async def _own_addresses(service_cidr: str) -> None:
+async def _own_addresses(config: Config, tasks: asyncio.TaskGroup) -> None:
     """Make cluster IPs local; without the right to, say what that means and serve the rest."""
+    if networks := protected_networks(config):
+        tasks.create_task(firewall.keep(config.local_bridge, networks), name="firewall")
+    service_cidr = config.service_cidr
     try:
         await asyncio.to_thread(anyip.install, service_cidr)
     except PermissionError as error:
