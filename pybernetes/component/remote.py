@@ -11,6 +11,9 @@ import orjson
 
 from pybernetes.machinery.resource import Json
 
+from .http_proxy import proxy_middleware
+from .trust import client_context
+
 if TYPE_CHECKING:
     import aiohttp
 
@@ -51,6 +54,10 @@ class Remote:
         """Return the JSON that is at a URL. Raises RemoteError."""
         return _object(url, await self._ask("GET", url, None))
 
+    async def download(self, url: str, headers: Mapping[str, str]) -> bytes:
+        """Return whatever is at a URL. Raises RemoteError."""
+        return await self._ask("GET", url, None, headers)
+
     async def post(self, url: str, body: Any) -> Json:
         """Send JSON, and return the JSON that comes back. Raises RemoteError."""
         return _object(url, await self.tell(url, body))
@@ -69,17 +76,20 @@ class Remote:
             await self._session.close()
             self._session = None
 
-    async def _ask(self, method: str, url: str, body: bytes | None) -> bytes:
+    async def _ask(
+        self, method: str, url: str, body: bytes | None, headers: Mapping[str, str] = {}
+    ) -> bytes:
         import aiohttp
 
         if self._session is None:
-            context: Any = self._context if self._context is not None else True
             self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=context),
+                connector=aiohttp.TCPConnector(ssl=self._context or client_context()),
+                middlewares=(proxy_middleware,),
                 timeout=aiohttp.ClientTimeout(total=self._timeout_s),
                 headers={"Accept": "application/json", **self._headers},
             )
-        headers = {"Content-Type": "application/json"} if body is not None else {}
+        if body is not None:
+            headers = {"Content-Type": "application/json", **headers}
         try:
             async with self._session.request(
                 method, url, data=body, headers=headers, server_hostname=self._server_name

@@ -3,12 +3,14 @@
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import cast
 from urllib.parse import quote
 
 import grpc
 
 from pybernetes.transport import Channel
+from pybernetes.transport.connector import CLIENT_LIMITS
 from pybernetes.transport.key_pairs import KeyPair
 
 from .rpc_pair import Pair, chosen_pair
@@ -26,20 +28,27 @@ def dial(
     *,
     server_name: str | None = None,
     pair: Pair | None = None,
+    keepalive: bool = True,
 ) -> grpc.aio.Channel:
     """Return a channel to `host:port`, or to the first that answers of several, comma-separated.
 
     `server_name` is what the server's certificate must say instead of the host. A certificate that
     is replaced on disk is used for new calls within a second. The caller closes the channel.
+
+    `keepalive` must be False for a third party's server: by default, gRPC servers close a
+    connection that is pinged more than once in five minutes. Unix sockets, where CSI, DRA, CRI and
+    KMS plugins listen, are never pinged.
     """
+    keepalive = keepalive and not target.startswith("unix:")
     if (pair or chosen_pair()) is Pair.GRPCIO:
-        return _dial_grpcio(target, tls, server_name)
+        return _dial_grpcio(target, tls, server_name, keepalive)
     ours = Channel(
         target,
         tls=None if tls is None else _newest(tls),
         server_name=server_name,
         receive_max=MESSAGE_BYTES_MAX,
         send_max=MESSAGE_BYTES_MAX,
+        limits=CLIENT_LIMITS if keepalive else replace(CLIENT_LIMITS, keepalive_s=None),
     )
     return cast("grpc.aio.Channel", ours)
 
@@ -62,20 +71,25 @@ def _newest(tls: TlsFiles) -> Callable[[], ssl.SSLContext]:
     return read
 
 
-def _dial_grpcio(target: str, tls: TlsFiles | None, server_name: str | None) -> grpc.aio.Channel:
+def _dial_grpcio(
+    target: str, tls: TlsFiles | None, server_name: str | None, keepalive: bool
+) -> grpc.aio.Channel:
     options: list[tuple[str, str | int]] = [
         ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
         ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
-        ("grpc.keepalive_time_ms", 5_000),
-        ("grpc.keepalive_timeout_ms", 3_000),
-        ("grpc.keepalive_permit_without_calls", 1),
-        ("grpc.http2.max_pings_without_data", 0),
         ("grpc.initial_reconnect_backoff_ms", RECONNECT_MIN_MS),
         ("grpc.min_reconnect_backoff_ms", RECONNECT_MIN_MS),
         ("grpc.max_reconnect_backoff_ms", RECONNECT_MAX_MS),
         ("grpc.enable_http_proxy", 0),
         ("grpc.use_local_subchannel_pool", 1),
     ]
+    if keepalive and CLIENT_LIMITS.keepalive_s is not None:
+        options += [
+            ("grpc.keepalive_time_ms", round(CLIENT_LIMITS.keepalive_s * 1_000)),
+            ("grpc.keepalive_timeout_ms", round(CLIENT_LIMITS.keepalive_timeout_s * 1_000)),
+            ("grpc.keepalive_permit_without_calls", 1),
+            ("grpc.http2.max_pings_without_data", 0),
+        ]
     if "," in target:
         if server_name is None:
             server_name = target.split(",", 1)[0].rpartition(":")[0].strip("[]")

@@ -14,6 +14,8 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport.client_certificates import Judge
 from pybernetes.transport.key_pairs import KeyPair, ReloadingContext
 
+from .trust import VERIFY_FLAGS
+
 
 @dataclass(frozen=True, slots=True)
 class TlsFiles:
@@ -82,6 +84,7 @@ def asking_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 def client_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     """Return the context of a TLS client that shows its own certificate."""
     context = ReloadingContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags = VERIFY_FLAGS
     context.load_verify_locations(files.ca)
     context.follow(KeyPair(files.cert, files.key))
     return context

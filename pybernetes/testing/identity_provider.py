@@ -33,12 +33,14 @@ class IdentityProvider:
         """Whatever else was posted."""
         self.directory = Path()
         """Where files of whoever trusts it may be."""
+        self.claims: dict[str, str] = {}
+        """The JWT that `/claims` returns for an access token."""
         self.rotate()
 
-    def rotate(self) -> None:
-        """Sign with another key from now on, and publish that one only."""
+    def rotate(self, name: str | None = None) -> None:
+        """Sign with another key from now on, and publish that one only; "": it has no name."""
         self._key = rsa.generate_private_key(65537, 2048)
-        self._name = f"key-{id(self._key)}"
+        self._name = f"key-{id(self._key)}" if name is None else name
 
     def token(self, **claims: Any) -> str:
         """Return a token with these claims, good for a minute."""
@@ -72,14 +74,16 @@ def identity_provider(files: TlsFiles) -> Iterator[IdentityProvider]:
 
     class Answers(Handler):
         def do_GET(self) -> None:
-            self._reply(provider.answer(self.path))
+            bearer = self.headers.get("Authorization", "").removeprefix("Bearer ")
+            is_claim = self.path == "/claims"
+            self._reply(provider.claims.get(bearer) if is_claim else provider.answer(self.path))
 
         def do_POST(self) -> None:
             body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
             self._reply(provider.hear(self.path, body))
 
-        def _reply(self, found: Json | None) -> None:
-            raw = json.dumps(found).encode()
+        def _reply(self, found: Json | str | None) -> None:
+            raw = (found if isinstance(found, str) else json.dumps(found)).encode()
             self.send_response(404 if found is None else 200)
             self.send_header("Content-Type", "application/json")
             self.send_header("Content-Length", str(len(raw)))

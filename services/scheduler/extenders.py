@@ -20,6 +20,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import Remote, RemoteError
+from pybernetes.component.trust import client_context
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Internal
 
@@ -204,10 +205,8 @@ def _context(tls: TlsConfig | None, *, is_asked: bool) -> ssl.SSLContext | None:
     if tls is None and not is_asked:
         return None
     tls = tls or TlsConfig()
-    ca_data = base64.b64decode(tls.ca_data).decode() or None
-    context = ssl.create_default_context(
-        cafile=None if ca_data else tls.ca_file or None, cadata=ca_data
-    )
+    ca_data = base64.b64decode(tls.ca_data).decode()
+    context = client_context(ca_file=None if ca_data else tls.ca_file, ca_pem=ca_data)
     if tls.insecure or (is_asked and not (ca_data or tls.ca_file)):
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

@@ -4,6 +4,7 @@ import asyncio
 import secrets
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +12,7 @@ import pytest
 import yaml
 
 from pybernetes.cluster import pki
-from pybernetes.component.clock import SystemClock
+from pybernetes.component.clock import FakeClock, SystemClock
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.services.apiserver.auth.authn import Authenticators
 from pybernetes.services.apiserver.auth.options import AuthenticationOptions
@@ -69,7 +70,10 @@ def settings(providers: list[IdentityProvider]) -> dict[str, Any]:
                     "certificateAuthority": authority,
                     "audiences": ["c"],
                 },
-                "claimMappings": {"username": {"claim": "email", "prefix": ""}},
+                "claimMappings": {
+                    "username": {"claim": "email", "prefix": ""},
+                    "groups": {"claim": "roles", "prefix": "oidc:"},
+                },
             },
         ],
     }
@@ -131,3 +135,54 @@ async def test_a_changed_file_is_read_again(
             if (await known.identify(token, ())).user.name == "new:jo@acme.io":
                 break
             await asyncio.sleep(0.05)
+
+
+@pytest.mark.parametrize("key_name", ["same", ""])
+async def test_a_key_that_is_replaced_under_its_name_is_fetched_again(
+    providers: list[IdentityProvider], tmp_path: Path, key_name: str
+) -> None:
+    file, second, clock = tmp_path / "file.yaml", providers[1], FakeClock(datetime.now(UTC))
+    file.write_text(yaml.safe_dump(settings(providers)))
+    async with AsyncExitStack() as stack:
+        tokens, _ = others(AuthenticationOptions(authentication_config=file), clock, US, stack)
+        known = Authenticators(tokens, [US])
+        for email in ("first@acme.io", "second@acme.io"):
+            second.rotate(key_name)
+            clock.advance(2)
+            token = second.token(aud="c", email=email)
+            assert (await known.identify(token, ())).user.name == email
+
+
+async def test_groups_may_be_a_distributed_claim(
+    known: Authenticators, providers: list[IdentityProvider]
+) -> None:
+    first, second = providers
+
+    async def groups(access_token: str, source: str = "one") -> tuple[str, ...]:
+        sources = {"one": {"endpoint": f"{second.url}/claims", "access_token": access_token}}
+        token = second.token(
+            aud="c", email="jo@acme.io", _claim_names={"roles": source}, _claim_sources=sources
+        )
+        return (await known.identify(token, ())).user.groups[:-1]
+
+    second.claims = {
+        "own": second.token(aud="c", roles=["dev", "ops"]),
+        "other-issuer": first.token(aud="c", roles="dev"),
+        "forged": first.token(iss=second.issuer, aud="c", roles=["admins"]),
+        "other-audience": second.token(aud="d", roles=["admins"]),
+        "empty": second.token(aud="c"),
+        "text": "no JWT",
+    }
+    assert await groups("own") == ("oidc:dev", "oidc:ops")
+    assert await groups("other-issuer") == ("oidc:dev",)
+    for access_token, said in (
+        ("forged", "verify token"),
+        ("other-audience", "verify token"),
+        ("empty", 'does not contain the claim "roles"'),
+        ("text", "not a JWT"),
+        ("unknown", "404"),
+    ):
+        with pytest.raises(Unauthorized, match=said):
+            await groups(access_token)
+    with pytest.raises(Unauthorized, match="not in _claim_sources"):
+        await groups("own", source="two")

@@ -3,6 +3,7 @@
 import ast
 import re
 import subprocess
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -168,3 +169,16 @@ def test_cores_iterate_no_bare_set() -> None:
             ):
                 found.append(f"{path}:{node.iter.lineno}")
     assert found == []
+
+
+def test_tls_clients_verify_in_one_way() -> None:
+    """The flags of `ssl.create_default_context` depend on the version of Python."""
+    product = [path for path in ours() if path.startswith(("pybernetes/", "services/"))]
+    found = [path for path in product if "create_default_context(" in (ROOT / path).read_text()]
+    assert [path for path in found if not path.startswith("pybernetes/testing/")] == []
+
+
+def test_time_zones_do_not_depend_on_the_machine() -> None:
+    """`zoneinfo` falls back on this package, which nothing imports by name."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    assert "tzdata" in {re.split(r"[^\w.-]", each)[0] for each in project["dependencies"]}

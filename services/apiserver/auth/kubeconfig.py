@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.component.remote import Remote
+from pybernetes.component.trust import client_context
 from pybernetes.machinery.resource import Json
 from pybernetes.transport.memory_files import memory_file
 
@@ -38,7 +39,7 @@ def webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
 
 def _context(file: Path, cluster: Json, user: Json) -> ssl.SSLContext:
     authority = _pem(file, cluster, "certificate-authority")
-    context = ssl.create_default_context(cadata=authority.decode() or None)
+    context = client_context(ca_pem=authority.decode())
     if cluster.get("insecure-skip-tls-verify"):
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

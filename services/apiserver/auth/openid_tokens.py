@@ -4,18 +4,20 @@ Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authenticator/token/o
 """
 
 import asyncio
-import ssl
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing
+from dataclasses import replace
 from typing import Any, Final
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import Remote, RemoteError
+from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.machinery.resource import Json
 
 from ..core.auth.jwt_settings import Issuer
-from ..core.auth.jwt_users import user_of
+from ..core.auth.jwt_users import groups_source, user_of
 from .authn import Identified, User, with_implied_group
 from .tokens import issuer_of
 
@@ -26,6 +28,7 @@ ALGORITHMS: Final = tuple(
 TIMEOUT_S: Final = 30.0
 AGAIN_S: Final = 1.0
 """An issuer that cannot be reached, or does not know a key, is asked so often at most."""
+CLAIM_ISSUERS_MAX: Final = 100
 
 log = get_logger("openid")
 
@@ -36,24 +39,30 @@ class _Keys:
     def __init__(self, issuer: Issuer, clock: Clock) -> None:
         self._issuer = issuer
         self._clock = clock
-        context = None
-        if issuer.authority:
-            context = ssl.create_default_context(cadata=issuer.authority)
-        self._remote = Remote(context, TIMEOUT_S)
+        self.remote = Remote(
+            client_context(ca_pem=issuer.authority) if issuer.authority else None, TIMEOUT_S
+        )
         self._known: Mapping[str, Any] = {}
         self._asked_s = float("-inf")
         self._lock = asyncio.Lock()
 
-    async def find(self, name: str) -> list[Any]:
-        """Return the keys that may have signed a token. Raises RemoteError."""
-        if not self._fitting(name):
-            async with self._lock:
-                if not self._fitting(name):
-                    await self._fetch()
-        return self._fitting(name)
+    async def candidates(self, name: str) -> AsyncGenerator[Any, None]:
+        """Yield the keys that may have signed a token: cached ones, then those fetched anew.
+
+        An issuer may replace a key and keep its name, or use no names. Raises RemoteError.
+        """
+        cached = self._known
+        for key in self._fitting(name):
+            yield key
+        async with self._lock:
+            if self._known is cached:
+                await self._fetch()
+        if self._known is not cached:
+            for key in self._fitting(name):
+                yield key
 
     async def close(self) -> None:
-        await self._remote.close()
+        await self.remote.close()
 
     def _fitting(self, name: str) -> list[Any]:
         """Return the key of a name; a token that names none may be signed by any."""
@@ -69,7 +78,7 @@ class _Keys:
             return
         self._asked_s = now_s
         url = self._issuer.discovery_url or self._issuer.url.rstrip("/") + DISCOVERY
-        said = await self._remote.get(url)
+        said = await self.remote.get(url)
         if said.get("issuer") != self._issuer.url:
             raise RemoteError(
                 "oidc: issuer did not match the issuer returned by provider, "
@@ -77,7 +86,7 @@ class _Keys:
             )
         if not isinstance(said.get("jwks_uri"), str):
             raise RemoteError("provider did not return JWKS URL")
-        listed = (await self._remote.get(said["jwks_uri"])).get("keys")
+        listed = (await self.remote.get(said["jwks_uri"])).get("keys")
         found = {}
         for index, each in enumerate(listed if isinstance(listed, list) else ()):
             try:
@@ -95,6 +104,8 @@ class OpenIdTokens:
         self._issuers = {issuer.url: (issuer, _Keys(issuer, clock)) for issuer in issuers}
         self._clock = clock
         self._audiences = audiences
+        self._claim_keys: dict[tuple[str, str], _Keys] = {}
+        """Keys of other issuers of distributed claims, by the token's issuer and their own."""
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         """Return whose token this is. Raises Unauthorized for one that is not good."""
@@ -103,7 +114,8 @@ class OpenIdTokens:
         if issuer is None or keys is None or not meant:
             return None
         try:
-            found = user_of(issuer, await self._verified(token, issuer, keys))
+            claims = await self._verified(token, issuer, keys)
+            found = user_of(issuer, claims | await self._distributed(claims, issuer, keys))
         except (ValueError, RemoteError) as error:
             raise Unauthorized(str(error)) from error
         user = User(found.name, found.groups, found.uid, tuple(found.extra.items()))
@@ -111,8 +123,43 @@ class OpenIdTokens:
 
     async def close(self) -> None:
         """Close the connections to issuers."""
-        for _, keys in self._issuers.values():
+        for keys in (*(keys for _, keys in self._issuers.values()), *self._claim_keys.values()):
             await keys.close()
+
+    async def _distributed(self, claims: Json, issuer: Issuer, keys: _Keys) -> Json:
+        """Return the groups claim if the token only says where it is: OpenID Connect Core, 5.6.2.
+
+        Raises ValueError, RemoteError.
+        """
+        if (source := groups_source(issuer, claims)) is None:
+            return {}
+        name, (endpoint, access_token) = issuer.groups.claim, source
+        headers = {"Accept": "application/jwt, */*"}
+        if access_token:
+            headers["Authorization"] = f"Bearer {access_token}"
+        try:
+            token = (await keys.remote.download(endpoint, headers)).decode().strip()
+            found = await self._verified(token, *self._signer(issuer_of(token), issuer, keys))
+        except (ValueError, RemoteError) as error:
+            raise ValueError(
+                f'oidc: could not expand distributed claim "{name}": {error}'
+            ) from None
+        if name not in found:
+            raise ValueError(f'oidc: the JWT of {endpoint} does not contain the claim "{name}"')
+        return {name: found[name]}
+
+    def _signer(self, url: str, issuer: Issuer, keys: _Keys) -> tuple[Issuer, _Keys]:
+        """Return the issuer of a distributed claim and its keys. Raises ValueError."""
+        if url == issuer.url:
+            return issuer, keys
+        if not url.startswith("https://"):
+            raise ValueError("the response is not a JWT with an https issuer")
+        signer, place = replace(issuer, url=url, discovery_url=""), (issuer.url, url)
+        if place not in self._claim_keys:
+            if len(self._claim_keys) >= CLAIM_ISSUERS_MAX:
+                raise ValueError(f"more than {CLAIM_ISSUERS_MAX} issuers of distributed claims")
+            self._claim_keys[place] = _Keys(signer, self._clock)
+        return signer, self._claim_keys[place]
 
     async def _verified(self, token: str, issuer: Issuer, keys: _Keys) -> Json:
         """Return the claims of a token. Raises ValueError, RemoteError."""
@@ -135,21 +182,22 @@ class OpenIdTokens:
                     f"oidc: verify token: oidc: malformed jwt: unexpected signature algorithm "
                     f'"{algorithm}"; expected {list(issuer.algorithms)}'
                 )
-            for key in await keys.find(str(header.get("kid") or "")):
-                try:
-                    claims: Json = jwt.decode(
-                        token,
-                        key.key,
-                        algorithms=[algorithm],
-                        audience=issuer.audiences,
-                        issuer=issuer.url,
-                        options=options,
-                    )
-                except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError) as found:
-                    error = found
-                    continue
-                self._check_time(claims)
-                return claims
+            async with aclosing(keys.candidates(str(header.get("kid") or ""))) as candidates:
+                async for key in candidates:
+                    try:
+                        claims: Json = jwt.decode(
+                            token,
+                            key.key,
+                            algorithms=[algorithm],
+                            audience=issuer.audiences,
+                            issuer=issuer.url,
+                            options=options,
+                        )
+                    except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError) as found:
+                        error = found
+                        continue
+                    self._check_time(claims)
+                    return claims
         except jwt.PyJWTError as found:
             error = found
         raise ValueError(f"oidc: verify token: {error}")

@@ -13,6 +13,7 @@ from urllib.parse import quote
 import orjson
 
 from pybernetes.component.tls import TlsFiles
+from pybernetes.component.trust import client_context
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 from pybernetes.transport.http.reply import Disconnected
@@ -139,7 +140,7 @@ def _context(spec: Json, tls: TlsFiles | None) -> ssl.SSLContext:
     if spec.get("insecureSkipTLSVerify"):
         context = tls_pipe.trusting()
     else:
-        context = tls_pipe.believing(base64.b64decode(bundle).decode() if bundle else "")
+        context = client_context(ca_pem=base64.b64decode(bundle).decode() if bundle else "")
     if tls is not None:
         context.load_cert_chain(tls.cert, tls.key)
     return context

@@ -89,13 +89,3 @@ def trusting() -> ssl.SSLContext:
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context
-
-
-def believing(bundle: str) -> ssl.SSLContext:
-    """Return a context that believes whom some certificates vouch for; "": the system's.
-
-    As in Go, it may be the server's own certificate that is believed. Raises SSLError.
-    """
-    context = ssl.create_default_context(cadata=bundle or None)
-    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
-    return context

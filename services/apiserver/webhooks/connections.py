@@ -14,7 +14,8 @@ from ..http.tls_pipe import TlsPipe
 from ..http.upstream import Exchange
 from ..nodes.agents import Nodes
 from ..nodes.backends import Upstream, connected
-from ..nodes.direct import Connection, dialled
+from ..nodes.direct import Connection
+from .tunnels import external
 
 ANSWER_BYTES_MAX = 64 << 20
 """What a webhook may say at once: a list of objects that it has converted."""
@@ -128,7 +129,7 @@ class Connections:
         upstream = line.upstream
         async with AsyncExitStack() as stack:
             if line.is_external:
-                pipe = await stack.enter_async_context(dialled(upstream.host, upstream.port))
+                pipe = await stack.enter_async_context(external(upstream))
             else:
                 pipe = await stack.enter_async_context(connected(upstream, self._nodes))
             if line.context is not None:

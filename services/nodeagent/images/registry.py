@@ -12,16 +12,16 @@ import base64
 import ipaddress
 import json
 import re
-import ssl
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
-from urllib.request import getproxies, proxy_bypass
 
 import aiohttp
 from yarl import URL
 
+from pybernetes.component.http_proxy import proxy_middleware
 from pybernetes.component.logs import get_logger
+from pybernetes.component.trust import client_context
 
 from ..core.images.logins import Login
 from ..core.images.manifests import ACCEPTED, Blob, ImageError, digest_of
@@ -58,10 +58,11 @@ async def registry_of(
     timeout = aiohttp.ClientTimeout(
         total=None, sock_connect=CONNECT_TIMEOUT_S, sock_read=SILENCE_TIMEOUT_S
     )
-    connector = aiohttp.TCPConnector(ssl=False if is_insecure else ssl.create_default_context())
+    connector = aiohttp.TCPConnector(ssl=False if is_insecure else client_context())
     async with aiohttp.ClientSession(
         timeout=timeout,
         connector=connector,
+        middlewares=(proxy_middleware,),
         read_bufsize=READ_BYTES,
         headers={"Accept-Encoding": "identity"},
         auto_decompress=False,  # digests are those of what is sent
@@ -173,9 +174,7 @@ class Registry:
                 response = await self._send(method, path, headers)
             else:
                 url = response.url
-                response = await self._session.request(
-                    method, url, headers={**headers, **answer}, proxy=_proxy(str(url))
-                )
+                response = await self._session.request(method, url, headers={**headers, **answer})
         async with response:
             if response.status >= BAD_REQUEST and not is_own:
                 raise _Busy(f"{response.url.host}: {response.status} {response.reason}")
@@ -192,7 +191,7 @@ class Registry:
             url = f"{self._addresses[0]}/v2/{self._image.path}/{path}"
             try:
                 response = await self._session.request(
-                    method, url, headers=sent, allow_redirects=True, proxy=_proxy(url)
+                    method, url, headers=sent, allow_redirects=True
                 )
             except aiohttp.ClientConnectionError:
                 if len(self._addresses) == 1:
@@ -224,15 +223,14 @@ class Registry:
 
     async def _token(self, realm: URL, wanted: dict[str, str], login: Login | None) -> str:
         """Buy a token, with a login if there is one. Raises ImageError."""
-        proxy = _proxy(str(realm))
         if login and login.token:
             form = {**wanted, "grant_type": "refresh_token", "client_id": CLIENT}
             form["refresh_token"] = login.token
-            request = self._session.post(realm, data=form, proxy=proxy)
+            request = self._session.post(realm, data=form)
         else:
             headers = _basic(login) if login else {}
             query = realm.update_query(wanted)
-            request = self._session.get(query, headers=headers, proxy=proxy)
+            request = self._session.get(query, headers=headers)
         async with request as response:
             if response.status >= BAD_REQUEST:
                 raise await _refusal(response, self._image)
@@ -263,14 +261,6 @@ def _rest(done: int) -> dict[str, str]:
 def _basic(login: Login) -> dict[str, str]:
     packed = base64.b64encode(f"{login.user}:{login.password}".encode()).decode()
     return {"Authorization": f"Basic {packed}"}
-
-
-def _proxy(url: str) -> str | None:
-    """Return the proxy that the environment names for an address; none on this machine."""
-    target = URL(url)
-    if is_loopback(target.authority) or proxy_bypass(target.host or ""):
-        return None
-    return getproxies().get(target.scheme)
 
 
 async def _body(response: aiohttp.ClientResponse, what: str) -> bytes:

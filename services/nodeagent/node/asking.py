@@ -1,7 +1,6 @@
 """Asks the cluster for certificates: by gRPC, or by REST for those who have but a token."""
 
 import asyncio
-import ssl
 from typing import Final, Protocol
 
 import msgspec
@@ -10,6 +9,7 @@ import orjson
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.client.kubeconfig import TokenAccess
 from pybernetes.client.signing_requests import WAIT_S, answer
+from pybernetes.component.trust import client_context
 from pybernetes.machinery.errors import Unavailable, from_status
 from pybernetes.machinery.resource import Json
 
@@ -39,7 +39,7 @@ class ByToken:
         import aiohttp  # takes a while to load, and a node joins once
 
         headers = {"Authorization": f"Bearer {self._access.token}"}
-        context = ssl.create_default_context(cafile=self._access.ca)
+        context = client_context(ca_file=self._access.ca)
         name = tree["metadata"]["name"]
         query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
         try:

@@ -14,7 +14,7 @@ SERVING = health_pb2.HealthCheckResponse.SERVING
 async def check(action: GRPCAction, ip: str) -> str:
     """Return why the service is not healthy; nothing when it is."""
     target = f"{ip}:{action.port}"
-    async with dial(target, None) as channel:
+    async with dial(target, None, keepalive=False) as channel:
         stub: Any = health_pb2_grpc.HealthStub(channel)
         request = health_pb2.HealthCheckRequest(service=action.service or "")
         try:

@@ -51,6 +51,25 @@ def user_of(issuer: Issuer, claims: Json) -> JwtUser:
     return user
 
 
+def groups_source(issuer: Issuer, claims: Json) -> tuple[str, str] | None:
+    """Return the endpoint and access token of a distributed groups claim. Raises ValueError.
+
+    None if the token has the claim itself, or names no endpoint for it.
+    """
+    claim, names = issuer.groups.claim, claims.get("_claim_names")
+    if not claim or claim in claims or not isinstance(names, dict) or claim not in names:
+        return None
+    sources = claims.get("_claim_sources")
+    source = sources.get(str(names[claim])) if isinstance(sources, dict) else None
+    if not isinstance(source, dict):
+        raise ValueError(
+            f"oidc: the source {names[claim]} of _claim_names is not in _claim_sources"
+        )
+    if not source.get("endpoint"):  # an aggregated claim, which Kubernetes ignores too
+        return None
+    return str(source["endpoint"]), str(source.get("access_token") or "")
+
+
 def _username(issuer: Issuer, claims: Json) -> str:
     mapping, what = issuer.username, "username claim expression"
     if mapping.expression is not None:

@@ -1,0 +1,99 @@
+"""Which proxy an outbound request uses: Go's rules for HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
+
+Source: golang.org/x/net/http/httpproxy, which Kubernetes, containerd and Docker use.
+"""
+
+import os
+from collections.abc import Mapping
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from typing import TYPE_CHECKING, Final
+from urllib.parse import SplitResult, urlsplit
+
+if TYPE_CHECKING:
+    from aiohttp import ClientHandlerType, ClientRequest, ClientResponse
+
+DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+
+
+class ProxyError(OSError):
+    """The proxy setting is unusable, or the proxy refuses."""
+
+
+def proxy_for(
+    scheme: str, host: str, port: int, environment: Mapping[str, str] = os.environ
+) -> SplitResult | None:
+    """Return the proxy's URL for a destination, None to connect directly. Raises ProxyError."""
+    name = f"{scheme.upper()}_PROXY"
+    setting = _variable(environment, name)
+    host, address = host.lower(), _address(host)
+    if not setting or host == "localhost" or (address is not None and address.is_loopback):
+        return None
+    exceptions = _variable(environment, "NO_PROXY").lower().split(",")
+    if any(_matches(each.strip(), host, address, port) for each in exceptions):
+        return None
+    try:
+        url = urlsplit(setting if "://" in setting else f"http://{setting}")
+        is_valid = bool(url.hostname) and url.port != 0
+    except ValueError:
+        is_valid = False
+    if not is_valid:  # the value may hold a password
+        raise ProxyError(f"{name} is not a valid URL")
+    if url.scheme not in DEFAULT_PORTS:
+        raise ProxyError(f"{name}: only http and https proxies are supported, not {url.scheme}")
+    return url
+
+
+async def proxy_middleware(
+    request: "ClientRequest", handler: "ClientHandlerType"
+) -> "ClientResponse":
+    """Choose the proxy for each request of an aiohttp session, and again for each redirect."""
+    import aiohttp
+    from yarl import URL
+
+    url = request.url
+    try:
+        proxy = proxy_for(url.scheme, url.raw_host or "", url.port or 0)
+    except ProxyError as error:
+        raise aiohttp.ClientConnectionError(str(error)) from None
+    request.proxy = URL(proxy.geturl()) if proxy else None
+    try:
+        return await handler(request)
+    except aiohttp.ClientHttpProxyError as error:  # its own text has the proxy's password
+        raise aiohttp.ClientConnectionError(refusal(error.status)) from None
+
+
+def refusal(status: int) -> str:
+    """Return the error text for a proxy's response to CONNECT."""
+    return f"proxyconnect: the proxy responded with status {status}"
+
+
+def _variable(environment: Mapping[str, str], name: str) -> str:
+    return environment.get(name) or environment.get(name.lower(), "")
+
+
+def _address(text: str) -> IPv4Address | IPv6Address | None:
+    try:
+        found = ip_address(text)
+    except ValueError:
+        return None
+    return getattr(found, "ipv4_mapped", None) or found
+
+
+def _matches(entry: str, host: str, address: IPv4Address | IPv6Address | None, port: int) -> bool:
+    """Return whether one entry of NO_PROXY covers a destination."""
+    if entry == "*":
+        return True
+    if "/" in entry:
+        try:
+            return address is not None and address in ip_network(entry, strict=False)
+        except ValueError:
+            return False
+    if entry.count(":") == 1 or "]:" in entry:
+        entry, _, only_port = entry.rpartition(":")
+        if only_port and only_port != str(port):
+            return False
+    if address is not None:
+        return address == _address(entry.strip("[]"))
+    if entry.startswith((".", "*.")):  # subdomains only
+        return host.endswith(entry.removeprefix("*"))
+    return bool(entry) and (host == entry or host.endswith(f".{entry}"))

@@ -1,0 +1,22 @@
+"""TLS client contexts that accept the certificate chains that Go's crypto/x509 accepts.
+
+`ssl.create_default_context` does not: since Python 3.13 it refuses a CA without a key usage
+extension, and before 3.13 it refuses an intermediate CA or a leaf as the trust anchor.
+"""
+
+import ssl
+from pathlib import Path
+from typing import Final
+
+VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+
+
+def client_context(*, ca_file: str | Path | None = None, ca_pem: str = "") -> ssl.SSLContext:
+    """Return a context that trusts the given CAs, or else the system's. Raises OSError."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags = VERIFY_FLAGS
+    if ca_file or ca_pem:
+        context.load_verify_locations(cafile=ca_file or None, cadata=ca_pem or None)
+    else:
+        context.load_default_certs()
+    return context

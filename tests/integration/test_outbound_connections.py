@@ -1,0 +1,237 @@
+"""Clients of third parties' servers: proxies, certificate chains, keepalive pings."""
+
+import asyncio
+import base64
+import os
+import random
+import ssl
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, closing, nullcontext, suppress
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from pybernetes.cluster import pki
+from pybernetes.component import rpc_channel
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.remote import Remote, RemoteError
+from pybernetes.component.rpc_pair import Pair
+from pybernetes.component.tls import TlsFiles, client_ssl_context
+from pybernetes.component.trust import client_context
+from pybernetes.machinery.errors import Unavailable
+from pybernetes.services.apiserver.webhooks.client import Webhooks
+from pybernetes.services.nodeagent.core.images.references import parse
+from pybernetes.services.nodeagent.images.registry import registry_of
+from pybernetes.testing.http_server import Handler, HttpServer
+
+HOST = "outside.test"
+"""Only the proxy knows this name."""
+LOGIN = "Basic " + base64.b64encode(b"jo:p@ss").decode()
+HEADERS, SETTINGS, PING = 1, 4, 6
+PEM = serialization.Encoding.PEM
+
+
+class Answers(Handler):
+    def do_GET(self) -> None:
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.send_response(307 if self.path == "/moved" else 200)
+        self.send_header("Location", f"https://127.0.0.1:{self.owner.port}/")
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", "8")
+        self.end_headers()
+        self.wfile.write(b'{"a": 1}')
+
+    do_POST = do_GET
+
+
+@pytest.fixture(scope="module")
+def chain(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """root.crt signs intermediate.crt, which signs leaf.crt. No CA has a key usage extension."""
+    directory, now, signer = tmp_path_factory.mktemp("chain"), datetime.now(UTC), None
+    for name in ("root", "intermediate", "leaf"):
+        key = ec.generate_private_key(ec.SECP256R1())
+        subject = x509.Name.from_rfc4514_string(f"CN={name}")
+        issuer, signing_key = signer or (subject, key)
+        times = now - timedelta(days=1), now + timedelta(days=1)
+        builder = x509.CertificateBuilder(issuer, subject, key.public_key(), 1, *times)
+        names = [x509.DNSName(HOST), x509.IPAddress(ip_address("127.0.0.1"))]
+        builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
+        builder = builder.add_extension(x509.BasicConstraints(name != "leaf", None), critical=True)
+        made = builder.sign(signing_key, hashes.SHA256())
+        (directory / f"{name}.crt").write_bytes(made.public_bytes(PEM))
+        signer = subject, key
+    private = key.private_bytes(
+        PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    served = [(directory / f"{name}.crt").read_bytes() for name in ("leaf", "intermediate")]
+    (directory / "server.pem").write_bytes(b"".join([private, *served]))
+    return directory
+
+
+def server_context(chain: Path) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(chain / "server.pem")
+    return context
+
+
+@pytest.fixture(scope="module")
+def server(chain: Path) -> Iterator[HttpServer]:
+    with HttpServer(Answers, server_context(chain)) as running:
+        yield running
+
+
+@pytest.fixture(params=["http", "https"])
+async def tunnels(
+    request: pytest.FixtureRequest, server: HttpServer, chain: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[list[str]]:
+    """Set HTTPS_PROXY to a proxy that leads to `server`; yield the targets of its tunnels."""
+    targets: list[str] = []
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            with suppress(OSError):
+                while data := await reader.read(1 << 16):
+                    writer.write(data)
+        finally:
+            writer.transport.abort()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        head = (await reader.readuntil(b"\r\n\r\n")).decode()
+        if f"Proxy-Authorization: {LOGIN}\r\n" not in head:
+            writer.write(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n")
+            await copy(reader, writer)
+            return
+        targets.append(head.split()[1])
+        theirs, to_them = await asyncio.open_connection("127.0.0.1", server.port)
+        writer.write(b"HTTP/1.1 200 Connection established\r\n\r\n")
+        await asyncio.gather(copy(reader, to_them), copy(theirs, writer))
+
+    tls = server_context(chain) if request.param == "https" else None
+    tasks: list[asyncio.Task[None]] = []
+    proxy = await asyncio.start_server(
+        lambda *streams: tasks.append(asyncio.create_task(serve(*streams))), "127.0.0.1", 0, ssl=tls
+    )
+    scheme, port = "https://" if tls else "", proxy.sockets[0].getsockname()[1]
+    monkeypatch.setenv("HTTPS_PROXY", f"{scheme}jo:p%40ss@127.0.0.1:{port}")
+    monkeypatch.setenv("NO_PROXY", "10.0.0.0/8")
+    monkeypatch.setenv("SSL_CERT_FILE", str(chain / "root.crt"))
+    async with proxy:
+        yield targets
+        await asyncio.gather(*tasks)
+
+
+async def ask_remote() -> object:
+    remote = Remote(None, 30)
+    try:
+        return await remote.get(f"https://{HOST}/moved")  # to loopback, which needs no proxy
+    finally:
+        await remote.close()
+
+
+async def ask_webhook() -> object:
+    webhooks = Webhooks(None, None, SystemClock(), random.Random(0))
+    try:
+        return await webhooks.call({"url": f"https://{HOST}/"}, {}, 30)
+    finally:
+        await webhooks.close()
+
+
+async def ask_registry() -> object:
+    async with registry_of(parse(f"{HOST}/app:1"), None, HOST, is_insecure=False) as registry:
+        return (await registry.manifest("1"))[0]
+
+
+@pytest.mark.parametrize("ask", [ask_remote, ask_webhook, ask_registry])
+async def test_requests_go_through_the_proxy(tunnels: list[str], ask) -> None:
+    assert await ask() == {"a": 1}
+    assert tunnels == [f"{HOST}:443"]
+
+
+@pytest.mark.parametrize("ask", [ask_remote, ask_webhook])
+async def test_a_refusal_of_the_proxy_is_reported_without_the_password(
+    tunnels: list[str], ask, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HTTPS_PROXY", os.environ["HTTPS_PROXY"].replace("p%40ss", "wrong"))
+    with pytest.raises(
+        (RemoteError, Unavailable), match="proxy responded with status 407"
+    ) as error:
+        await ask()
+    assert "wrong" not in str(error.value)
+    assert tunnels == []
+
+
+@pytest.mark.parametrize("anchor", ["root", "intermediate", "leaf", "another"])
+@pytest.mark.parametrize("has_certificate", [False, True])
+async def test_any_certificate_of_the_chain_may_be_the_trust_anchor(
+    server: HttpServer, chain: Path, anchor: str, has_certificate: bool, tmp_path: Path
+) -> None:
+    own = pki.issue(pki.make_ca(tmp_path), "client", [], [], tmp_path)
+    ca = own.ca if anchor == "another" else chain / f"{anchor}.crt"
+    files = TlsFiles(ca, own.cert, own.key)
+    remote = Remote(
+        client_ssl_context(files) if has_certificate else client_context(ca_file=ca), 30
+    )
+    refused = pytest.raises(RemoteError, match="CERTIFICATE_VERIFY_FAILED")
+    with refused if anchor == "another" else nullcontext():
+        try:
+            assert await remote.get(f"https://127.0.0.1:{server.port}/") == {"a": 1}
+        finally:
+            await remote.close()
+
+
+@pytest.mark.parametrize("pair", Pair)
+async def test_only_our_own_servers_get_keepalive_pings(
+    pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    limits = replace(rpc_channel.CLIENT_LIMITS, keepalive_s=0.1, keepalive_timeout_s=0.1)
+    monkeypatch.setattr(rpc_channel, "CLIENT_LIMITS", replace(limits, handshake_timeout_s=0.5))
+    frames: asyncio.Queue[tuple[str, int]] = asyncio.Queue()
+    tasks: list[asyncio.Task[None]] = []
+
+    async def serve(name: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Speak just enough HTTP/2 to get a call, and never respond to it."""
+        with closing(writer), suppress(asyncio.IncompleteReadError, OSError):
+            await reader.readexactly(len(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"))
+            writer.write(
+                bytes([0, 0, 0, SETTINGS, 0, 0, 0, 0, 0, 0, 0, 0, SETTINGS, 1, 0, 0, 0, 0])
+            )
+            while head := await reader.readexactly(9):
+                await reader.readexactly(int.from_bytes(head[:3]))
+                frames.put_nowait((name, head[3]))
+
+    async def call(name: str, **options: bool) -> None:
+        def accept(*streams) -> None:
+            tasks.append(asyncio.create_task(serve(name, *streams)))
+
+        if name == "plugin":
+            listener, target = (
+                await asyncio.start_unix_server(accept, tmp_path / "s"),
+                f"unix:{tmp_path}/s",
+            )
+        else:
+            listener = await asyncio.start_server(accept, "127.0.0.1", 0)
+            target = f"127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+        stack.callback(listener.close)
+        channel = await stack.enter_async_context(
+            rpc_channel.dial(target, None, pair=pair, **options)
+        )
+        stack.callback(channel.unary_unary("/t.T/Slow")(b"", wait_for_ready=True).cancel)
+        while (name, HEADERS) not in seen:
+            seen.add(await frames.get())
+
+    seen: set[tuple[str, int]] = set()
+    async with AsyncExitStack() as stack:
+        await call("plugin")
+        await call("probed", keepalive=False)
+        for name in ("ours", "ours again"):  # the others have been silent for longer than these
+            await call(name)
+            while (name, PING) not in seen:
+                seen.add(await frames.get())
+    await asyncio.gather(*tasks)
+    assert {name for name, kind in seen if kind == PING} == {"ours", "ours again"}

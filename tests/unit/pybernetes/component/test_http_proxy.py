@@ -1,0 +1,48 @@
+import pytest
+
+from pybernetes.component.http_proxy import ProxyError, proxy_for
+
+
+@pytest.mark.parametrize(
+    ("environment", "expected"),
+    [
+        ({}, None),
+        ({"HTTPS_PROXY": "proxy:3128"}, "http://proxy:3128"),
+        ({"https_proxy": "https://jo:pw@proxy"}, "https://jo:pw@proxy"),
+        ({"HTTPS_PROXY": "upper", "https_proxy": "lower"}, "http://upper"),
+        ({"HTTPS_PROXY": "", "https_proxy": "lower"}, "http://lower"),
+        ({"HTTP_PROXY": "proxy", "ALL_PROXY": "proxy"}, None),
+        ({"HTTPS_PROXY": "proxy", "no_proxy": "example.com"}, None),
+    ],
+)
+def test_the_proxy_comes_from_the_variable_of_the_scheme(environment, expected) -> None:
+    found = proxy_for("https", "example.com", 443, environment)
+    assert (found and found.geturl()) == expected
+
+
+@pytest.mark.parametrize(
+    ("no_proxy", "direct", "proxied"),
+    [
+        ("", "localhost LOCALHOST 127.0.0.2 ::1 ::ffff:127.0.0.1", "a.test 10.0.0.1"),
+        ("b.test, *", "a.test 10.0.0.1", ""),
+        ("A.test", "a.test x.A.test", "xa.test test"),
+        (".a.test", "x.a.test", "a.test"),
+        ("*.a.test", "x.a.test", "a.test"),
+        ("a.test:443,b.test:5000", "a.test x.a.test", "b.test"),
+        ("10.1.2.3/8,fd00::/8", "10.9.9.9 fd00::1", "11.0.0.1 fe00::1 10.test"),
+        ("10.0.0.1,10.0.0.2:443,10.0.0.3:80", "10.0.0.1 10.0.0.2", "10.0.0.3 110.0.0.1"),
+        ("fd00:0::1,[fd00::2]:443,[fd00::3]:80", "fd00::1 fd00::2", "fd00::3"),
+        (",:443,0.1,no/network", "", "a.test a.test. 10.0.0.1"),
+    ],
+)
+def test_no_proxy_is_read_as_go_reads_it(no_proxy: str, direct: str, proxied: str) -> None:
+    environment = {"HTTPS_PROXY": "proxy", "NO_PROXY": no_proxy}
+    hosts = [*direct.split(), *proxied.split()]
+    assert [h for h in hosts if proxy_for("https", h, 443, environment)] == proxied.split()
+
+
+@pytest.mark.parametrize("value", ["socks5://jo:secret@proxy", "jo:secret@proxy:x", "http://", "["])
+def test_an_unusable_setting_is_named_without_its_password(value: str) -> None:
+    with pytest.raises(ProxyError, match="^HTTPS_PROXY") as refused:
+        proxy_for("https", "a.test", 443, {"HTTPS_PROXY": value})
+    assert "secret" not in str(refused.value)
