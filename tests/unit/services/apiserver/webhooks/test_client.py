@@ -14,11 +14,10 @@ import pytest
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.errors import ApiError, Forbidden, Internal, Unavailable
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.services.apiserver.core.watching.entry import Entry
 from pybernetes.services.apiserver.core.watching.watch_cache import WatchCache
 from pybernetes.services.apiserver.nodes.agents import Nodes
 from pybernetes.services.apiserver.storage import paths
-from pybernetes.services.apiserver.storage.cache import entry_of
-from pybernetes.services.apiserver.storage.etcd import KeyValue
 from pybernetes.services.apiserver.webhooks.calls import SERVICES
 from pybernetes.services.apiserver.webhooks.client import Webhooks
 from pybernetes.testing.ports import free_port
@@ -42,8 +41,8 @@ def webhooks(*services: Json) -> Webhooks:
     for revision, service in enumerate(services, 1):
         metadata = service["metadata"]
         key = paths.key(SERVICES, metadata["namespace"], metadata["name"])
-        item = KeyValue(key, orjson.dumps(service), revision)
-        cache.apply(key, entry_of(item, SERVICES, lambda tree: {}), revision)
+        entry = Entry(key, metadata["namespace"], orjson.dumps(service), revision, lambda tree: {})
+        cache.apply(key, entry, revision)
     empty = WatchCache()
     of: Callable[[Resource], WatchCache] = {SERVICES: cache}.get  # type: ignore[assignment]
     return Webhooks(
