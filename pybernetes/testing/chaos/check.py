@@ -180,7 +180,7 @@ def is_settled(obj: Json) -> bool:
 
 
 def _has_failed_pods(obj: Json) -> bool:
-    return obj["kind"] == "Job" and obj.get("status", {}).get("failed", 0) > 0
+    return obj["kind"] == "Job" and bool(obj.get("status", {}).get("failed"))
 
 
 def _of(state: State, kind: str) -> Iterator[Json]:
