@@ -32,7 +32,7 @@ LOOK_S: Final = 2.0
 """Between two looks at the node, each of which takes half a millisecond. The kubelet's cost more,
 and come every 10 s: programs fill memory faster than that."""
 STUCK_S: Final = 10.0
-"""The same while it is short of something, and nothing can be done about it."""
+"""Between two attempts to reclaim a resource when no pod is left to evict."""
 FILES_S: Final = 10.0
 """Between two looks at what pods with limited storage keep on disk."""
 ENDING_S: Final = 30.0
@@ -66,6 +66,7 @@ class Evictions:
         self._allocatable = amounts(room_of(measure(config.data_dir), settings).allocatable)
         self._pressure = Pressure()
         self._files_at_s = 0.0
+        self._reclaim_at_s = 0.0
         self.on_change: Callable[[], None] = lambda: None
         """Called when the node's conditions have turned."""
 
@@ -96,7 +97,7 @@ class Evictions:
             if going:
                 await self._until_ended(going)
             else:
-                await asyncio.sleep(STUCK_S if self._pressure.due else LOOK_S)
+                await asyncio.sleep(LOOK_S)
 
     async def _relieve(self) -> Sequence[PodWorker]:
         """Do once what is to be done; return the workers of pods that have to go."""
@@ -142,7 +143,7 @@ class Evictions:
     ) -> Sequence[Eviction]:
         """Return the pod that has to go because the node is short of something, if any."""
         due = self._pressure.due
-        if not due:
+        if not due or self._clock.monotonic_s() < self._reclaim_at_s:
             return ()
         resource = eviction.RESOURCES.get(due[0].signal, eviction.STORAGE)
         text = f"Attempting to reclaim {resource}"
@@ -159,6 +160,7 @@ class Evictions:
         found = eviction.for_pressure(due, left, pods, stats, grace_s, own_image_disk=own_disk)
         if found is None:
             log.warning("no pod can go", resource=resource)
+            self._reclaim_at_s = self._clock.monotonic_s() + STUCK_S
             return ()
         return (found,)
 
