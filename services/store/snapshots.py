@@ -5,6 +5,7 @@ the log forget what it says. Nothing is forked, copied or stopped meanwhile.
 """
 
 import asyncio
+from collections.abc import Callable
 from pathlib import Path
 
 from pybernetes.component.logs import get_logger
@@ -72,8 +73,13 @@ class SnapshotFiles:
         """Return where a snapshot that a leader sends is collected."""
         return self.directory / "incoming.new"
 
-    async def write(self, state: State, index: int, term: int) -> None:
-        """Write the state as it is now, while it goes on to change; durable on return."""
+    async def write(
+        self, state: State, index: int, term: int, is_urgent: Callable[[], bool] = lambda: False
+    ) -> None:
+        """Write the state as it is now, while it goes on to change; durable on return.
+
+        There are no pauses while `is_urgent`.
+        """
         path = self.directory / f"{index}.new"
         pieces = snapshot.encode(state, index, term)
         first = next(pieces)  # now: before anything else happens
@@ -92,7 +98,7 @@ class SnapshotFiles:
                     await disk.run(_write, path, file, b"".join(buffer), is_sync)
                     buffer, size = [], 0
                     unsynced = 0 if is_sync else unsynced
-                await asyncio.sleep((loop.time() - began_s) * IDLE_SHARE)
+                await asyncio.sleep(0 if is_urgent() else (loop.time() - began_s) * IDLE_SHARE)
                 began_s = loop.time()
             await disk.run(_write, path, file, b"".join(buffer), True)
         finally:

@@ -67,6 +67,7 @@ class Transfers:
         self._postponed_until_s = float("-inf")
         self._sent_s: dict[str, float] = {}
         self._applied_bytes = 0  # since the last snapshot
+        self._replayed_index = journal.last_index  # a snapshot of less would be outdated at once
         self._incoming: _Incoming | None = None
         self._arrived: tuple[str, Path] | None = None
         self._asked: list[asyncio.Future[SnapshotFile]] = []
@@ -154,11 +155,14 @@ class Transfers:
         return await taken
 
     def _is_long(self) -> bool:
+        if self._engine.applied_index < self._replayed_index:
+            return False
         newest = self._files.newest
         since = self._engine.applied_index - (newest.index if newest else 0)
-        limits = self._limits
-        enough = max(limits.snapshot_bytes, self._newest_bytes * limits.snapshot_share)
-        return since >= limits.snapshot_entries or self._applied_bytes >= enough
+        return since >= self._limits.snapshot_entries or self._applied_bytes >= self._enough_bytes()
+
+    def _enough_bytes(self) -> float:
+        return max(self._limits.snapshot_bytes, self._newest_bytes * self._limits.snapshot_share)
 
     def _measure(self) -> None:
         newest = self._files.newest
@@ -196,8 +200,11 @@ class Transfers:
             covered_bytes = self._applied_bytes
             term = self._journal.term_at(index)
             assert term is not None
+            urgent_bytes = covered_bytes + self._enough_bytes()  # the log outgrows the snapshots
             try:
-                await self._files.write(self._machine.state, index, term)
+                await self._files.write(
+                    self._machine.state, index, term, lambda: self._applied_bytes >= urgent_bytes
+                )
             except DiskFailed as error:
                 if not error.is_full:
                     raise

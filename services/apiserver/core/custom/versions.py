@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 ANSWERS_MAX: Final = 500
 """Of a webhook, that are kept for who asked: more than there are writes at a time."""
+ANSWERS_BYTES_MAX: Final = 64 << 20
 
 _ANYTHING: Final[Json] = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 _SORTED: Final = orjson.OPT_SORT_KEYS
@@ -83,6 +84,7 @@ class Versions:
         }
         self._handlings: dict[str, Structural] = {}
         self._answers: OrderedDict[tuple[str, bytes], bytes] = OrderedDict()
+        self._answers_bytes = 0
 
     @property
     def asks_webhook(self) -> bool:
@@ -136,9 +138,16 @@ class Versions:
 
     def learn(self, obj: Json, wanted: str, answer: Json) -> None:
         """Take what a webhook made of an object."""
-        self._answers[wanted, orjson.dumps(obj, option=_SORTED)] = orjson.dumps(answer)
-        if len(self._answers) > ANSWERS_MAX:
-            self._answers.popitem(last=False)
+        answers, asked = self._answers, orjson.dumps(obj, option=_SORTED)
+        if (known := answers.pop((wanted, asked), None)) is not None:
+            self._answers_bytes -= len(asked) + len(known)
+        answers[wanted, asked] = made = orjson.dumps(answer)
+        self._answers_bytes += len(asked) + len(made)
+        while len(answers) > ANSWERS_MAX or (
+            len(answers) > 1 and self._answers_bytes > ANSWERS_BYTES_MAX
+        ):
+            (_, asked), made = answers.popitem(last=False)
+            self._answers_bytes -= len(asked) + len(made)
 
 
 def _copy(raw: bytes) -> Json:

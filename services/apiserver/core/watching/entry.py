@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from sys import intern
 from typing import Final, Protocol
 
+import msgspec
 import orjson
 
 from pybernetes.machinery.resource import Json
@@ -18,6 +19,18 @@ _VERSION: Final = b'"resourceVersion":"'
 
 FieldsOf = Callable[[Json], Mapping[str, str]]
 """From an object to the values of what field selectors can name."""
+
+
+class _Labels(msgspec.Struct, gc=False):
+    labels: dict[str, str] | None = None
+
+
+class _Labelled(msgspec.Struct, gc=False):
+    metadata: _Labels
+
+
+_LABELLED: Final = msgspec.json.Decoder(_Labelled)
+"""Skips the rest of an object, which is several times faster than parsing it."""
 
 
 class Encoding(Protocol):
@@ -67,16 +80,16 @@ class Entry:
     def labels(self) -> Mapping[str, str]:
         """Its labels."""
         if self._labels is None:
-            self._read()
-            assert self._labels is not None
+            labels = _LABELLED.decode(self.raw).metadata.labels or {}
+            self._labels = {intern(name): intern(value) for name, value in labels.items()}
         return self._labels
 
     @property
     def fields(self) -> Mapping[str, str]:
         """What field selectors can name, but for what is empty."""
         if self._fields is None:
-            self._read()
-            assert self._fields is not None
+            fields = self._fields_of(orjson.loads(self.raw))
+            self._fields = {name: intern(value) for name, value in fields.items() if value}
         return self._fields
 
     def tree(self) -> Json:
@@ -98,12 +111,6 @@ class Entry:
         """Return the same object as seen at a later revision."""
         raw = with_version(without_version(self.raw), revision)
         return Entry(self.key, self.namespace, raw, revision, self._fields_of)
-
-    def _read(self) -> None:
-        tree: Json = orjson.loads(self.raw)
-        labels, fields = tree["metadata"].get("labels") or {}, self._fields_of(tree)
-        self._labels = {name: intern(value) for name, value in labels.items()}
-        self._fields = {name: intern(value) for name, value in fields.items() if value}
 
 
 def value_of(tree: Json) -> bytes:

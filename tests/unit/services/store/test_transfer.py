@@ -38,6 +38,8 @@ class FakeEngine:
 class FakeJournal:
     """What snapshots ask of a log."""
 
+    last_index = 0
+
     def __init__(self) -> None:
         self.forgotten: list[int] = []
 

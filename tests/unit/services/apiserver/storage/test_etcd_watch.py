@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import aclosing
 from typing import Any
 
 import grpc
@@ -56,6 +57,36 @@ async def test_a_watch_that_is_abandoned_is_a_failure_of_the_store_and_not_ours(
     finally:
         await etcd.close()
         await server.stop(None)
+
+
+class FragmentingStore(SilentStore):
+    """Sends revision 6, which changes three keys, in three fragments."""
+
+    async def Watch(
+        self, requests: AsyncIterator[pb.WatchRequest], context: Context
+    ) -> AsyncIterator[pb.WatchResponse]:
+        async for request in requests:
+            assert request.create_request.fragment
+            for revisions, is_last in (((5, 6), False), ((6,), False), ((6, 7), True)):
+                events = [{"kv": {"key": b"/registry/a", "mod_revision": it}} for it in revisions]
+                yield pb.WatchResponse(header={"revision": 9}, events=events, fragment=not is_last)
+
+
+async def test_a_revision_that_spans_fragments_is_delivered_whole() -> None:
+    store, server = FragmentingStore(), grpc.aio.server()
+    pb_grpc.add_WatchServicer_to_server(store, server)
+    pb_grpc.add_MaintenanceServicer_to_server(store, server)
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    etcd = Etcd([f"127.0.0.1:{port}"], None)
+    try:
+        async with aclosing(EtcdWatch(etcd, "/registry/", 1).batches()) as batches:
+            found = [await anext(batches), await anext(batches)]
+    finally:
+        await etcd.close()
+        await server.stop(None)
+    revisions = [([change.revision for change in it.changes], it.revision) for it in found]
+    assert revisions == [([5], 5), ([6, 6, 6, 7], 7)]
 
 
 @pytest.mark.parametrize(
