@@ -47,6 +47,10 @@ WATCH_GRACE_S = 30
 LIST_PAGE = 5_000
 """Objects asked for at once. The server ends a page early if it gets too large for a message."""
 
+LISTS_MAX = 8
+"""Pages requested at the same time. More would delay other calls, and a server closes a connection
+on which too much is queued."""
+
 _UNCOUNTED = frozenset({"leases", "subjectaccessreviews", "tokenreviews"})
 """Resources that are written for ever, whatever happens, and questions of which nothing stays."""
 
@@ -90,6 +94,10 @@ def api_error(error: grpc.aio.AioRpcError) -> errors.ApiError:
     if error.code() == grpc.StatusCode.RESOURCE_EXHAUSTED and "larger than max" in text:
         return errors.RequestEntityTooLarge(text)
     return _BY_CODE.get(error.code(), errors.Internal)(text)
+
+
+def _payload(metadata_only: bool) -> "pb.Payload.ValueType":
+    return pb.PAYLOAD_METADATA if metadata_only else pb.PAYLOAD_JSON
 
 
 def ref(
@@ -139,6 +147,7 @@ class Calls:
         self._timeout_s = timeout_s
         self._rng = rng
         self._metadata: Metadata = ()
+        self._listing = asyncio.Semaphore(LISTS_MAX)
         self.requests = Requests()
 
     def acting_as(self, user: str) -> "Calls":
@@ -161,14 +170,22 @@ class Calls:
         return RawList(items, page.resource_version)
 
     async def pages(
-        self, of: pb.ResourceRef, selection: pb.Selection, limit: int
+        self,
+        of: pb.ResourceRef,
+        selection: pb.Selection,
+        limit: int,
+        *,
+        metadata_only: bool = False,
     ) -> AsyncGenerator[RawList, None]:
         """Yield the objects selected, at most `limit` at once, all of one revision."""
         token = ""
         while True:
-            request = pb.ListRequest(ref=of, selection=selection, limit=limit)
+            request = pb.ListRequest(
+                ref=of, selection=selection, limit=limit, payload=_payload(metadata_only)
+            )
             setattr(request, "continue", token)
-            reply = await self._read(partial(self._call, self._stub.List, request))
+            async with self._listing:
+                reply = await self._read(partial(self._call, self._stub.List, request))
             yield RawList(list(reply.items), reply.resource_version)
             token = getattr(reply, "continue")
             if not token:
@@ -181,6 +198,7 @@ class Calls:
         *,
         resource_version: str,
         bookmarks: bool,
+        metadata_only: bool = False,
     ) -> AsyncGenerator[RawEvent, None]:
         """Yield changes after `resource_version` until the server ends the stream."""
         length_s = self._rng.randint(WATCH_MIN_S, WATCH_MAX_S)
@@ -190,6 +208,7 @@ class Calls:
             resource_version=resource_version,
             allow_bookmarks=bookmarks,
             timeout_seconds=length_s,
+            payload=_payload(metadata_only),
         )
         call = self._stub.Watch(
             request,

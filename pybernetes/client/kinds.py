@@ -58,6 +58,11 @@ class Kind(Protocol):
 T = TypeVar("T", bound=Kind)
 
 
+def is_metadata_only(kind: type[Kind]) -> bool:
+    """Return whether a type declares `metadata_only = True`: the server then sends nothing else."""
+    return bool(getattr(kind, "metadata_only", False))
+
+
 def key_of(obj: Kind) -> Key:
     """Return (namespace, name)."""
     return (obj.metadata.namespace, obj.metadata.name)

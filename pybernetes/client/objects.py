@@ -20,7 +20,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb
 
 from .calls import LIST_PAGE, ref
-from .kinds import Kind, T
+from .kinds import Kind, T, is_metadata_only
 from .raw import TIMEOUT_S as TIMEOUT_S
 from .raw import JsonEvent as JsonEvent
 from .raw import JsonPatch as JsonPatch
@@ -67,7 +67,12 @@ class ObjectsClient(RawObjects):
         selection = selection_of(label_selector, field_selector)
         decode = decode or self._decoder(kind).decode
         items: list[T] = []
-        pages = self._calls.pages(ref(kind.resource, namespace), selection, LIST_PAGE)
+        pages = self._calls.pages(
+            ref(kind.resource, namespace),
+            selection,
+            LIST_PAGE,
+            metadata_only=is_metadata_only(kind),
+        )
         async with aclosing(pages):
             async for page in pages:
                 items.extend(map(decode, page.items))
@@ -115,6 +120,7 @@ class ObjectsClient(RawObjects):
             selection_of(label_selector, field_selector),
             resource_version=resource_version,
             bookmarks=bookmarks,
+            metadata_only=is_metadata_only(kind),
         )
         decode = decode or self._decoder(kind).decode
         async with aclosing(events):

@@ -125,7 +125,7 @@ def _view(resource: Resource) -> type[Metadata]:
         f"{resource.kind}Metadata",
         (Metadata,),
         {"frozen": True},
-        lambda body: body.update(resource=resource),
+        lambda body: body.update(resource=resource, metadata_only=True),
     )
     return cast("type[Metadata]", made)
 

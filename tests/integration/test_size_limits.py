@@ -27,6 +27,11 @@ PATH = "/api/v1/namespaces/default/secrets"
 SECRETS = pb.ResourceRef(version="v1", resource="secrets", namespace="default")
 
 
+class SecretMetadata:
+    resource = Secret.resource
+    metadata_only = True
+
+
 def secret(name: str, size: int) -> dict[str, object]:
     data = {"a": base64.b64encode(bytes(size)).decode()}
     return {"kind": "Secret", "apiVersion": "v1", "metadata": {"name": name}, "data": data}
@@ -71,10 +76,13 @@ async def test_more_large_objects_than_fit_into_a_message(server: ApiServerProce
             ref=SECRETS, limit=COUNT, resource_version=str(revision), resource_version_match="Exact"
         )
         page = await ObjectsStub(channel).List(exact)
-        assert (len(page.items), page.remaining_item_count) == (12, COUNT - 12)
+        assert (len(page.items), page.remaining_item_count) == (3, COUNT - 3)
         client = ObjectsClient(channel, field_manager="test", timeout_s=60)
         listed = await client.list(Secret, "default")
         assert [each.metadata.name for each in listed.items] == [f"s{n:02}" for n in range(COUNT)]
+        sizes = []
+        await client.list(SecretMetadata, "default", decode=lambda raw: sizes.append(len(raw)))
+        assert (len(sizes), max(sizes) < 1_000) == (COUNT, True)
         await client.delete_collection(Secret, "default")
         assert not (await client.list(Secret, "default")).items
 

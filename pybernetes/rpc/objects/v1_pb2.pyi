@@ -32,6 +32,8 @@ class _PayloadEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Payload.Value
     PAYLOAD_JSON: _Payload.ValueType  # 0
     PAYLOAD_PROTOBUF: _Payload.ValueType  # 1
     """`k8s\\0` and a runtime.Unknown, each object on its own"""
+    PAYLOAD_METADATA: _Payload.ValueType  # 2
+    """JSON; objects that are read have only kind, apiVersion and metadata"""
 
 class Payload(_Payload, metaclass=_PayloadEnumTypeWrapper):
     """How the objects of a call are encoded, those of its request and those of its replies."""
@@ -39,6 +41,8 @@ class Payload(_Payload, metaclass=_PayloadEnumTypeWrapper):
 PAYLOAD_JSON: Payload.ValueType  # 0
 PAYLOAD_PROTOBUF: Payload.ValueType  # 1
 """`k8s\\0` and a runtime.Unknown, each object on its own"""
+PAYLOAD_METADATA: Payload.ValueType  # 2
+"""JSON; objects that are read have only kind, apiVersion and metadata"""
 Global___Payload: _TypeAlias = Payload  # noqa: Y015
 
 class _PatchType:

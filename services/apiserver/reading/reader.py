@@ -26,8 +26,8 @@ from ..storage.etcd import CompactedError, Etcd, KeyValue, prefix_end
 from .converted_fields import split
 from .paging import NEWEST, Page, Snapshots, Token, expired, page
 
-PAGE_SHARE = 4
-"""A page fills this part of a message at most: conversion and defaults make objects larger."""
+PAGE_SHARE = 16
+"""A page fills this part of a message at most: encoding it delays all other requests."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,8 +1,9 @@
-"""How objects travel over gRPC: as JSON, or in Kubernetes' protobuf."""
+"""How objects travel over gRPC: as JSON, in Kubernetes' protobuf, or their metadata alone."""
 
 from collections.abc import Mapping
 from typing import Final, Protocol
 
+import msgspec
 import orjson
 
 from pybernetes.machinery.errors import BadRequest
@@ -47,6 +48,22 @@ class _Json:
         return raw_of(told, served)
 
 
+class _Head(msgspec.Struct, rename="camel", gc=False):
+    kind: str
+    api_version: str
+    metadata: msgspec.Raw
+
+
+class _Metadata(_Json):
+    _decoder = msgspec.json.Decoder(_Head)
+
+    def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
+        return msgspec.json.encode(self._decoder.decode(super().of_entry(entry, served)))
+
+    def of_told(self, told: Told, served: ResourceType) -> bytes:
+        return msgspec.json.encode(self._decoder.decode(super().of_told(told, served)))
+
+
 class _Protobuf:
     media_type = protobuf.MEDIA_TYPE
 
@@ -67,6 +84,7 @@ class _Protobuf:
 _PAYLOADS: Final[Mapping[int, Payload]] = {
     pb.PAYLOAD_JSON: _Json(),
     pb.PAYLOAD_PROTOBUF: _Protobuf(),
+    pb.PAYLOAD_METADATA: _Metadata(),
 }
 
 
@@ -74,5 +92,5 @@ def payload_of(wanted: int) -> Payload:
     """Return the payload that a request asks for. Raises BadRequest."""
     found = _PAYLOADS.get(wanted)
     if found is None:
-        raise BadRequest(f"payload: Unsupported value: {wanted}: supported values: 0, 1")
+        raise BadRequest(f"payload: Unsupported value: {wanted}: supported values: 0, 1, 2")
     return found

@@ -25,6 +25,8 @@ ALL_FROM = b"\0"
 _HISTORY_SLACK = 4_096
 """Swept entries at the front of the history log that are worth keeping for a cheap pop."""
 
+_SWEPT = key_value(b"", b"", 0, 0, 0)
+
 
 class Mvcc:
     """Keys, their versions, and the history of the whole."""
@@ -192,6 +194,7 @@ class Mvcc:
         at, stop = self._swept, min(self._swept + limit, len(history))
         while at < stop and history[at].mod_revision < border:
             self._settle(history[at])
+            history[at] = _SWEPT  # frees the value now; the slot goes later
             at += 1
         self._swept = at
         if at > _HISTORY_SLACK and at * 2 > len(history):

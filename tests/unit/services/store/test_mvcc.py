@@ -1,3 +1,5 @@
+import tracemalloc
+
 import pytest
 
 from pybernetes.services.store.core.errors import Compacted, FutureRevision
@@ -154,3 +156,18 @@ def test_the_swept_front_of_the_history_is_given_back() -> None:
     swept(mvcc, 10_000)
     assert len(mvcc._history) < 2 * _HISTORY_SLACK
     assert mvcc.at(b"a", 10_000) == key_value(b"a", b"v", 2, 10_000, 9_999)
+
+
+def test_compaction_frees_the_memory_of_a_few_large_values() -> None:
+    mvcc = Mvcc()
+    tracemalloc.start()
+    try:
+        for _ in range(20):
+            mvcc.begin()
+            mvcc.put(b"key", bytes(1 << 20))
+        mvcc.compact(mvcc.revision)
+        mvcc.sweep(100)
+        held, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert held < 3 << 20
