@@ -11,6 +11,7 @@ import re
 import shutil
 import stat
 import sys
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
@@ -41,6 +42,7 @@ SCRIPTS: Final = (".py", ".pyz", ".sh", ".js", ".rb", ".pl", ".jar")
 PATH_IN_TEXT: Final = re.compile(r"(?<![\w./])/[\w.@+~/-]{2,4095}")
 NAMED_MAX: Final = 256
 """Paths of one container that are looked up."""
+AGENT_ROOTS_S: Final = 5.0
 
 
 def host_view(node: Config, config: ContainerConfig, mode: str, path: str) -> dict[str, object]:
@@ -50,7 +52,7 @@ def host_view(node: Config, config: ContainerConfig, mode: str, path: str) -> di
         return {"masked": [] if is_privileged else _outermost(_masked(node))}
     hidden = [*TEMPORARY, RUN, *(() if is_privileged else (HOMES, ROOT_HOME, *_own_homes()))]
     masked = [node.data_dir.resolve()] if is_privileged else _masked(node)
-    roots = {root for each in _agent_paths() for root in _roots(each, hidden, is_trusted=True)}
+    roots = set(_agent_roots(tuple(hidden), time.monotonic() // AGENT_ROOTS_S))
     for each in _named_paths(config, path):
         roots.update(_roots(each, hidden, is_trusted=False))
     if mode == "root" and not is_privileged:
@@ -80,6 +82,13 @@ def _own_homes() -> frozenset[Path]:
 def _homes(own: str, sudo_user: str) -> frozenset[Path]:
     homes = (own, os.path.expanduser(f"~{sudo_user}"))
     return frozenset(Path(each).resolve() for each in homes if os.path.isdir(each)) - {Path("/")}
+
+
+@lru_cache(maxsize=2)
+def _agent_roots(hidden: tuple[Path, ...], _period: float) -> frozenset[Path]:
+    """Return what every container gets; a burst of starts shares one lookup."""
+    paths = _agent_paths()
+    return frozenset(root for each in paths for root in _roots(each, hidden, is_trusted=True))
 
 
 def _agent_paths() -> Iterator[Path]:
