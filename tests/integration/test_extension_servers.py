@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import os
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -204,7 +205,9 @@ async def _delete_some_notes(cluster: Cluster, group: str) -> None:
         await ObjectsStub(channel).DeleteCollection(request)
 
 
-def test_a_program_answers_for_its_group_and_knows_who_asks(cluster: Cluster) -> None:
+def test_a_program_answers_for_its_group_and_knows_who_asks(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     assert cluster.spec is not None
     group = "external.metrics.k8s.io"
     external = {"metric": {"name": "jobs"}, "target": {"type": "AverageValue", "averageValue": 10}}
@@ -219,7 +222,9 @@ def test_a_program_answers_for_its_group_and_knows_who_asks(cluster: Cluster) ->
         },
     }
     with cluster.namespace() as pyb:
-        program = SERVER.replace("PKI", str(cluster.spec.pki))
+        for name in ("proxy.crt", "proxy.key", "ca.crt"):  # pods cannot read the cluster's files
+            shutil.copy(cluster.spec.pki / name, tmp_path)
+        program = SERVER.replace("PKI", str(tmp_path))
         pyb.apply(deployment("measures", ["python3", "-c", program]))
         pyb.apply(service("measures"))
         pyb.apply(registered(group, pyb.namespace))
