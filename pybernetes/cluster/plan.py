@@ -81,6 +81,7 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
         *((spec.api_address,) if spec.api_address != LOOPBACK else ()),
     )
     return [
+        # Differs: kubeadm binds its admin through RBAC; docs/security.md says why we do not.
         Certificate("admin", "kubernetes-admin", ("system:masters",)),
         *(
             Certificate(

@@ -87,7 +87,8 @@ def format_expiry(found: dict[str, str]) -> str:
     leaf, ca, now = found["expires"], found["ca_expires"], SystemClock().now()
     lines = [f"Certificates: valid until {leaf}, renewed automatically. CA: valid until {ca}."]
     if timestamps.parse(leaf) <= now:
-        lines = [f"Certificates: EXPIRED at {leaf}; see logs/supervisor.log. CA: valid until {ca}."]
+        advice = "check free disk space and logs/supervisor.log"
+        lines = [f"Certificates: EXPIRED at {leaf}; {advice}. CA: valid until {ca}."]
     if (timestamps.parse(ca) - now).days < CA_WARNING_DAYS:
         lines.append("The CA is not renewed automatically: replace it (docs/security.md).")
     return "\n".join(lines)
