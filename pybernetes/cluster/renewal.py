@@ -1,6 +1,7 @@
 """Renews the certificates of a running cluster, and reports when they expire."""
 
 import os
+import signal
 import ssl
 import time
 from collections.abc import Callable, Iterable
@@ -51,6 +52,13 @@ class Renewal:
             self._worker = forks.fork(renew)
         except OSError as error:
             print(f"cannot renew certificates: cannot fork: {error.strerror}")
+
+    def stop(self) -> None:
+        """End the worker, if there is one; the next start finishes its work."""
+        if self._worker:
+            os.kill(self._worker, signal.SIGKILL)
+            forks.wait(self._worker)
+            self._worker = 0
 
     def _is_good(self) -> bool:
         return self._good[0] <= SystemClock().now().timestamp() < self._good[1]

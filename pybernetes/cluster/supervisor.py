@@ -90,6 +90,7 @@ class Supervisor:
             else:
                 self._turn(CHECK_INTERVAL_S)
                 self._renewal.poll(self._spec, lambda: self._let_go(""))
+        self._renewal.stop()
         self._stop_all()
 
     # --- the loop ---
