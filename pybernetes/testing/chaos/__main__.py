@@ -2,6 +2,7 @@
 
 import argparse
 import shutil
+import signal
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -24,6 +25,7 @@ SHOWN_MAX = 5
 def main() -> int:
     """Return 0 if no invariant was broken, or, with --plant, if the bug was found."""
     arguments = _parser().parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cluster is removed
     results, failed = [], []
     planted = (arguments.plant,) if arguments.plant else ()
     if arguments.runtime == "docker" and (missing := unmet("docker")):
@@ -39,6 +41,9 @@ def main() -> int:
         except ClusterError as error:
             _say(f"{error}\nSeed {seed} failed; see {directory}")
             return 1
+        except KeyboardInterrupt:
+            shutil.rmtree(directory)
+            return 130
         found = violations(result.history)
         _say(_verdict(result, found))
         if (arguments.plant in found) if planted else not found:

@@ -86,7 +86,8 @@ def run(plan: Plan, directory: Path, say: Callable[[str], None]) -> Result:
     with ExitStack() as held:
         if DISK in plan.kinds:
             held.enter_context(small_disk(disk))
-        faults.run(*map(str, cluster.up_command[1:]), command=plan.command)
+        up = (*map(str, cluster.up_command[1:]), f"--owner={os.getpid()}")
+        faults.run(*up, command=plan.command)
         spec = cluster.spec
         held.callback(faults.run, "down", where, "--purge")
         held.callback(shutil.copytree, spec.logs, directory / "logs")
