@@ -70,4 +70,4 @@ def test_a_cluster_comes_up_beside_somebody_elses_services(
         *run, "up", "--runtime=process", cwd=folder, env=installed
     )
     status = said(*run, "status", cwd=folder, env=installed)
-    assert [line.split()[1] for line in status.splitlines()[1:]] == ["ready"] * 6
+    assert [line.split()[1] for line in status.splitlines()[1:]] == ["ready"] * 6 + ["valid"]
