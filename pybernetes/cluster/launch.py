@@ -7,8 +7,7 @@ replaces the supervisor without losing a setting such as the encryption configur
 import hashlib
 import os
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
-from dataclasses import asdict, field
+from dataclasses import asdict, field, replace
 from pathlib import Path
 
 import orjson
@@ -74,23 +73,49 @@ def record(spec: ClusterSpec, owner: int | None) -> None:
     started = None if owner is None else start_time(owner)
     launch = Launch(code_version(), settings_of(os.environ), owner, started)
     if launch != read(spec):  # so that a supervisor can be replaced on a full disk
-        partial = spec.run / f"{FILE}.partial"
-        partial.touch(mode=0o600)
-        partial.write_bytes(orjson.dumps(asdict(launch)))
-        partial.replace(spec.run / FILE)
+        _write(spec, launch)
 
 
-def read(spec: ClusterSpec, supervisor: int | None = None) -> Launch:
-    """Return the record. Without one, take the settings from the supervisor's environment."""
-    with suppress(FileNotFoundError, orjson.JSONDecodeError):  # empty after a power loss
+def hand_over(spec: ClusterSpec, supervisor: int) -> dict[str, str]:
+    """Record the settings for a running supervisor's successor; return them. Raises OSError.
+
+    Releases that kept no record have them in the supervisor's environment only. Its process title
+    may have overwritten the first variables there.
+    """
+    launch = read(spec)
+    if not exists(spec):
+        variables = (told(supervisor, "environ") or "").split("\0")
+        launch = Launch(settings=settings_of(dict(x.partition("=")[::2] for x in variables)))
+    settings = {**launch.settings, **settings_of(os.environ)}
+    _write(spec, replace(launch, settings=settings))
+    return settings
+
+
+def _write(spec: ClusterSpec, launch: Launch) -> None:
+    partial = spec.run / f"{FILE}.partial"
+    partial.touch(mode=0o600)
+    with partial.open("wb") as file:
+        file.write(orjson.dumps(asdict(launch)))
+        file.flush()
+        os.fsync(file.fileno())
+    partial.replace(spec.run / FILE)
+
+
+def read(spec: ClusterSpec) -> Launch:
+    """Return the record; an empty one if there is none. Raises ClusterError."""
+    try:
         found = orjson.loads((spec.run / FILE).read_bytes())
         return Launch(found["code"], found["settings"], found["owner"], found["owner_start_time"])
-    environ = "" if supervisor is None else told(supervisor, "environ") or ""
-    return Launch(settings=settings_of(dict(x.partition("=")[::2] for x in environ.split("\0"))))
+    except FileNotFoundError:
+        return Launch()
+    except (orjson.JSONDecodeError, KeyError, TypeError) as error:
+        raise ClusterError(
+            f"{spec.run / FILE} is damaged; `pybernetes down`, then `up` with your settings"
+        ) from error
 
 
 def exists(spec: ClusterSpec) -> bool:
-    """Say whether there is a record: the cluster was started and not completely stopped."""
+    """Say whether there is a record: the cluster was started, and there has been no `down`."""
     return (spec.run / FILE).exists()
 
 
@@ -99,10 +124,11 @@ def forget(spec: ClusterSpec) -> None:
     (spec.run / FILE).unlink(missing_ok=True)
 
 
-def refuse_other_settings(launch: Launch, environ: Mapping[str, str]) -> None:
-    """Raise ClusterError for a setting that the running services do not have."""
+def refuse_other_settings(spec: ClusterSpec, environ: Mapping[str, str]) -> None:
+    """Raise ClusterError for a setting that the running services are known not to have."""
+    launch = read(spec)
     for name, value in settings_of(environ).items():
-        if launch.settings.get(name) != value:
+        if launch.code and launch.settings.get(name) != value:
             how = "with another value" if name in launch.settings else "without it"
             raise ClusterError(
                 f"{name}: this cluster is up {how}; `pybernetes down` first, then `up` with this"

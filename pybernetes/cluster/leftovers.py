@@ -84,7 +84,16 @@ def remember(run: Path, name: str, pid: int) -> None:
 
 def forget(run: Path, name: str) -> None:
     """Note that the process `name` is gone for good."""
-    (run / f"{name}.pid").unlink(missing_ok=True)
+    remove_marker(run / f"{name}.pid")
+
+
+def remove_marker(file: Path) -> None:
+    """Delete a file if it exists. A failure, as on a read-only disk, is logged and not raised."""
+    try:
+        if file.exists():
+            file.unlink()
+    except OSError as error:
+        print(f"cannot delete {file}: {error.strerror}")
 
 
 def pid_of(run: Path, name: str) -> int | None:
@@ -102,16 +111,23 @@ def living(run: Path) -> dict[str, int]:
     return {name: pid for name, pid in found.items() if pid is not None}
 
 
-def end(pids: Iterable[int], grace_s: float) -> None:
-    """End processes, frozen ones too: SIGTERM, and SIGKILL after `grace_s`, or at once for 0."""
-    left = set(pids)
-    steps = [((signal.SIGTERM, signal.SIGCONT), grace_s)] if grace_s else []
-    for numbers, wait_s in (*steps, ((signal.SIGKILL,), KILL_TIMEOUT_S)):
-        for pid, number in product(left, numbers):
-            with suppress(ProcessLookupError):
-                os.kill(pid, number)
-        until_s = time.monotonic() + wait_s
-        left = {pid for pid in left if not wait_gone(pid, max(0.0, until_s - time.monotonic()))}
+def end(pids: Iterable[int], grace_s: float) -> bool:
+    """End processes, frozen ones too: SIGTERM, and SIGKILL after `grace_s`, or at once for 0.
+
+    Return whether SIGKILL was needed.
+    """
+    left = _signal(set(pids), (signal.SIGTERM, signal.SIGCONT) if grace_s else (), grace_s)
+    _signal(left, (signal.SIGKILL,), KILL_TIMEOUT_S)
+    return bool(left)
+
+
+def _signal(pids: set[int], numbers: Iterable[int], wait_s: float) -> set[int]:
+    """Send signals; return the processes that have not exited after `wait_s`."""
+    for pid, number in product(pids, numbers):
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+    until_s = time.monotonic() + wait_s
+    return {pid for pid in pids if not wait_gone(pid, max(0.0, until_s - time.monotonic()))}
 
 
 def end_all(run: Path, grace_s: float) -> None:

@@ -6,6 +6,7 @@ supervisor deletes each when its member is ready. Any other member without data 
 
 from pathlib import Path
 
+from .leftovers import remove_marker
 from .plan import Process
 from .spec import ClusterError, ClusterSpec
 
@@ -22,7 +23,7 @@ def allow_first_start(spec: ClusterSpec) -> None:
 
 def note_ready(spec: ClusterSpec, name: str) -> None:
     """Note that a process is ready: if it is a store member, it has data from now on."""
-    _marker(spec, name).unlink(missing_ok=True)
+    remove_marker(_marker(spec, name))
 
 
 def flags(spec: ClusterSpec, process: Process) -> tuple[str, ...]:

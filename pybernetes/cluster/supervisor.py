@@ -28,7 +28,7 @@ from pybernetes.component.pids import pidfd_open, thread_states
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 
-from . import cleaning, forks, launch, leftovers, programs, shared, store_data
+from . import cleaning, forks, leftovers, programs, shared, store_data
 from .children import CHECK_INTERVAL_S, Child, Processes
 from .listeners import Listeners
 from .plan import processes
@@ -153,7 +153,7 @@ class Supervisor:
         plan = child.plan
         if previous := leftovers.pid_of(self._spec.run, plan.name):
             leftovers.end([previous], 0)  # a proxy that outlived its supervisor
-        leftovers.pause_marker(self._spec.run, plan.name).unlink(missing_ok=True)
+        leftovers.remove_marker(leftovers.pause_marker(self._spec.run, plan.name))
         try:
             sockets = self._listeners.of(plan)
         except ClusterError as error:  # somebody took a port while it was closed
@@ -276,7 +276,6 @@ class Supervisor:
         for group in self._processes.to_stop():
             self._stop(group)
         cleaning.clean(self._spec, lambda: self._let_go(""))
-        launch.forget(self._spec)
 
     def _stop(self, group: Sequence[Child]) -> None:
         """End some processes, and look after the others meanwhile."""

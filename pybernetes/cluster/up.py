@@ -52,19 +52,17 @@ def bring_up(
     saved = load(directory)
     spec = _wanted(directory, name, given, saved)
     supervisor = leftovers.locked_by(spec.run)
-    previous = launch.read(spec, supervisor)
     if supervisor is None or saved is None:
         was_down = not (launch.exists(spec) or leftovers.living(spec.run))
-        spec, supervisor = _start(spec, saved, given, previous, owner)
+        spec, supervisor = _start(spec, saved, given, owner)
         _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
         return spec
     _refuse_too_late(spec, saved)
-    launch.refuse_other_settings(previous, os.environ)
+    launch.refuse_other_settings(spec, os.environ)
     store_data.check(spec)
-    if previous.code != launch.code_version():
-        print("The package has changed: restarting the services. Pods keep running.", flush=True)
-        leftovers.end([supervisor], 0)  # on SIGTERM it would stop the pods
-        saved, supervisor = _start(saved, saved, {}, previous, None)
+    if launch.read(spec).code != launch.code_version():
+        _end_outdated(saved, supervisor)
+        saved, supervisor = _start(saved, saved, {}, owner)
         spec = replace(spec, ports=saved.ports)
     running = control.nodes(spec, timeout_s)
     if spec.nodes != running:
@@ -74,17 +72,20 @@ def bring_up(
     return spec
 
 
+def _end_outdated(spec: ClusterSpec, supervisor: int) -> None:
+    """Kill a supervisor that runs old code, unless its successor could not start."""
+    certificates.require_cas(spec, is_running=False)
+    kept = launch.hand_over(spec, supervisor)  # fails on a full disk
+    print("The package has changed: restarting the services. Pods keep running.")
+    print(f"Settings that are kept: {', '.join(sorted(kept)) or 'none'}", flush=True)
+    leftovers.end([supervisor], 0)  # on SIGTERM it would stop the pods
+
+
 def _start(
-    spec: ClusterSpec,
-    saved: ClusterSpec | None,
-    given: Mapping[str, Any],
-    previous: launch.Launch,
-    owner: int | None,
+    spec: ClusterSpec, saved: ClusterSpec | None, given: Mapping[str, Any], owner: int | None
 ) -> tuple[ClusterSpec, int]:
-    """Start a supervisor, with the settings of a previous one; return the cluster and its pid."""
-    for name, value in previous.settings.items():
-        os.environ.setdefault(name, value)
-    owner = previous.living_owner if owner is None else owner
+    """Start a supervisor; return the cluster and its pid."""
+    owner = launch.read(spec).living_owner if owner is None else owner
     spec, held = prepare(spec, saved, given, owner)
     return spec, _fork(spec, held, owner)
 
@@ -118,8 +119,10 @@ def prepare(
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Make way for a cluster, and decide its addresses and ports: they are kept in cluster.json.
 
-    Returns it with what reserves its networks and its port. Raises ClusterError.
+    Returns it with what reserves its networks and its port. The environment gets the settings of
+    a cluster that was not taken down. Raises ClusterError.
     """
+    os.environ.update({**launch.read(spec).settings, **launch.settings_of(os.environ)})
     is_new = saved is None or not spec.pki.exists()
     if not is_new:
         store_data.check(spec)
@@ -244,10 +247,8 @@ def _failure(spec: ClusterSpec, process: Mapping[str, Any], started: int | None)
 
 def stop(spec: ClusterSpec, supervisor: int | None) -> None:
     """End a cluster's processes, then what they made on this machine. Raises ClusterError."""
-    if supervisor is not None:
-        leftovers.end([supervisor], STOP_TIMEOUT_S)
-        if not any(spec.run.glob("*.pid")) and not launch.exists(spec):
-            return  # it has cleaned up itself
-    leftovers.end_all(spec.run, STOP_TIMEOUT_S)
-    cleaning.clean(spec)
+    was_killed = supervisor is None or leftovers.end([supervisor], STOP_TIMEOUT_S)
+    if was_killed or any(spec.run.glob("*.pid")):  # otherwise it has cleaned up itself
+        leftovers.end_all(spec.run, STOP_TIMEOUT_S)
+        cleaning.clean(spec)
     launch.forget(spec)

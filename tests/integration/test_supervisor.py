@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import pybernetes
-from pybernetes.cluster import control, faults, leftovers
+from pybernetes.cluster import control, faults, launch, leftovers
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from pybernetes.testing.ports import free_port
@@ -80,11 +80,16 @@ def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_setting
         assert container_of(cluster) == container
         tried = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
         assert "volumes" not in tried["spec"]  # no token: the plugin is still disabled
+        leftovers.end([leftovers.locked_by(cluster.spec.run)], 60)  # as a reboot does
+        cluster.up()
+        tried = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
+        assert "volumes" not in tried["spec"]
         faults.freeze(cluster.spec, "supervisor")
         assert "The supervisor does not respond" in failing("status", where)
     finally:
         cluster.down()
     assert failing("status", where) == "The cluster is down.\n"
+    assert launch.read(cluster.spec).settings == {}
 
 
 def test_after_a_package_upgrade_up_runs_the_new_code_and_pods_keep_running(tmp_path):
@@ -127,6 +132,9 @@ def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
                 killed = faults.kill(cluster.spec, name)
                 assert cluster.processes()[name]["pid"] != killed
             assert "No space left on device" in failing("up", f"--data-dir={disk / 'other'}")
+            launch.forget(cluster.spec)  # as if an earlier release had started it
+            filler.fill()
+            assert "No space left on device" in failing("up", f"--data-dir={cluster.data_dir}")
         assert leftovers.locked_by(cluster.spec.run) == supervisor
         for name in cluster.processes():
             until(cluster, name, state="ready")
