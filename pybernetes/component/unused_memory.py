@@ -2,12 +2,18 @@
 
 import asyncio
 import ctypes
+import gc
+import time
 from contextlib import suppress
 
 SETTLED_AFTER_S = 5.0
 """Nothing of a service's start goes on for longer."""
 TRIMMED_EVERY_S = 60.0
 """It takes some milliseconds of a process with a hundred MiB."""
+
+COLLECTING_SHARE = 0.0002
+"""Of the time, for full garbage collections. The collector's own thresholds count objects, so it
+hardly ever frees the few large ones in cycles, such as the buffers of closed TLS connections."""
 
 _MADV_DONTNEED = 4
 
@@ -19,8 +25,13 @@ async def give_back() -> None:
     """
     await asyncio.sleep(SETTLED_AFTER_S)
     let_go()
+    collect_at_s = 0.0
     while True:
         await asyncio.sleep(TRIMMED_EVERY_S)
+        if time.monotonic() >= collect_at_s:
+            began_s = time.thread_time()
+            gc.collect()
+            collect_at_s = time.monotonic() + (time.thread_time() - began_s) / COLLECTING_SHARE
         _trim()
 
 

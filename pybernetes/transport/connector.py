@@ -85,6 +85,7 @@ class Connector:
         if self._tls is not None and (now := time.monotonic()) >= self._check_at:
             self._check_at = now + CERTIFICATE_CHECK_S
             if self._connection is not None and self._tls() is not self._context:
+                self._close_superseded()
                 self.renew()
         connection = self._connection
         return connection if connection is not None and connection.is_usable else None
@@ -115,6 +116,13 @@ class Connector:
         if connection is not None:
             self._leaving(connection)
             connection.leave()
+
+    def _close_superseded(self) -> None:
+        """Close connections from before the previous certificate, which long watches keep open."""
+        for connection in list(self._connections):
+            if connection is not self._connection:
+                connection.reason = "the connection's client certificate was replaced twice"
+                connection.close()
 
     async def state_changed(self) -> None:
         """Wait for the state's next change."""

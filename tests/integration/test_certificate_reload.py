@@ -69,3 +69,25 @@ async def test_both_sides_use_new_certificates_and_a_stream_goes_on(
             assert (await watch.read()).status == health_pb2.HealthCheckResponse.NOT_SERVING
     finally:
         await server.drain(0)
+
+
+async def test_a_stream_ends_when_its_client_certificate_is_replaced_twice(tmp_path: Path) -> None:
+    serving, calling = certificate(tmp_path, "server"), certificate(tmp_path, "client")
+    server = RpcServer("127.0.0.1:0", serving, pair=Pair.H2)
+    handlers = {"Who": grpc.unary_unary_rpc_method_handler(client_certificate)}
+    server.server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("t", handlers)])
+    port = await server.start()
+    try:
+        async with dial(f"127.0.0.1:{port}", calling, pair=Pair.H2) as channel:
+            watch = health_pb2_grpc.HealthStub(channel).Watch(health_pb2.HealthCheckRequest())
+            await watch.read()
+            async with asyncio.timeout(WAIT_S):
+                for host in ("first", "second"):
+                    certificate(tmp_path, "client", host)
+                    while await channel.unary_unary("/t/Who")(b"") != der(calling):  # noqa: ASYNC110
+                        await asyncio.sleep(0.05)
+                with pytest.raises(grpc.aio.AioRpcError) as raised:
+                    await watch.read()
+            assert raised.value.code() == grpc.StatusCode.UNAVAILABLE
+    finally:
+        await server.drain(0)

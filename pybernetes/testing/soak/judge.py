@@ -18,6 +18,8 @@ DESCRIPTORS: Final = "file descriptors"
 
 NOISE: Final[Mapping[str, float]] = {MEMORY: 1.0, DISK: 0.02, DESCRIPTORS: 1.0}
 """A rise from one window to the next must exceed this."""
+SWING_SHARE: Final = 0.25
+"""It must also exceed this share of the swing in a window: samples miss a sawtooth's tips."""
 
 WINDOWS: Final = 3
 WINDOW_SAMPLES_MIN: Final = 5
@@ -46,8 +48,9 @@ def judge(measure: str, samples: Sequence[float]) -> Trend:
         return Trend(Verdict.TOO_SHORT, (max(samples),))
     recent = samples[-size * WINDOWS :]
     windows = [recent[at : at + size] for at in range(0, len(recent), size)]
+    noise = max(NOISE[measure], SWING_SHARE * min(max(it) - min(it) for it in windows))
     grows = all(
-        min(min(later) - min(earlier), max(later) - max(earlier)) > NOISE[measure]
+        min(min(later) - min(earlier), max(later) - max(earlier)) > noise
         for earlier, later in pairwise(windows)
     )
     return Trend(Verdict.GROWS if grows else Verdict.LEVEL, tuple(map(max, windows)))
