@@ -24,7 +24,7 @@ from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 from pybernetes.transport.log import write_to
 
-from . import networks, ports
+from . import networks, places, ports
 from .children import STOP_ORDER
 from .kubeconfig import render
 from .listeners import Listeners
@@ -105,7 +105,8 @@ class _Crashes:
 
 
 def _place(shape: ClusterSpec, held: ExitStack) -> ClusterSpec:
-    spec, reserved = networks.choose(replace(shape, privileged=False), (), ())
+    rootless = replace(shape, privileged=False)
+    spec, reserved = networks.choose(rootless, (), (), places.networks_last_used())
     for each in reserved:
         held.enter_context(each)
     return replace(spec, ports=ports.choose(spec), api_port=free_port())

@@ -6,7 +6,7 @@ namespace, as it does routes, and lets go of them when the supervisor dies.
 
 import ipaddress
 import socket
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -21,18 +21,23 @@ other, until they meet."""
 
 
 def choose(
-    spec: ClusterSpec, given: Collection[str], kept: Collection[str]
+    spec: ClusterSpec,
+    given: Collection[str],
+    kept: Collection[str],
+    last_used: Mapping[str, float] | None = None,
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Give a new cluster networks that nobody has; return them with what reserves them.
 
-    Those `given` by flags stay as they are; `kept` belong to clusters that are down. Raises
-    ClusterError when another cluster has what was given, or none is left.
+    Those `given` by flags stay as they are; `kept` belong to named clusters that are down. Those
+    of other clusters are taken last, the least recently used first. Raises ClusterError when
+    another cluster has what was given, or none is left.
     """
     missing = [name for name in FLAGS if name not in given]
     held = [reserve(name, getattr(spec, name)) for name in FLAGS if name in given]
     taken = [network for _, network in routed_networks()]
     taken += [ipaddress.IPv4Network(cidr) for cidr in kept]
-    for candidate in _candidates(spec):
+    used = last_used or {}
+    for candidate in sorted(_candidates(spec), key=lambda each: used.get(each["pod_cidr"], 0.0)):
         chosen: dict[str, Any] = {name: candidate[name] for name in missing}
         networks = [ipaddress.IPv4Network(cidr) for cidr in chosen.values()]
         if any(one.overlaps(other) for one in networks for other in taken):

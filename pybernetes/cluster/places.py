@@ -71,6 +71,18 @@ def find() -> Iterator[Found]:
             yield _look("", directory)
 
 
+def networks_last_used() -> dict[str, float]:
+    """Return when each pod network was last used by a cluster of this user, in any directory."""
+    from pybernetes.services.nodeagent.node.private_dirs import registered
+
+    used: dict[str, float] = {}
+    for directory in registered():
+        with suppress(ClusterError, OSError):  # not a cluster of `up`, or just removed
+            if (spec := load(directory)) is not None:
+                used[spec.pod_cidr] = max(spec.run.stat().st_mtime, used.get(spec.pod_cidr, 0.0))
+    return used
+
+
 def _look(name: str, directory: Path) -> Found:
     try:
         spec = load(directory)

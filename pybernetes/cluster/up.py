@@ -131,7 +131,8 @@ def prepare(
     if saved is None:
         others = [each.spec for each in places.find() if each.spec is not None]
         kept = [cidr for other in others for cidr in (other.pod_cidr, other.service_cidr)]
-        spec, held = networks.choose(spec, given.keys() & networks.FLAGS.keys(), kept)
+        fixed = given.keys() & networks.FLAGS.keys()
+        spec, held = networks.choose(spec, fixed, kept, places.networks_last_used())
     else:
         held = [networks.reserve(name, getattr(spec, name)) for name in networks.FLAGS]
     claimed = ports.claim(spec.api_port, spec.api_address)

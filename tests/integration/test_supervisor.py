@@ -157,7 +157,7 @@ def shell(cluster, script):
 
 @pytest.mark.needs("etcdctl")
 def test_lost_store_data_is_refused_and_the_documented_remedies_work(tmp_path):
-    with running(LocalCluster(tmp_path / "c", stores=3, runtime="fake")) as cluster:
+    with running(LocalCluster(tmp_path / "c", stores=3)) as cluster:
         where = f"--data-dir={cluster.data_dir}"
         cluster.kubectl("create", "configmap", "kept")
         shell(cluster, "Back up")
@@ -176,9 +176,11 @@ def test_lost_store_data_is_refused_and_the_documented_remedies_work(tmp_path):
         cluster.kubectl("get", "configmap", "kept")
 
 
-def test_a_lone_store_does_not_start_empty(tmp_path):
-    with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
+def test_a_stopped_cluster_keeps_its_networks_and_never_starts_empty(tmp_path):
+    with running(LocalCluster(tmp_path / "c")) as cluster:
         cluster.down()
+        with running(LocalCluster(tmp_path / "other")) as other:
+            assert other.spec.pod_cidr != cluster.spec.pod_cidr
         shutil.rmtree(cluster.data_dir / "store-1")
         (cluster.data_dir / "store-1").mkdir()  # as a mount point whose disk is not mounted
         assert "restore a backup" in failing("up", f"--data-dir={cluster.data_dir}")
