@@ -119,8 +119,9 @@ class LocalCluster:
         """
         if number == signal.SIGSTOP:
             return faults.pause(self.spec, name)
-        pid = int(self.processes()[name]["pid"])
-        assert pid > 0, f"{name} does not run"  # 0 would be the test itself, and its shell
+        faults.wait_running(self.spec, name)
+        pid = leftovers.pid_of(self.spec.run, name)
+        assert pid, f"{name} does not run"
         os.kill(pid, number)
         return pid
 

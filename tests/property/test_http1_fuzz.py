@@ -10,6 +10,7 @@ from typing import Any
 import h11
 import pytest
 
+from pybernetes.transport.anonymous import AnonymousConnections
 from pybernetes.transport.http import eager
 from pybernetes.transport.http.http1 import Http1Connection
 from pybernetes.transport.http.limits import HttpLimits
@@ -103,6 +104,7 @@ class Owner:
     def __init__(self, tasks: asyncio.TaskGroup) -> None:
         self._tasks = tasks
         self.seen: Seen = []
+        self.anonymous = AnonymousConnections(self.limits.anonymous_max)
 
     async def handler(self, request: Request, reply: Reply) -> None:
         """Answer after the whole body."""
