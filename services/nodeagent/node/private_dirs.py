@@ -15,7 +15,7 @@ from pybernetes.component.logs import get_logger
 from ..config import Config
 
 MARKER: Final = ".hidden-from-pods"
-"""Marks a registered directory that has no CA key. Without either, its link is out of date."""
+"""Marks a registered directory. Without it or a CA key, its link is out of date."""
 MODE: Final = 0o700
 
 log = get_logger("private-dirs")
@@ -45,8 +45,7 @@ def register(directory: Path) -> None:
     """Hide a directory from the containers that this user's nodes start from now on."""
     registry = _registry()
     try:
-        if not is_private(directory):
-            (directory / MARKER).touch()
+        (directory / MARKER).touch()
         registry.mkdir(parents=True, exist_ok=True, mode=MODE)
         for link in registry.iterdir():
             if not is_private(link):
