@@ -1,5 +1,6 @@
 """Claims to devices in a whole cluster, with what a driver or another allocator would write."""
 
+import asyncio
 import json
 import signal
 import subprocess
@@ -49,8 +50,18 @@ def driver(small_cluster: LocalCluster) -> Iterator[None]:
     socket = data_dir / "plugins_registry" / "gpu.sock"
     words = ["-m", "pybernetes.testing.dra_driver", DRIVER, str(socket)]
     with subprocess.Popen([sys.executable, *words]) as running:
-        yield
-        running.terminate()
+        try:
+            yield
+            # Without the driver the node could never release these pods, and the shared cluster
+            # would never settle again.
+            asyncio.run(settle(small_cluster))
+        finally:
+            running.terminate()
+
+
+async def settle(cluster: LocalCluster) -> None:
+    async with cluster.components() as components:
+        await components.settle()
 
 
 def pod(name: str, *command: str, **entry: Any) -> Json:
