@@ -67,6 +67,8 @@ class Evictions:
         self._pressure = Pressure()
         self._files_at_s = 0.0
         self._reclaim_at_s = 0.0
+        self._evicted: Sequence[PodWorker] = ()
+        self._evicted_until_s = 0.0
         self.on_change: Callable[[], None] = lambda: None
         """Called when the node's conditions have turned."""
 
@@ -102,12 +104,17 @@ class Evictions:
     async def _relieve(self) -> Sequence[PodWorker]:
         """Do once what is to be done; return the workers of pods that have to go."""
         left = await self._look()
+        ending = [each for each in self._evicted if not each.over.is_set()]
+        if ending and self._clock.monotonic_s() < self._evicted_until_s:
+            return ending
         await self._images.tidy_now_and_then()
         workers = {each.pod.metadata.uid: each for each in self._workers() if _runs(each)}
         going = await self._over_limits(workers) or await self._under_pressure(left, workers)
         for each in going:
             self._evict(workers[each.pod.metadata.uid], each)
-        return [workers[each.pod.metadata.uid] for each in going]
+        self._evicted = [workers[each.pod.metadata.uid] for each in going]
+        self._evicted_until_s = self._clock.monotonic_s() + ENDING_S
+        return self._evicted
 
     async def _look(self) -> Mapping[str, Left]:
         """Learn how the node is, and tell who wants to know."""
@@ -171,9 +178,9 @@ class Evictions:
         worker.fail(Ending(eviction.REASON, why.message, why.grace_s, why.is_disruption))
 
     async def _until_ended(self, workers: Iterable[PodWorker]) -> None:
-        """Wait until what pods held is free again, but not for ever."""
+        """Wait until what pods held is free again, or until the next look is due."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(ENDING_S):
+            async with asyncio.timeout(LOOK_S):
                 for each in workers:
                     await each.over.wait()
 

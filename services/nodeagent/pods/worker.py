@@ -183,6 +183,7 @@ class PodWorker:
                     if plan is None or plan.steps:
                         continue  # interrupted, or just acted: look again before resting
                     if plan.finished:
+                        self.over.set()  # also if it was deleted before it reported its end
                         return
                     await self._rest(plan)
             finally:
