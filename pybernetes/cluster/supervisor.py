@@ -204,10 +204,9 @@ class Supervisor:
 
     def _hear(self, child: Child) -> None:
         """Learn how a service is."""
-        pipe = self._pipes[child.plan.name]
-        states = os.read(pipe, PIPE_BYTES).decode().split()
-        if not states:
-            self._close(pipe)
+        states = os.read(self._pipes[child.plan.name], PIPE_BYTES).decode().split()
+        if not states:  # forget the number: another child's pipe may get it before `_reap`
+            self._close(self._pipes.pop(child.plan.name))
         for state in states:
             child.heartbeat()
             if state == activation.SERVING:
@@ -224,9 +223,8 @@ class Supervisor:
         self._close(ended)
         _, status = os.waitpid(child.pid, 0)
         name = child.plan.name
-        pipe = self._pipes.pop(name)
-        if pipe in self._selector.get_map():
-            self._close(pipe)
+        if name in self._pipes:
+            self._close(self._pipes.pop(name))
         self._processes.nodes_ready.discard(name)
         if child.is_leaving or self._processes.stopping:
             leftovers.forget(self._spec.run, name)

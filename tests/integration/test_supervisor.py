@@ -54,6 +54,17 @@ def test_a_frozen_service_is_restarted_and_a_paused_one_is_left_alone(tmp_path):
         until(cluster, "scheduler", state="ready", pid=paused)
 
 
+def test_services_that_die_together_are_all_heard_from_again(tmp_path):
+    """One is restarted between the moments in which another closes its pipe and is reaped."""
+    names = ("apiserver", "controller", "scheduler", "proxy")
+    with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
+        for restarts in range(1, 4):
+            for name in names:
+                cluster.kill(name)
+            for name in names:
+                until(cluster, name, state="ready", restarts=restarts, detail="killed by SIGKILL")
+
+
 def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_settings(tmp_path):
     cluster = LocalCluster(tmp_path / "c")
     cluster.data_dir.mkdir(mode=0o755)
