@@ -100,7 +100,7 @@ class Supervisor:
         due_s = min(self._check_due_s, self._processes.next_due_s() or self._check_due_s)
         wait_s = min(wait_s, max(0.0, due_s - time.monotonic()))
         for key, _ in self._selector.select(wait_s):
-            if key.fd in self._selector.get_map():  # not closed in this very turn
+            if self._selector.get_map().get(key.fd) is key:  # not closed in this very turn
                 key.data(key.fileobj)
         for child in self._processes.due(time.monotonic()):
             self._start(child)
@@ -296,6 +296,8 @@ class Supervisor:
             watcher, _address = self._control.accept()
             watcher.setblocking(False)
             self._watchers.append(watcher)
+            # Watchers send nothing: one that is readable has disconnected.
+            self._selector.register(watcher, selectors.EVENT_READ, self._drop)
             self._tell(watcher, self._processes.encode())
 
     def _publish(self) -> None:
@@ -313,6 +315,10 @@ class Supervisor:
                 return
         except OSError:
             pass
+        self._drop(watcher)
+
+    def _drop(self, watcher: socket.socket) -> None:
+        self._selector.unregister(watcher)
         watcher.close()
         self._watchers.remove(watcher)
 

@@ -65,6 +65,15 @@ def test_services_that_die_together_are_all_heard_from_again(tmp_path):
                 until(cluster, name, state="ready", restarts=restarts, detail="killed by SIGKILL")
 
 
+def test_polling_the_status_leaks_no_descriptors(tmp_path):
+    with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
+        descriptors = f"/proc/{leftovers.locked_by(cluster.spec.run)}/fd"
+        before = len(os.listdir(descriptors))
+        for _ in range(100):
+            next(control.statuses(cluster.spec, 30))
+        assert len(os.listdir(descriptors)) < before + 5
+
+
 def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_settings(tmp_path):
     cluster = LocalCluster(tmp_path / "c")
     cluster.data_dir.mkdir(mode=0o755)
