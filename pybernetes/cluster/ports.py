@@ -5,11 +5,12 @@ its service was being restarted is lost to that service for as long as the conne
 lie below that range.
 """
 
+import math
 import random
 import socket
 from collections.abc import Collection, Iterator
 from functools import cache
-from itertools import cycle, islice
+from itertools import count, islice
 from pathlib import Path
 
 from .plan import listeners
@@ -96,9 +97,13 @@ def is_free(port: int, host: str = "127.0.0.1") -> bool:
 
 @cache
 def _way_through_ours() -> Iterator[int]:
-    """Return this process's own: it starts anywhere, so that two processes hardly meet."""
+    """Return our ports, endlessly, in an order of this process's own.
+
+    Processes that walked in the same order would, once they met, keep choosing the same ports.
+    """
     lent_from = int(LENT_PORTS.read_text().split()[0])
     # Where the kernel lends nearly all ports, any is as good as another.
     ours = range(OUR_PORTS.start, min(OUR_PORTS.stop, lent_from)) or OUR_PORTS
-    start = random.SystemRandom().randrange(len(ours))
-    return cycle((*ours[start:], *ours[:start]))
+    rng = random.SystemRandom()
+    step = next(it for it in count(rng.randrange(len(ours))) if math.gcd(it, len(ours)) == 1)
+    return (ours[index % len(ours)] for index in count(rng.randrange(len(ours)), step))
