@@ -141,24 +141,20 @@ def test_a_namespace_waits_for_its_controller_and_takes_nothing_new(api: ApiServ
 
 
 def test_a_watch_shows_changes_as_rows(api: ApiServerProcess) -> None:
+    api.kubectl("create", "configmap", "seen-1")
+    api.kubectl("label", "configmap", "seen-1", "watched=yes")
     watching = subprocess.Popen(
-        ["kubectl", "get", "configmaps", "-w", "--watch-only"],
+        ["kubectl", "get", "configmaps", "-w", "-l", "watched"],
         env=api.environment(),
         stdout=subprocess.PIPE,
         text=True,
     )
     try:
         assert watching.stdout is not None
-        # The watch starts at some moment: write until it has seen one.
-        for number in range(100):
-            api.kubectl("create", "configmap", f"seen-{number}")
-            if number == 0:
-                continue
-            line = watching.stdout.readline()
-            if line.startswith("NAME"):
-                line = watching.stdout.readline()
-            assert line.startswith("seen-")
-            break
+        assert [watching.stdout.readline().split()[0] for _ in range(2)] == ["NAME", "seen-1"]
+        api.kubectl("create", "configmap", "seen-2")
+        api.kubectl("label", "configmap", "seen-2", "watched=yes")
+        assert watching.stdout.readline().split()[:2] == ["seen-2", "0"]
     finally:
         watching.kill()
         watching.communicate()
