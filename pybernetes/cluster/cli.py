@@ -95,6 +95,8 @@ def _parser() -> argparse.ArgumentParser:
     of_one("token", _token, "Print a kubeconfig with which another node joins within a day.")
     env = of_one("env", _env, 'Print the environment in which test suites find it: eval "$(…)".')
     env.add_argument("--store", action="store_true", help="for etcdctl and backups instead")
+    protos = command("protos", _protos, "Write the .proto files of the gRPC APIs to a directory.")
+    protos.add_argument("directory", metavar="DIR", type=Path, help="give it to protoc as -I DIR")
     of_one("supervise", _supervise, "Run a cluster in the foreground; `up` does it for you.")
     return parser
 
@@ -255,11 +257,12 @@ def _status(arguments: argparse.Namespace) -> int:
     if found is None:
         print("The cluster is down.")
         return 1
-    expiry = renewal.expiry(spec)
+    expiry, grpc = renewal.expiry(spec), plan.grpc_access(spec)
     if arguments.json:
-        print(orjson.dumps({**found, "certificates": expiry}).decode())
+        print(orjson.dumps({**found, "certificates": expiry, "grpc": grpc}).decode())
         return 0
     print(status.format_status(found), renewal.format_expiry(expiry), sep="\n")
+    print(status.format_grpc(grpc))
     return 1 if control.unready(spec, found) or renewal.has_expired(expiry) else 0
 
 
@@ -329,11 +332,21 @@ def _token(arguments: argparse.Namespace) -> int:
 
 
 def _env(arguments: argparse.Namespace) -> int:
-    """Print what kubectl, client libraries and controller-runtime's envtest read."""
+    """Print what kubectl, client libraries, controller-runtime's envtest and gRPC clients read."""
     spec = _existing(arguments)
     variables = {"KUBECONFIG": str(spec.kubeconfig), "USE_EXISTING_CLUSTER": "true"}
+    for name, value in plan.grpc_access(spec).items():
+        variables[f"PYBERNETES_GRPC_{name.upper()}"] = value
     for name, value in (plan.store_environment(spec) if arguments.store else variables).items():
         print(f"export {name}={shlex.quote(value)}")
+    return 0
+
+
+def _protos(arguments: argparse.Namespace) -> int:
+    from .protos import write
+
+    directory = arguments.directory.expanduser()
+    print(f"Wrote {write(directory)} .proto files to {directory}")
     return 0
 
 

@@ -184,6 +184,16 @@ def _tls(pki: Path, certificate: str, prefix: str = "tls") -> tuple[str, ...]:
     )
 
 
+def grpc_access(spec: ClusterSpec) -> dict[str, str]:
+    """Return the API server's gRPC address, and the files of the administrator's credentials."""
+    return {
+        "address": f"{spec.api_address}:{spec.api_port}",
+        "ca": str(spec.pki / "ca.crt"),
+        "cert": str(spec.pki / "admin.crt"),
+        "key": str(spec.pki / "admin.key"),
+    }
+
+
 def store_environment(spec: ClusterSpec) -> dict[str, str]:
     """Return the variables with which etcdctl and `pybernetes-store snapshot` reach the store."""
     pki = spec.pki / STORE_AUTHORITY

@@ -1,5 +1,7 @@
 """`pybernetes status`: a cluster's processes, also if its supervisor is dead or frozen."""
 
+from collections.abc import Mapping
+
 from . import control, launch, leftovers
 from .control import Status
 from .plan import processes
@@ -61,3 +63,9 @@ def format_status(status: Status) -> str:
     if supervisor["state"] in PROBLEMS:
         lines.append(PROBLEMS[supervisor["state"]].format(pid=supervisor["pid"]))
     return "\n".join(lines)
+
+
+def format_grpc(access: Mapping[str, str]) -> str:
+    """Return where gRPC clients connect, and with which credentials."""
+    labels = {"address": "gRPC address", "ca": "CA", "cert": "Certificate", "key": "Key"}
+    return "\n".join(f"{label + ':':<14}{access[name]}" for name, label in labels.items())

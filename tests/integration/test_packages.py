@@ -21,6 +21,10 @@ def said(*command: str | Path, cwd: Path | None = None, env: dict[str, str] | No
     return done.stdout
 
 
+def protos_in(directory: Path) -> dict[Path, bytes]:
+    return {each.relative_to(directory): each.read_bytes() for each in directory.rglob("*.proto")}
+
+
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A wheel, made of a source archive as for a user who has nothing else."""
@@ -70,4 +74,6 @@ def test_a_cluster_comes_up_beside_somebody_elses_services(
         *run, "up", "--runtime=process", cwd=folder, env=installed
     )
     status = said(*run, "status", cwd=folder, env=installed)
-    assert [line.split()[1] for line in status.splitlines()[1:]] == ["ready"] * 6 + ["valid"]
+    assert [line.split()[1] for line in status.splitlines()[1:8]] == ["ready"] * 6 + ["valid"]
+    said(*run, "protos", "out", cwd=folder, env=installed)
+    assert protos_in(folder / "out") == protos_in(ROOT / "protos")

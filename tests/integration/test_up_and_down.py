@@ -144,6 +144,11 @@ def test_several_clusters_are_up_at_once_by_name(tmp_path: Path) -> None:
             said = run(PYBERNETES, "env", f"--name={name}", env=home)
             found = dict(line.removeprefix("export ").split("=", 1) for line in said.splitlines())
             assert found["USE_EXISTING_CLUSTER"] == "true"
+            grpc = json.loads(run(PYBERNETES, "status", f"--name={name}", "--json", env=home))[
+                "grpc"
+            ]
+            assert grpc["address"] == listed[name]["api"]
+            assert grpc == {key: found[f"PYBERNETES_GRPC_{key.upper()}"] for key in grpc}
             run("kubectl", "create", "configmap", f"of-{name}", env={**home, **found})
             there = run("kubectl", "get", "configmaps", "-o", "name", env={**home, **found})
             assert there.split() == ["configmap/kube-root-ca.crt", f"configmap/of-{name}"]
