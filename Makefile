@@ -15,6 +15,8 @@ export PYTHONDONTWRITEBYTECODE :=
 STORES ?= 1
 NODES ?= 2
 RUNTIME ?= auto
+# Empty: h2 for a new cluster, otherwise what the cluster had.
+TRANSPORT ?=
 SEEDS ?= 1-10
 PODS ?= 3000
 SECONDS ?= 60
@@ -74,8 +76,8 @@ integration: setup  ## real processes only
 	$(BIN)/pytest -q tests/integration
 
 chaos: RUNTIME = process
-chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker)
-	$(BIN)/python -m pybernetes.testing.chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)'
+chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio)
+	$(BIN)/python -m pybernetes.testing.chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %)
 
 robustness: setup  ## break the store under load (SEEDS=1-10 STORE=ours|etcd), as root for all faults
 	$(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)
@@ -96,8 +98,8 @@ simulation: setup  ## clusters of the store in virtual time, one for each seed (
 imports: setup  ## the layering contracts
 	$(BIN)/lint-imports
 
-up: setup  ## a local cluster (STORES=1 NODES=2 RUNTIME=auto) and its kubeconfig
-	$(BIN)/pybernetes up --stores $(STORES) --nodes $(NODES) --runtime $(RUNTIME)
+up: setup  ## a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio) and its kubeconfig
+	$(BIN)/pybernetes up --stores $(STORES) --nodes $(NODES) --runtime $(RUNTIME) $(TRANSPORT:%=--transport %)
 
 down: setup  ## stop it; the objects are kept
 	$(BIN)/pybernetes down

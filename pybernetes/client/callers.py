@@ -18,7 +18,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
 from pybernetes.machinery.resource import Json
 from pybernetes.transport.http.request import Request
-from pybernetes.transport.http2 import Peer
+from pybernetes.transport.peer import Peer
 from pybernetes.transport.subjects import names_of, validity_of
 
 from .objects import ObjectsClient

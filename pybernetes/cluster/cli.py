@@ -12,6 +12,7 @@ from typing import Any
 import orjson
 
 from pybernetes import __version__
+from pybernetes.component.rpc_pair import VARIABLE, Pair
 from pybernetes.machinery.errors import ApiError
 
 from . import control, leftovers, places, plan, renewal, status
@@ -22,7 +23,7 @@ UP_TIMEOUT_S = 120
 SHAPE = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
-    "certificate_lifetime",
+    *("certificate_lifetime", "transport"),
 )
 
 
@@ -138,6 +139,9 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
         help="how long certificates are valid, as 24h or 5m; they are renewed (default 8760h)",
     )
     up.add_argument(
+        "--transport", help="gRPC implementation: h2 (ours, faster; default) or grpcio (grpc.aio)"
+    )
+    up.add_argument(
         "--timeout",
         type=float,
         default=UP_TIMEOUT_S,
@@ -172,6 +176,8 @@ def _existing(arguments: argparse.Namespace) -> ClusterSpec:
     spec = load(directory)
     if spec is None:
         raise ClusterError(f"there is no cluster in {directory}; `pybernetes up` makes one")
+    if spec.transport != Pair.H2:  # our own calls too: ngh2 may not be installed
+        os.environ.setdefault(VARIABLE, spec.transport)
     return spec
 
 

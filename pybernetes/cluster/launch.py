@@ -12,22 +12,16 @@ from pathlib import Path
 
 import orjson
 
+from pybernetes.component.config import environment_prefix
 from pybernetes.component.pids import start_time, told
+from pybernetes.component.rpc_pair import VARIABLE
 from pybernetes.machinery.dataclass import dataclass
 
+from .programs import MODULES
 from .spec import ClusterError, ClusterSpec
 
 FILE = "launch.json"
-PREFIXES = (
-    "PYBERNETES_TRANSPORT",
-    *(
-        f"PYBERNETES_{service}_"
-        for service in (
-            *("STORE", "APISERVER", "SCHEDULER", "CONTROLLER", "NODEAGENT", "PROXY"),
-            "SIMULATED_NODES",
-        )
-    ),
-)
+PREFIXES = (VARIABLE, *map(environment_prefix, MODULES))
 """Of the environment variables that configure services."""
 
 

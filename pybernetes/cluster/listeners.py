@@ -9,9 +9,11 @@ from .spec import LOOPBACK, ClusterError
 
 BACKLOG = 1_024
 
-FLAGS = ("--listen=", "--grpc-listen=")
+FLAGS: tuple[str, ...] = ("--listen=", "--grpc-listen=")
 """Not `--peer-listen`: new members of the store ask each other who is there, and being refused is
 an answer; a socket that listens while nobody accepts would cost them seconds."""
+GRPC_ONLY = ("pybernetes-store", "pybernetes-simulated-nodes")
+"""Their `--listen` serves no HTTP."""
 
 
 class Listeners:
@@ -24,16 +26,17 @@ class Listeners:
         """Return the sockets of a service by `host:port`; those that are closed are opened.
 
         Those of node agents beyond the loopback are left out: they make their networks. So
-        are all with grpc.aio, which takes no sockets. Raises ClusterError when another program has
+        are grpc.aio's own ports: it takes no sockets. Raises ClusterError when another program has
         taken one.
         """
         found = self._open.setdefault(process.name, {})
+        flags = FLAGS
         if chosen_pair() is Pair.GRPCIO:
-            return found
+            flags = () if process.program in GRPC_ONLY else FLAGS[:1]
         for flag in process.flags:
             name, _, address = flag.partition("=")
             is_there = address.startswith(f"{LOOPBACK}:") or process.name == "apiserver"
-            if f"{name}=" in FLAGS and is_there and address not in found:
+            if f"{name}=" in flags and is_there and address not in found:
                 found[address] = _listen(process.name, address)
         return found
 

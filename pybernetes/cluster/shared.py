@@ -6,6 +6,9 @@ from functools import cache
 
 import msgspec
 
+from pybernetes import transport
+from pybernetes.component.rpc_pair import Pair, chosen_pair
+
 from . import programs
 
 AWAITED = ("pybernetes-store", "pybernetes-apiserver")
@@ -14,6 +17,8 @@ AWAITED = ("pybernetes-store", "pybernetes-apiserver")
 
 def prepare(program: str) -> None:
     """Have ready what a program needs, so that forks of this process need not make it."""
+    if chosen_pair() is Pair.H2:
+        transport.load()
     if program not in AWAITED:
         _prepare_all()
         return

@@ -8,6 +8,7 @@ from dataclasses import asdict, field, fields, replace
 from pathlib import Path
 from typing import Any
 
+from pybernetes.component.rpc_pair import Pair
 from pybernetes.machinery import durations
 from pybernetes.machinery.dataclass import dataclass
 
@@ -33,6 +34,7 @@ IMAGES = ("auto", "always", "never")
 CHANGEABLE = (
     *("nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
+    "transport",
 )
 """What `up` may change of a cluster that there is; while it is up, `nodes` only."""
 
@@ -76,6 +78,8 @@ class ClusterSpec:
     """Loopback port of every listener that has no fixed one, by process and purpose."""
     certificate_lifetime: str = "8760h"
     """How long each certificate is valid, as a Go duration."""
+    transport: str = "h2"
+    """The gRPC implementation of its services."""
 
     @property
     def certificate_lifetime_s(self) -> int:
@@ -162,6 +166,7 @@ def validate(spec: ClusterSpec) -> None:
     for flag, value, known in (
         ("--runtime", spec.runtime, RUNTIMES),
         ("--images", spec.images, IMAGES),
+        ("--transport", spec.transport, tuple(Pair)),
     ):
         if value not in known:
             named = ", ".join(f'"{name}"' for name in known)

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.component.process_title import set_process_title
+from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 
 from . import (
     certificates,
@@ -63,7 +64,9 @@ def bring_up(
     if launch.read(spec).code != launch.code_version():
         _end_outdated(saved, supervisor)
         saved, supervisor = _start(saved, saved, {}, owner)
-        spec = replace(spec, ports=saved.ports)
+        spec = replace(spec, ports=saved.ports, transport=saved.transport)
+    if spec.transport != Pair.H2:  # for the calls of resizing
+        os.environ[VARIABLE] = spec.transport
     running = control.nodes(spec, timeout_s)
     if spec.nodes != running:
         spec = resizing.resize(spec, running, supervisor)
@@ -123,6 +126,7 @@ def prepare(
     a cluster that was not taken down. Raises ClusterError.
     """
     os.environ.update({**launch.read(spec).settings, **launch.settings_of(os.environ)})
+    spec = _with_transport(spec, given)
     is_new = saved is None or not spec.pki.exists()
     if not is_new:
         store_data.check(spec)
@@ -151,6 +155,18 @@ def prepare(
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     launch.record(spec, owner)
     return spec, held
+
+
+def _with_transport(spec: ClusterSpec, given: Mapping[str, Any]) -> ClusterSpec:
+    """Choose by the flag, the environment or cluster.json, in this order; tell the environment."""
+    if "transport" not in given and VARIABLE in os.environ:
+        try:
+            return replace(spec, transport=chosen_pair().value)
+        except ValueError as error:
+            raise ClusterError(str(error)) from error
+    if os.environ.get(VARIABLE, Pair.H2) != spec.transport:
+        os.environ[VARIABLE] = spec.transport
+    return spec
 
 
 def _take_over(spec: ClusterSpec) -> list[str]:
@@ -227,7 +243,7 @@ def _wait_ready(
             tell(f"Node {node}", f"node {node} is Ready")
         if not control.unready(spec, status):
             return
-    if started is not None:
+    if started is not None and not leftovers.living(spec.run):
         launch.forget(spec)
     log = spec.logs / "supervisor.log"
     line = last_line(log)

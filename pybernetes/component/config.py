@@ -28,6 +28,11 @@ def option(default: T, help: str, *, secret: bool = False) -> T:
     return cast("T", field)
 
 
+def environment_prefix(program: str) -> str:
+    """Return how the names of a program's environment variables begin."""
+    return program.upper().replace("-", "_") + "_"
+
+
 def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[str, str]) -> C:
     """Read settings: a flag wins over the environment, which wins over the default.
 
@@ -35,7 +40,7 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
     """
     declared: Any = config
     fields = dataclasses.fields(declared)
-    prefix = program.upper().replace("-", "_") + "_"
+    prefix = environment_prefix(program)
     _refuse_unknown_environment(prefix, {field.name for field in fields}, environ)
     given = _plain(argv, {field.name for field in fields})
     if given is None:

@@ -9,9 +9,8 @@ from urllib.parse import quote
 
 import grpc
 
-from pybernetes.transport import Channel
-from pybernetes.transport.connector import CLIENT_LIMITS
 from pybernetes.transport.key_pairs import KeyPair
+from pybernetes.transport.limits import CLIENT_LIMITS
 
 from .rpc_pair import Pair, chosen_pair
 from .rpc_server import MESSAGE_BYTES_MAX
@@ -42,6 +41,8 @@ def dial(
     keepalive = keepalive and not target.startswith("unix:")
     if (pair or chosen_pair()) is Pair.GRPCIO:
         return _dial_grpcio(target, tls, server_name, keepalive)
+    from pybernetes.transport.channel import Channel
+
     ours = Channel(
         target,
         tls=None if tls is None else _newest(tls),
@@ -54,9 +55,9 @@ def dial(
 
 
 def renew(channel: grpc.aio.Channel) -> None:
-    """Let calls from now on make a new connection; grpc.aio does not know how."""
-    if isinstance(channel, Channel):
-        channel.connector.renew()
+    """Let calls from now on make a new connection; on grpc.aio they do within a second."""
+    if (connector := getattr(channel, "connector", None)) is not None:
+        connector.renew()
 
 
 def _newest(tls: TlsFiles) -> Callable[[], ssl.SSLContext]:

@@ -2,9 +2,9 @@
 
 import socket
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import Iterable
 from functools import lru_cache
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import grpc
 import orjson
@@ -13,8 +13,7 @@ from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Internal
-from pybernetes.transport import Server, activation
-from pybernetes.transport.http2 import Accept
+from pybernetes.transport import activation
 from pybernetes.transport.methods import Method
 from pybernetes.transport.subjects import REMEMBERED_MAX, names_of
 
@@ -23,21 +22,17 @@ from .logs import get_logger
 from .rpc_pair import Pair, chosen_pair
 from .tls import TlsFiles, rpc_server_ssl_context, server_credentials
 
+if TYPE_CHECKING:
+    from pybernetes.transport.http.front import GrpcAccept
+    from pybernetes.transport.server import Server
+
+    from .grpcio_server import GrpcioServer
+
 STATUS_METADATA_KEY = "pybernetes-status-bin"
 """Trailing metadata that carries the whole meta/v1 Status of a failed call, as JSON."""
 
 MESSAGE_BYTES_MAX = 64 << 20
 """The size limit of a message; see docs/limits.md."""
-
-OPTIONS = (
-    ("grpc.so_reuseport", 0),
-    ("grpc.server_handshake_timeout_ms", 10_000),
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 5_000),
-    ("grpc.keepalive_permit_without_calls", 1),
-    ("grpc.http2.min_ping_interval_without_data_ms", 1_000),
-    ("grpc.http2.max_ping_strikes", 0),
-)
 
 log = get_logger("rpc")
 
@@ -82,25 +77,28 @@ class RpcServer:
         self._tls = tls
         self._services: list[str] = []
         self._ours: Server | None = None
+        self._grpcio: GrpcioServer | None = None
         if (pair or chosen_pair()) is Pair.H2:
-            self._ours = Server(failure=failure, receive_max=receive_max, send_max=send_max)
+            from pybernetes.transport import server
+
+            self._ours = server.Server(failure=failure, receive_max=receive_max, send_max=send_max)
             self.server = cast("grpc.aio.Server", self._ours)
         else:
-            options = (
-                *OPTIONS,
-                ("grpc.max_receive_message_length", receive_max),
-                ("grpc.max_send_message_length", send_max),
-            )
-            self.server = grpc.aio.server(interceptors=[_Errors()], options=options)
+            from . import grpcio_server
+
+            self._grpcio = grpcio_server.GrpcioServer(failure, receive_max, send_max)
+            self.server = self._grpcio.server
 
     def add(self, service_full_name: str) -> None:
         """Name a service for reflection and health."""
         self._services.append(service_full_name)
 
     @property
-    def accept(self) -> Accept | None:
-        """How a front that listens for us hands over our streams; None: grpc.aio takes none."""
-        return self._ours.accept if self._ours is not None else None
+    def accept(self) -> "GrpcAccept":
+        """How a front that listens for us hands over our calls; to be asked before `start`."""
+        if self._grpcio is not None:
+            return self._grpcio.relay()
+        return cast("Server", self._ours).accept
 
     def methods(self) -> Iterable[Method]:
         """Return what was called, and how it ended; nothing from grpc.aio, which does not count."""
@@ -148,7 +146,7 @@ class RpcServer:
     async def drain(self, grace_s: float) -> None:
         """Say that we stop, let calls in flight finish for `grace_s` seconds, then cancel them."""
         self.health.end()
-        await self.server.stop(grace_s)
+        await (self._grpcio or self.server).stop(grace_s)
 
 
 def _refuse_taken(listen: str) -> None:
@@ -175,63 +173,3 @@ def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metada
         error = Internal("internal error")
     code = cast("grpc.StatusCode", getattr(grpc.StatusCode, error.grpc_code))
     return code, error.message, ((STATUS_METADATA_KEY, orjson.dumps(error.to_status())),)
-
-
-Continuation = Callable[
-    [grpc.HandlerCallDetails], "Awaitable[grpc.RpcMethodHandler[Any, Any] | None]"
-]
-
-
-class _Errors(grpc.aio.ServerInterceptor):
-    """Gives grpc.aio what our own server does itself: `failure` for what a handler raises."""
-
-    async def intercept_service(
-        self, continuation: Continuation, handler_call_details: grpc.HandlerCallDetails
-    ) -> Any:
-        handler = await continuation(handler_call_details)
-        if handler is None:
-            return None
-        method = str(handler_call_details.method)
-        wrapped: Any
-        if handler.unary_unary:
-            wrapped = grpc.unary_unary_rpc_method_handler
-            behaviour = _guard_unary(method, handler.unary_unary)
-        elif handler.stream_unary:
-            wrapped = grpc.stream_unary_rpc_method_handler
-            behaviour = _guard_unary(method, handler.stream_unary)
-        elif handler.unary_stream:
-            wrapped = grpc.unary_stream_rpc_method_handler
-            behaviour = _guard_stream(method, handler.unary_stream)
-        else:
-            wrapped = grpc.stream_stream_rpc_method_handler
-            behaviour = _guard_stream(method, handler.stream_stream)
-        return wrapped(behaviour, handler.request_deserializer, handler.response_serializer)
-
-
-def _guard_unary(method: str, behaviour: Any) -> Any:
-    async def guarded(request: Any, context: Context) -> Any:
-        try:
-            return await behaviour(request, context)
-        except (grpc.RpcError, grpc.aio.AbortError):
-            raise
-        except Exception as error:
-            await context.abort(*failure(error, method))
-
-    return guarded
-
-
-def _guard_stream(method: str, behaviour: Any) -> Any:
-    async def guarded(request: Any, context: Context) -> AsyncIterator[Any]:
-        try:
-            answers = behaviour(request, context)
-            if hasattr(answers, "__aiter__"):
-                async for answer in answers:
-                    yield answer
-            else:
-                await answers
-        except (grpc.RpcError, grpc.aio.AbortError):
-            raise
-        except Exception as error:
-            await context.abort(*failure(error, method))
-
-    return guarded

@@ -36,7 +36,7 @@ log = get_logger("http")
 
 
 class StatusServer:
-    """One listener of HTTPS and gRPC; with grpc.aio, which shares no port, of gRPC only."""
+    """One listener of HTTPS and gRPC; on a Unix socket, of gRPC only."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class StatusServer:
         self._live = HealthChecks({"ping": alive})
         self._ready = HealthChecks({"ping": alive, "serving": self._fault})
         self._front: Front | None = None
-        if rpc.accept is not None and not rpc.listen.startswith("unix:"):
+        if not rpc.listen.startswith("unix:"):
             self._front = Front(
                 self._serve,
                 tasks,

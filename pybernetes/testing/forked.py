@@ -20,6 +20,7 @@ from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
 
+from pybernetes import transport
 from pybernetes.cluster import forks, programs
 from pybernetes.component import rpc_pair
 
@@ -99,6 +100,7 @@ def _serve() -> None:
     """Fork whoever is asked for, until nobody can ask any more."""
     for program in PRELOADED:
         programs.load(program)
+    transport.load()
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody waits for those who wait
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:

@@ -32,6 +32,8 @@ class LocalCluster:
     runtime: str = "process"
     api_port: int = field(default_factory=free_port)
     simulated_nodes: int = 0
+    transport: str = ""
+    """Empty: what `up` chooses."""
 
     @classmethod
     def of(cls, spec: ClusterSpec) -> Self:
@@ -53,6 +55,7 @@ class LocalCluster:
             f"--api-port={self.api_port}",
             "--images=never",
             *([f"--simulated-nodes={self.simulated_nodes}"] if self.simulated_nodes else []),
+            *([f"--transport={self.transport}"] if self.transport else []),
         )
 
     def down(self, *, purge: bool = False) -> str:

@@ -19,9 +19,29 @@ this costs about ten: it runs on the event loop, without threads, and writes onc
 `light` marks handlers that need no task. `ServerConnection` is HTTP/2 alone, for other protocols.
 """
 
-from .channel import Channel
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
+
 from .light import light
 from .limits import Limits
-from .server import Server, unexpected
+
+if TYPE_CHECKING:
+    from .channel import Channel
+    from .server import Server, unexpected
 
 __all__ = ["Channel", "Limits", "Server", "light", "unexpected"]
+
+_NEED_NGH2 = {"Channel": ".channel", "Server": ".server", "unexpected": ".server"}
+"""Imported on first use: a process on grpc.aio runs without ngh2."""
+
+
+def load() -> None:
+    """Import all that needs ngh2, so that forks of this process share it."""
+    for module in (*_NEED_NGH2.values(), ".http.http2"):
+        import_module(module, __name__)
+
+
+def __getattr__(name: str) -> Any:
+    if name not in _NEED_NGH2:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(_NEED_NGH2[name], __name__), name)

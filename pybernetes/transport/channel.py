@@ -8,10 +8,10 @@ from typing import Any, TypeVar
 import grpc
 
 from .call import Call
-from .connector import CLIENT_LIMITS, Connector, State
+from .connector import Connector, State
 from .engine import NeverIndexedHeader
 from .http2_client import ClientConnection
-from .limits import Limits
+from .limits import CLIENT_LIMITS, Limits
 from .metadata import Pairs, to_headers
 from .status import encode_timeout
 from .stream_calls import (

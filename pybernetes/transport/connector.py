@@ -9,10 +9,7 @@ from typing import Any, Final, Protocol
 import grpc
 
 from .http2_client import ClientConnection
-from .limits import Limits
-
-CONNECT_TIMEOUT_S: Final = 2.0
-"""For one target, TLS and its first SETTINGS included: a frozen process still takes connections."""
+from .limits import CLIENT_LIMITS, CONNECT_TIMEOUT_S, Limits
 
 BACKOFF_MIN_S: Final = 0.1
 BACKOFF_MAX_S: Final = 1.0
@@ -23,10 +20,6 @@ CLOSE_TIMEOUT_S: Final = 1.0
 
 CERTIFICATE_CHECK_S: Final = 1.0
 """Between two checks for a renewed client certificate, while calls are made."""
-
-CLIENT_LIMITS: Final = Limits(
-    handshake_timeout_s=CONNECT_TIMEOUT_S, keepalive_s=5.0, keepalive_timeout_s=3.0
-)
 
 State = grpc.ChannelConnectivity
 

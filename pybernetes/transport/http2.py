@@ -6,15 +6,11 @@ accepts a stream and returns its handler. Nothing here knows what the bytes mean
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import field
 from functools import partial
 from typing import Any, Final, Protocol
 
-from pybernetes.machinery.dataclass import dataclass
-
 from .anonymous import AnonymousConnections
 from .authority import AuthorityRepair
-from .client_certificates import shown_by
 from .engine import (
     DataReceived,
     ErrorCode,
@@ -28,6 +24,7 @@ from .engine import (
 )
 from .limits import Limits
 from .log import get_logger
+from .peer import Peer, peer_of
 from .streams import Carrier, Stream
 
 log = get_logger("http2")
@@ -35,22 +32,6 @@ log = get_logger("http2")
 DRAIN: Final = b"draining"
 DRAIN_TIMEOUT_S: Final = 1.0
 """How long we wait for a peer to see our notice before we refuse its new streams."""
-
-
-@dataclass(frozen=True, slots=True)
-class Peer:
-    """Who is at the other end."""
-
-    address: str
-    """`1.2.3.4:5`, `[::1]:5`, or `unix:` for a local socket."""
-    certificate: bytes | None
-    """Its verified certificate, as DER."""
-    refused: bytes | None = None
-    """The one it has shown, if that is not good."""
-    refusal: str = ""
-    """Why not."""
-    authenticated: Callable[[], None] = field(default=lambda: None, compare=False, repr=False)
-    """Called for a valid token: the limits on anonymous connections no longer apply to this one."""
 
 
 class StreamHandler(Protocol):
@@ -211,12 +192,7 @@ class ServerConnection(Carrier):
     def peer(self) -> Peer:
         """Who is at the other end."""
         if self._peer is None:
-            ssl_object = self._transport.get_extra_info("ssl_object")
-            self._peer = Peer(
-                _address(self._transport.get_extra_info("peername")),
-                *shown_by(ssl_object),
-                partial(self._anonymous.discard, self._key),
-            )
+            self._peer = peer_of(self._transport, partial(self._anonymous.discard, self._key))
         return self._peer
 
     @property
@@ -373,11 +349,3 @@ class ServerConnection(Carrier):
             stream.close(None)
         if self._on_closed is not None:
             self._on_closed(self)
-
-
-def _address(name: Any) -> str:
-    """Return a socket's name of its peer as text."""
-    if isinstance(name, tuple) and len(name) >= 2:
-        host, port = str(name[0]), name[1]
-        return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-    return "unix:"

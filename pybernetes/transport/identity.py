@@ -4,7 +4,7 @@ import ssl
 from collections.abc import Mapping
 from functools import lru_cache
 
-from .http2 import Peer
+from .peer import Peer
 from .subjects import REMEMBERED_MAX, names_of
 
 AuthContext = Mapping[str, list[bytes]]

@@ -1,5 +1,7 @@
 """How much one peer may ask of us: every bound of an HTTP/2 connection, with its reason."""
 
+from typing import Final
+
 from pybernetes.machinery.dataclass import dataclass
 
 from .anonymous import ANONYMOUS_IDLE_S
@@ -41,3 +43,11 @@ class Limits:
     """A connection without a stream for so long is drained; None: it may stay."""
     anonymous_idle_s: float = ANONYMOUS_IDLE_S
     """The same while its client has not authenticated."""
+
+
+CONNECT_TIMEOUT_S: Final = 2.0
+"""For one target, TLS and its first SETTINGS included: a frozen process still takes connections."""
+
+CLIENT_LIMITS: Final = Limits(
+    handshake_timeout_s=CONNECT_TIMEOUT_S, keepalive_s=5.0, keepalive_timeout_s=3.0
+)

@@ -12,6 +12,8 @@ import grpc
 
 OK: Final = grpc.StatusCode.OK
 
+NO_CERTIFICATE: Final = "Unauthorized: gRPC needs a client certificate"
+
 CODES: Final[dict[int, grpc.StatusCode]] = {code.value[0]: code for code in grpc.StatusCode}
 
 _BY_HTTP: Final = {

@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pybernetes.component.config import option
-from pybernetes.component.rpc_pair import Pair, chosen_pair
 from pybernetes.machinery import durations
 from pybernetes.machinery.dataclass import dataclass
 
@@ -103,8 +102,6 @@ class Config(FlowControlOptions):
         uri = self.service_account_jwks_uri
         if uri and not uri.startswith("https://"):
             raise ValueError(f"service_account_jwks_uri: requires https scheme, got {uri}")
-        if self.shares_port and chosen_pair() is not Pair.H2:
-            raise ValueError("grpc_listen: grpc.aio cannot share the port of `listen`")
         first, last = self.node_ports
         if not 0 < first <= last < 1 << 16:
             raise ValueError(f"node_port_range: expected FIRST-LAST, got {self.node_port_range}")

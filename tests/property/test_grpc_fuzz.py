@@ -16,8 +16,8 @@ import ngh2
 import pytest
 
 from pybernetes.transport import Channel, Server, light
-from pybernetes.transport.connector import CLIENT_LIMITS
 from pybernetes.transport.http2_client import ClientConnection
+from pybernetes.transport.limits import CLIENT_LIMITS
 
 CASES = 1_000
 FRAME_TYPES = range(11)

@@ -32,7 +32,13 @@ def main() -> int:
         _say(f"RUNTIME=docker needs more: {remedy(missing)}")
         return 1
     for seed in arguments.seeds:
-        plan = Plan(seed, arguments.seconds, arguments.runtime, planted=planted)
+        plan = Plan(
+            seed,
+            arguments.seconds,
+            arguments.runtime,
+            planted=planted,
+            transport=arguments.transport,
+        )
         note = "" if DISK in plan.kinds else " (not root: the disk is not filled)"
         _say(f"Seed {seed}: 3 stores, 2 nodes, {plan.seconds:g} s of faults{note}")
         directory = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-"))
@@ -62,6 +68,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seeds", type=parse_seeds, default="1", help="a number, or first-last")
     parser.add_argument("--seconds", type=float, default=60, help="of faults, in each run")
     parser.add_argument("--runtime", choices=("process", "docker"), default="process")
+    parser.add_argument("--transport", choices=("h2", "grpcio"), default="")
     parser.add_argument(
         "--plant", choices=("", *CHECKERS), default="", help="a bug that breaks this invariant"
     )

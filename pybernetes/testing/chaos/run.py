@@ -49,6 +49,8 @@ class Plan:
     """How long the cluster may take to converge after the last fault."""
     planted: tuple[str, ...] = ()
     """Bugs to plant in the cluster's code, each named after the invariant that it breaks."""
+    transport: str = ""
+    """Empty: what `up` chooses."""
 
     @property
     def command(self) -> tuple[str, ...]:
@@ -81,7 +83,9 @@ def run(plan: Plan, directory: Path, say: Callable[[str], None]) -> Result:
     witness.mkdir()
     if plan.runtime == "docker":
         ensure_python_image()
-    cluster = LocalCluster(disk / "cluster", stores=3, nodes=2, runtime=plan.runtime)
+    cluster = LocalCluster(
+        disk / "cluster", stores=3, nodes=2, runtime=plan.runtime, transport=plan.transport
+    )
     where = f"--data-dir={cluster.data_dir}"
     with ExitStack() as held:
         if DISK in plan.kinds:

@@ -2,6 +2,10 @@
 
 With TLS the client chooses by ALPN. Without, its first bytes tell: HTTP/2 begins with a preface
 that no HTTP/1.1 request can begin with.
+
+With grpc.aio, HTTP/2 is for gRPC only and is relayed. ALPN then prefers HTTP/1.1: gRPC clients
+offer nothing but HTTP/2, and other clients offer both. Our own HTTP/2 is imported only where it is
+used, so that this mode runs without ngh2.
 """
 
 import asyncio
@@ -9,20 +13,23 @@ import ssl
 from collections.abc import Callable, Coroutine
 from datetime import datetime
 from email.utils import format_datetime
-from typing import Any, Final, Protocol, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from ..anonymous import AnonymousConnections
-from ..client_certificates import shown_by
-from ..http2 import GONE, Peer, ServerConnection, ServerStream, StreamHandler
 from ..limits import Limits
 from ..listener import Listener
 from ..listener import listen as listen_on
 from ..log import get_logger
+from ..peer import peer_of
+from ..relay import Relay, RelayedConnection
+from ..status import NO_CERTIFICATE
 from . import eager
 from .http1 import Http1Connection
-from .http2 import Http2Exchange
 from .limits import HttpLimits
 from .reply import Handler
+
+if TYPE_CHECKING:
+    from ..http2 import ServerConnection, ServerStream, StreamHandler
 
 log = get_logger("http")
 
@@ -33,8 +40,8 @@ ABORT_S: Final = 1.0
 
 GRPC: Final = b"application/grpc"
 
-GrpcAccept = Callable[[ServerStream], StreamHandler]
-"""How a gRPC server takes one stream."""
+GrpcAccept = Callable[["ServerStream"], "StreamHandler"] | Relay
+"""How a gRPC server takes over: ours one stream at a time, grpc.aio whole connections."""
 
 
 class Clock(Protocol):
@@ -90,7 +97,7 @@ class Front:
         self._is_empty.set()
         self._is_used = asyncio.Event()
         if context is not None:
-            context.set_alpn_protocols(ALPN)
+            context.set_alpn_protocols(ALPN[::-1] if isinstance(grpc, Relay) else ALPN)
 
     @property
     def connections_open(self) -> int:
@@ -184,13 +191,13 @@ class Front:
 
     def take(self, transport: asyncio.Transport, *, is_http2: bool) -> asyncio.Protocol | None:
         """Return what serves a new connection; None: it is not wanted."""
-        made: Http1Connection | ServerConnection
-        if is_http2:
-            made = ServerConnection(
-                self._accept, self._http2_limits, on_closed=self.gone, anonymous=self.anonymous
-            )
+        made: Http1Connection | RelayedConnection | ServerConnection
+        if not is_http2:
+            made = Http1Connection(self, peer_of(transport))
+        elif isinstance(self._grpc, Relay):
+            made = RelayedConnection(self._grpc, self.anonymous, self.gone)
         else:
-            made = Http1Connection(self, _peer_of(transport))
+            made = self._http2_connection(self._grpc)
         return made if self.admit(made) else None
 
     def opened(self, connection: Http1Connection) -> None:
@@ -209,14 +216,24 @@ class Front:
         self._http1.discard(connection)
         self.gone(connection)
 
-    def _accept(self, stream: ServerStream) -> StreamHandler:
-        if self._grpc is not None:
-            for name, value in stream.headers:
-                if name == b"content-type":
-                    if value.startswith(GRPC):
-                        return self._grpc(stream)
-                    break
-        return Http2Exchange(self, stream)
+    def _http2_connection(
+        self, grpc: "Callable[[ServerStream], StreamHandler] | None"
+    ) -> "ServerConnection":
+        from ..http2 import ServerConnection
+        from .http2 import Http2Exchange
+
+        def accept(stream: "ServerStream") -> "StreamHandler":
+            if grpc is not None:
+                for name, value in stream.headers:
+                    if name == b"content-type":
+                        if value.startswith(GRPC):
+                            return grpc(stream)
+                        break
+            return Http2Exchange(self, stream)
+
+        return ServerConnection(
+            accept, self._http2_limits, on_closed=self.gone, anonymous=self.anonymous
+        )
 
 
 class _Greeter(asyncio.Protocol):
@@ -277,21 +294,17 @@ class _Greeter(asyncio.Protocol):
             protocol.data_received(self._begun)
 
 
-def _peer_of(transport: asyncio.Transport) -> Peer:
-    tls = transport.get_extra_info("ssl_object")
-    name = transport.get_extra_info("peername")
-    host, port = (str(name[0]), name[1]) if isinstance(name, tuple) else ("", 0)
-    address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-    return Peer(address, *shown_by(tls))
-
-
 def certified(grpc: GrpcAccept) -> GrpcAccept:
-    """Return how streams of gRPC are taken whose peer has shown a certificate; others are told.
+    """Return how calls of gRPC are taken whose peer has shown a certificate; others are told.
 
     For a port where plain HTTP is open to those who have none, but a token.
     """
+    if isinstance(grpc, Relay):
+        grpc.requires_certificate = True
+        return grpc
+    from ..http2 import GONE
 
-    def accept(stream: ServerStream) -> StreamHandler:
+    def accept(stream: "ServerStream") -> "StreamHandler":
         if stream.peer.certificate is not None:
             return grpc(stream)
         stream.respond(_NO_CERTIFICATE, end=True)
@@ -304,5 +317,5 @@ _NO_CERTIFICATE: Final = (
     (b":status", b"200"),
     (b"content-type", b"application/grpc"),
     (b"grpc-status", b"16"),
-    (b"grpc-message", b"Unauthorized: gRPC needs a client certificate"),
+    (b"grpc-message", NO_CERTIFICATE.encode()),
 )

@@ -11,8 +11,8 @@ from functools import partial
 from typing import Any, Final, Protocol, cast
 
 from ..anonymous import AnonymousConnections
-from ..http2 import Peer
 from ..log import get_logger
+from ..peer import Peer
 from .http1_reply import Http1Duplex, Http1Reply
 from .limits import HttpLimits
 from .parser import RequestParser

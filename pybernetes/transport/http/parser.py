@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import httptools
 
-from ..http2 import Peer
 from ..log import get_logger
+from ..peer import Peer
 from .limits import HttpLimits
 from .request import NO_BODY, Body, Flow, Headers, HttpError, Request
 

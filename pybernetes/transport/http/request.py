@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, Protocol, TypeVar, overload
 from urllib.parse import parse_qsl, unquote
 
-from ..http2 import Peer
+from ..peer import Peer
 
 T = TypeVar("T")
 

@@ -10,7 +10,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.transport.http.request import Headers
-from pybernetes.transport.http2 import Peer
+from pybernetes.transport.peer import Peer
 
 from .authn import ANONYMOUS, UNSECURED, Authenticators, User, bearer, named_by
 from .authz import PUBLIC_PATHS

@@ -8,7 +8,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.query import Query
-from pybernetes.transport.http2 import Peer
+from pybernetes.transport.peer import Peer
 
 from ..reading.watching import Told, Watch
 from .body import ListBody

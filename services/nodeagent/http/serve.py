@@ -43,7 +43,7 @@ async def serve(
 ) -> Drain:
     """Listen; return what lets requests in flight finish for some seconds.
 
-    Without certificates, and with grpc.aio, there is gRPC only. Raises OSError.
+    Without certificates there is gRPC only. Raises OSError.
     """
     config, runtime, counts = actions.config, actions.runtime, actions.prober.counts
     agent = NodeAgent(
@@ -56,7 +56,7 @@ async def serve(
     v1_pb2_grpc.add_NodeAgentServicer_to_server(agent, rpc.server)
     rpc.add(v1_pb2.DESCRIPTOR.services_by_name["NodeAgent"].full_name)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
-    if tls is None or rpc.accept is None:
+    if tls is None:
         await rpc.start()
         return rpc.drain
     requests = Requests()

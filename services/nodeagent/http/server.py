@@ -46,7 +46,6 @@ class KubeletServer:
         clock: Clock,
     ) -> None:
         """`routes` are by the first word of a path."""
-        assert rpc.accept is not None
         self._node_name = node_name
         self._rpc = rpc
         self._callers = callers

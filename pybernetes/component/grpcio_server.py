@@ -1,0 +1,132 @@
+"""A grpc.aio server that behaves as ours does: the same errors, and callers behind a front."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import TYPE_CHECKING, Any
+
+import grpc
+
+from pybernetes.transport.identity import AuthContext, auth_context, peer_name
+from pybernetes.transport.peer import Peer
+from pybernetes.transport.relay import Relay
+from pybernetes.transport.status import NO_CERTIFICATE
+
+if TYPE_CHECKING:
+    from pybernetes.transport.server import Failure
+
+OPTIONS = (
+    ("grpc.so_reuseport", 0),
+    ("grpc.server_handshake_timeout_ms", 10_000),
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 5_000),
+    ("grpc.keepalive_permit_without_calls", 1),
+    ("grpc.http2.min_ping_interval_without_data_ms", 1_000),
+    ("grpc.http2.max_ping_strikes", 0),
+)
+
+Continuation = Callable[
+    [grpc.HandlerCallDetails], "Awaitable[grpc.RpcMethodHandler[Any, Any] | None]"
+]
+
+
+class GrpcioServer(grpc.aio.ServerInterceptor):
+    """Holds the server, and intercepts its calls."""
+
+    def __init__(self, failure: "Failure", receive_max: int, send_max: int) -> None:
+        """`failure` gives the status for what a handler raises."""
+        self._failure = failure
+        self._relay: Relay | None = None
+        options = (
+            *OPTIONS,
+            ("grpc.max_receive_message_length", receive_max),
+            ("grpc.max_send_message_length", send_max),
+        )
+        self.server = grpc.aio.server(interceptors=[self], options=options)
+
+    def relay(self) -> Relay:
+        """Return how a front hands over connections; to be called before the server starts."""
+        if self._relay is None:
+            self._relay = Relay()
+            self.server.add_insecure_port(self._relay.address)
+        return self._relay
+
+    async def stop(self, grace: float) -> None:
+        """Take no new calls, let those in flight finish for `grace` seconds, then cancel them."""
+        await self.server.stop(grace)
+        if self._relay is not None:
+            await self._relay.close()
+
+    async def intercept_service(
+        self, continuation: Continuation, handler_call_details: grpc.HandlerCallDetails
+    ) -> Any:
+        """Return the method's handler, guarded."""
+        handler = await continuation(handler_call_details)
+        if handler is None:
+            return None
+        method = str(handler_call_details.method)
+        wrapped: Any
+        if handler.unary_unary:
+            wrapped = grpc.unary_unary_rpc_method_handler
+            behaviour = self._guard_unary(method, handler.unary_unary)
+        elif handler.stream_unary:
+            wrapped = grpc.stream_unary_rpc_method_handler
+            behaviour = self._guard_unary(method, handler.stream_unary)
+        elif handler.unary_stream:
+            wrapped = grpc.unary_stream_rpc_method_handler
+            behaviour = self._guard_stream(method, handler.unary_stream)
+        else:
+            wrapped = grpc.stream_stream_rpc_method_handler
+            behaviour = self._guard_stream(method, handler.stream_stream)
+        return wrapped(behaviour, handler.request_deserializer, handler.response_serializer)
+
+    def _guard_unary(self, method: str, behaviour: Any) -> Any:
+        async def guarded(request: Any, context: Any) -> Any:
+            try:
+                return await behaviour(request, await self._identified(context))
+            except (grpc.RpcError, grpc.aio.AbortError):
+                raise
+            except Exception as error:
+                await context.abort(*self._failure(error, method))
+
+        return guarded
+
+    def _guard_stream(self, method: str, behaviour: Any) -> Any:
+        async def guarded(request: Any, context: Any) -> AsyncIterator[Any]:
+            try:
+                answers = behaviour(request, await self._identified(context))
+                if hasattr(answers, "__aiter__"):
+                    async for answer in answers:
+                        yield answer
+                else:
+                    await answers
+            except (grpc.RpcError, grpc.aio.AbortError):
+                raise
+            except Exception as error:
+                await context.abort(*self._failure(error, method))
+
+        return guarded
+
+    async def _identified(self, context: Any) -> Any:
+        """Return a context that names the real caller; abort a call that may not be made."""
+        if self._relay is None or (name := context.peer()).startswith(("ipv4:", "ipv6:")):
+            return context  # from a port of grpc.aio's own
+        peer = self._relay.peer(name)
+        if peer is None or (peer.certificate is None and self._relay.requires_certificate):
+            return await context.abort(grpc.StatusCode.UNAUTHENTICATED, NO_CERTIFICATE)
+        return _RelayedContext(context, peer)
+
+
+class _RelayedContext:
+    """The context of a call whose TLS ended at the front."""
+
+    def __init__(self, context: Any, peer: Peer) -> None:
+        self._context = context
+        self._peer = peer
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._context, name)
+
+    def auth_context(self) -> AuthContext:
+        return auth_context(self._peer)
+
+    def peer(self) -> str:
+        return peer_name(self._peer)

@@ -1,0 +1,36 @@
+"""Who is at the other end of a connection."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import field
+
+from pybernetes.machinery.dataclass import dataclass
+
+from .client_certificates import shown_by
+
+
+@dataclass(frozen=True, slots=True)
+class Peer:
+    """Who is at the other end."""
+
+    address: str
+    """`1.2.3.4:5`, `[::1]:5`, or `unix:` for a local socket."""
+    certificate: bytes | None
+    """Its verified certificate, as DER."""
+    refused: bytes | None = None
+    """The one it has shown, if that is not good."""
+    refusal: str = ""
+    """Why not."""
+    authenticated: Callable[[], None] = field(default=lambda: None, compare=False, repr=False)
+    """Called for a valid token: the limits on anonymous connections no longer apply to this one."""
+
+
+def peer_of(
+    transport: asyncio.BaseTransport, authenticated: Callable[[], None] = lambda: None
+) -> Peer:
+    """Return the peer of a connection whose TLS handshake, if any, is complete."""
+    name, address = transport.get_extra_info("peername"), "unix:"
+    if isinstance(name, tuple) and len(name) >= 2:
+        host, port = str(name[0]), name[1]
+        address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    return Peer(address, *shown_by(transport.get_extra_info("ssl_object")), authenticated)
