@@ -71,11 +71,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def _group(item: pytest.Item) -> str:
     """Return what runs in one lane with a test: its file, or all that has the same large cluster.
 
-    Those have the fixture `cluster`, which comes once for each runtime.
+    Those have the fixture `cluster`, which comes once for each runtime, or `transport_cluster`.
     """
     call = getattr(item, "callspec", None)
     if call is not None and "cluster" in call.params:
         return f"cluster {call.params['cluster']}"  # xdist overlooks groups that end in a bracket
+    if call is not None and "transport_cluster" in call.params:
+        return f"cluster on {call.params['transport_cluster']}"
     return str(item.path.relative_to(TESTS))
 
 

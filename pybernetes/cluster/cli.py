@@ -265,7 +265,8 @@ def _status(arguments: argparse.Namespace) -> int:
         return 1
     expiry, grpc = renewal.expiry(spec), plan.grpc_access(spec)
     if arguments.json:
-        print(orjson.dumps({**found, "certificates": expiry, "grpc": grpc}).decode())
+        more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport}
+        print(orjson.dumps({**found, **more}).decode())
         return 0
     print(status.format_status(found), renewal.format_expiry(expiry), sep="\n")
     print(status.format_grpc(grpc))

@@ -1,7 +1,10 @@
 """Clusters that the integration tests share: one for each runtime, brought up once."""
 
+import os
 import re
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -9,7 +12,7 @@ import pytest
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
 from pybernetes.testing.kubectl_session import Session
-from pybernetes.testing.local_cluster import LocalCluster
+from pybernetes.testing.local_cluster import LocalCluster, run
 from pybernetes.testing.local_containerd import local_containerd
 from pybernetes.testing.python_image import ensure_python_image
 from pybernetes.testing.requirements import require, require_runtime, unmet
@@ -38,6 +41,39 @@ def cluster(
 def small_cluster(pyb_cluster: Cluster, kubectl: None) -> LocalCluster:
     """One store, one node whose pods are processes."""
     return LocalCluster.of(pyb_cluster.spec)
+
+
+@pytest.fixture(scope="session")
+def without_ngh2(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    """An environment in which importing ngh2 fails."""
+    directory = tmp_path_factory.mktemp("without-ngh2")
+    (directory / "ngh2.py").write_text("raise ImportError('ngh2 is not installed')")
+    return {**os.environ, "PYTHONPATH": str(directory)}
+
+
+@pytest.fixture(scope="session")
+def transport_clusters(
+    tmp_path_factory: pytest.TempPathFactory, without_ngh2: dict[str, str]
+) -> Iterator[Callable[[str], LocalCluster]]:
+    """Brings up one cluster for each transport that is asked for."""
+    with ExitStack() as held:
+
+        @cache
+        def cluster_on(transport: str) -> LocalCluster:
+            made = LocalCluster(tmp_path_factory.mktemp(transport) / "c", transport=transport)
+            run(*made.up_command, env=without_ngh2 if transport == "grpcio" else None)
+            held.callback(made.down)
+            return made
+
+        yield cluster_on
+
+
+@pytest.fixture(params=("h2", "grpcio"))
+def transport_cluster(
+    request: pytest.FixtureRequest, transport_clusters: Callable[[str], LocalCluster]
+) -> LocalCluster:
+    """One store and one node, once on each gRPC transport; on grpcio without ngh2. Shared."""
+    return transport_clusters(request.param)
 
 
 @pytest.fixture(scope="module")

@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -42,36 +43,62 @@ def container_of(cluster):
     return status["containerID"], status["restartCount"]
 
 
-def test_a_frozen_service_is_restarted_and_a_paused_one_is_left_alone(tmp_path):
-    with running(LocalCluster(tmp_path / "c")) as cluster:
-        paused = faults.pause(cluster.spec, "scheduler")
-        faults.freeze(cluster.spec, "proxy")
-        assert "unresponsive" in until(cluster, "proxy", state="ready", restarts=1)
-        found = cluster.processes()
-        assert found["proxy"]["detail"] == "hung: killed by the supervisor"
-        assert (found["scheduler"]["state"], found["scheduler"]["pid"]) == ("paused", paused)
-        faults.resume(cluster.spec, "scheduler")
-        until(cluster, "scheduler", state="ready", pid=paused)
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    """For tests that leave it ready; they count restarts from what they find."""
+    with running(LocalCluster(tmp_path_factory.mktemp("shared") / "c", runtime="fake")) as cluster:
+        yield cluster
 
 
-def test_services_that_die_together_are_all_heard_from_again(tmp_path):
+def restarts_of(cluster):
+    status = next(control.statuses(cluster.spec, 30))
+    return {each["name"]: each["restarts"] for each in status["processes"]}
+
+
+def test_a_frozen_service_is_restarted_and_a_paused_one_is_left_alone(shared):
+    restarts = restarts_of(shared)["proxy"] + 1
+    paused = faults.pause(shared.spec, "scheduler")
+    faults.freeze(shared.spec, "proxy")
+    assert "unresponsive" in until(shared, "proxy", state="ready", restarts=restarts)
+    found = shared.processes()
+    assert found["proxy"]["detail"] == "hung: killed by the supervisor"
+    assert (found["scheduler"]["state"], found["scheduler"]["pid"]) == ("paused", paused)
+    faults.resume(shared.spec, "scheduler")
+    until(shared, "scheduler", state="ready", pid=paused)
+
+
+def test_services_that_die_together_are_all_heard_from_again(shared):
     """One is restarted between the moments in which another closes its pipe and is reaped."""
     names = ("apiserver", "controller", "scheduler", "proxy")
-    with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
-        for restarts in range(1, 4):
-            for name in names:
-                cluster.kill(name)
-            for name in names:
-                until(cluster, name, state="ready", restarts=restarts, detail="killed by SIGKILL")
+    for _ in range(3):
+        before = restarts_of(shared)
+        for name in names:
+            shared.kill(name)
+        for name in names:
+            restarts = before[name] + 1
+            until(shared, name, state="ready", restarts=restarts, detail="killed by SIGKILL")
 
 
-def test_polling_the_status_leaks_no_descriptors(tmp_path):
-    with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
-        descriptors = f"/proc/{leftovers.locked_by(cluster.spec.run)}/fd"
-        before = len(os.listdir(descriptors))
-        for _ in range(100):
-            next(control.statuses(cluster.spec, 30))
-        assert len(os.listdir(descriptors)) < before + 5
+def test_polling_the_status_leaks_no_descriptors(shared):
+    descriptors = f"/proc/{leftovers.locked_by(shared.spec.run)}/fd"
+    before = len(os.listdir(descriptors))
+    for _ in range(100):
+        next(control.statuses(shared.spec, 30))
+    assert len(os.listdir(descriptors)) < before + 5
+
+
+def test_services_keep_their_settings_when_the_supervisor_dies_during_up(tmp_path):
+    cluster = LocalCluster(tmp_path / "c", runtime="fake")
+    settings = {"PYBERNETES_NODEAGENT_REGISTER_NODE": "false"}  # so `up` waits until the kill
+    env = {**os.environ, **settings}
+    try:
+        with subprocess.Popen(cluster.up_command, env=env, stdout=subprocess.PIPE) as up:
+            assert b" is ready" in up.stdout.readline()
+            faults.kill(cluster.spec, "supervisor")
+            assert up.wait() == 1
+        assert launch.read(cluster.spec).settings.items() >= settings.items()
+    finally:
+        cluster.down()
 
 
 def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_settings(tmp_path):
@@ -207,21 +234,19 @@ def test_a_stopped_cluster_keeps_its_networks_and_never_starts_empty(tmp_path):
         assert list((cluster.data_dir / "store-1").iterdir()) == []
 
 
-def test_the_chaos_command_reports_its_faults_and_refuses_bad_input(tmp_path):
-    with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
-        chaos = ("chaos", f"--data-dir={cluster.data_dir}")
-        for flag, message in (
-            ("--targets=prxy", 'Unsupported value: "prxy": the processes of this cluster:'),
-            ("--faults=kill,melt", '--faults: Unsupported value: "melt"'),
-            ("--seconds=nan", "--seconds: Invalid value: nan"),
-            (f"--url=http://127.0.0.1:{free_port()}", "fails before any fault"),
-        ):
-            assert message in failing(*chaos, flag)
-        said = run(
-            PYBERNETES, *chaos, "--seconds=2", "--seed=1", "--faults=kill", "--targets=proxy"
-        )
-        assert re.search(r"^kill proxy +1 +[\d.]+ s +[\d.]+ s +0\nall +1 .* 0 of \d+$", said, re.M)
-        assert cluster.processes()["proxy"]["restarts"] == 1
+def test_the_chaos_command_reports_its_faults_and_refuses_bad_input(shared):
+    before = restarts_of(shared)["proxy"]
+    chaos = ("chaos", f"--data-dir={shared.data_dir}")
+    for flag, message in (
+        ("--targets=prxy", 'Unsupported value: "prxy": the processes of this cluster:'),
+        ("--faults=kill,melt", '--faults: Unsupported value: "melt"'),
+        ("--seconds=nan", "--seconds: Invalid value: nan"),
+        (f"--url=http://127.0.0.1:{free_port()}", "fails before any fault"),
+    ):
+        assert message in failing(*chaos, flag)
+    said = run(PYBERNETES, *chaos, "--seconds=2", "--seed=1", "--faults=kill", "--targets=proxy")
+    assert re.search(r"^kill proxy +1 +[\d.]+ s +[\d.]+ s +0\nall +1 .* 0 of \d+$", said, re.M)
+    assert shared.processes()["proxy"]["restarts"] == before + 1
 
 
 def test_the_disk_of_the_whole_machine_is_never_filled():

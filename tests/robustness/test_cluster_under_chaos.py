@@ -18,6 +18,13 @@ def test_no_invariant_is_broken(tmp_path):
     assert result.history.entries
 
 
+def test_no_invariant_is_broken_on_grpcio(tmp_path):
+    result = run(Plan(seed=12, seconds=5, converge_s=120, transport="grpcio"), tmp_path, print)
+    assert violations(result.history) == {}
+    assert result.outcomes
+    assert result.history.writes
+
+
 def test_each_checker_finds_the_bug_that_was_planted_for_it(tmp_path):
     """`make chaos PLANT=I4` plants one of them alone."""
     plan = Plan(seconds=0, converge_s=5, planted=tuple(CHECKERS))

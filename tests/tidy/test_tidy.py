@@ -18,7 +18,7 @@ GENERATED = ("pybernetes/rpc/", "pybernetes/api/", "pybernetes/schema/protos/")
 CATCH_ALL_ALLOWED = {
     "pybernetes/cluster/forks.py": "the outermost frame of a copy of the process",
     "pybernetes/cluster/in_process.py": "a service's outermost frame, as a task",
-    "pybernetes/component/rpc_server.py": "the RPC boundary",
+    "pybernetes/component/grpcio_server.py": "the RPC boundary",
     "pybernetes/component/run.py": "the process's outermost frame",
     "pybernetes/transport/call.py": "a caller's deserializer: the error becomes the status",
     "pybernetes/transport/light.py": "a coroutine's step: the error is handed to its call",
