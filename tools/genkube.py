@@ -1,8 +1,9 @@
-"""Generate what is derived from protos/kube: the descriptor set and the typed views.
+"""Generate what is derived from protos/kube: descriptor sets, typed views and gRPC services.
 
 The descriptors of protos/openapi are made here, too: the schemas' library carries both.
 
-tools/genkube.py            rewrite pybernetes/schema/protos/*.fds and pybernetes/api/*.py
+tools/genkube.py            rewrite pybernetes/schema/protos/*.fds, pybernetes/api/*.py and
+                            protos/kube/*/*_services.proto
 tools/genkube.py --check    regenerate elsewhere, compare, list stale paths, exit 1 if any
 """
 
@@ -13,12 +14,16 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import genkube_api
+import genkube_services
+from genkube_services import SUFFIX
 from google.protobuf import descriptor_pb2
 from grpc_tools import protoc
 
 ROOT = Path(__file__).resolve().parent.parent
 DESCRIPTORS = Path("pybernetes/schema/protos/kube.fds")
 OPENAPI_DESCRIPTORS = Path("pybernetes/schema/protos/openapi.fds")
+SERVICE_DESCRIPTORS = Path("pybernetes/schema/protos/services.fds")
+REQUESTS = "kube/rpc/v1.proto"
 
 
 def main(arguments: list[str]) -> int:
@@ -29,7 +34,8 @@ def main(arguments: list[str]) -> int:
     outputs = dict(generate(ROOT / "protos"))
     stale = [path for path, content in outputs.items() if read(ROOT / path) != content]
     known = {ROOT / path for path in outputs}
-    left_over = [path for path in (ROOT / "pybernetes/api").glob("*.py") if path not in known]
+    existing = [*ROOT.glob("pybernetes/api/*.py"), *ROOT.glob(f"protos/kube/*/*{SUFFIX}")]
+    left_over = [path for path in existing if path not in known]
     if options.check:
         for path in [*stale, *(path.relative_to(ROOT) for path in left_over)]:
             print(f"stale: {path}")
@@ -52,19 +58,37 @@ def generate(protos: Path) -> Iterator[tuple[Path, bytes]]:
     yield OPENAPI_DESCRIPTORS, compile_descriptors(protos, "openapi")
     for name, text in genkube_api.modules(descriptors).items():
         yield Path("pybernetes/api") / name, text.encode()
+    services = genkube_services.files(descriptors)
+    for name, text in services.items():
+        yield Path("protos") / name, text.encode()
+    yield SERVICE_DESCRIPTORS, compile_services(protos, services)
+
+
+def compile_services(protos: Path, services: dict[str, str]) -> bytes:
+    """Compile the typed services without their imports, which the main descriptor set has."""
+    with tempfile.TemporaryDirectory() as scratch:
+        for name, text in services.items():
+            (Path(scratch) / name).parent.mkdir(parents=True, exist_ok=True)
+            (Path(scratch) / name).write_text(text)
+        found = run_protoc(f"-I{scratch}", f"-I{protos}", REQUESTS, *services)
+    return found.SerializeToString(deterministic=True)
+
+
+def run_protoc(*arguments: str) -> descriptor_pb2.FileDescriptorSet:
+    """Return the descriptors that protoc makes."""
+    with tempfile.TemporaryDirectory() as scratch:
+        out = Path(scratch) / "found.fds"
+        include = Path(protoc.__file__).parent / "_proto"
+        if protoc.main(["protoc", *arguments, f"-I{include}", f"--descriptor_set_out={out}"]) != 0:
+            raise SystemExit("protoc failed")
+        return descriptor_pb2.FileDescriptorSet.FromString(out.read_bytes())
 
 
 def compile_descriptors(protos: Path, tree: str = "kube") -> bytes:
     """Compile a tree to a descriptor set that keeps kube's comments, no other source location."""
-    files = sorted(str(path.relative_to(protos)) for path in (protos / tree).rglob("*.proto"))
-    with tempfile.TemporaryDirectory() as scratch:
-        out = Path(scratch) / "found.fds"
-        include = Path(protoc.__file__).parent / "_proto"
-        arguments = ["protoc", f"-I{protos}", f"-I{include}", f"--descriptor_set_out={out}"]
-        arguments += ["--include_imports", "--include_source_info", *files]
-        if protoc.main(arguments) != 0:
-            raise SystemExit("protoc failed")
-        found = descriptor_pb2.FileDescriptorSet.FromString(out.read_bytes())
+    names = sorted(str(path.relative_to(protos)) for path in (protos / tree).rglob("*.proto"))
+    files = [name for name in names if name != REQUESTS and not name.endswith(SUFFIX)]
+    found = run_protoc(f"-I{protos}", "--include_imports", "--include_source_info", *files)
     for file in found.file:
         commented = [x for x in file.source_code_info.location if x.leading_comments]
         kept = [

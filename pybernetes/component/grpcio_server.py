@@ -6,9 +6,10 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 from pybernetes.transport.identity import AuthContext, auth_context, peer_name
+from pybernetes.transport.metadata import to_headers
 from pybernetes.transport.peer import Peer
 from pybernetes.transport.relay import Relay
-from pybernetes.transport.status import NO_CERTIFICATE
+from pybernetes.transport.status import NO_CREDENTIALS
 
 if TYPE_CHECKING:
     from pybernetes.transport.server import Failure
@@ -81,7 +82,7 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
     def _guard_unary(self, method: str, behaviour: Any) -> Any:
         async def guarded(request: Any, context: Any) -> Any:
             try:
-                return await behaviour(request, await self._identified(context))
+                return await behaviour(request, await self._identified(context, method))
             except (grpc.RpcError, grpc.aio.AbortError):
                 raise
             except Exception as error:
@@ -92,7 +93,7 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
     def _guard_stream(self, method: str, behaviour: Any) -> Any:
         async def guarded(request: Any, context: Any) -> AsyncIterator[Any]:
             try:
-                answers = behaviour(request, await self._identified(context))
+                answers = behaviour(request, await self._identified(context, method))
                 if hasattr(answers, "__aiter__"):
                     async for answer in answers:
                         yield answer
@@ -105,13 +106,17 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
 
         return guarded
 
-    async def _identified(self, context: Any) -> Any:
+    async def _identified(self, context: Any, method: str) -> Any:
         """Return a context that names the real caller; abort a call that may not be made."""
         if self._relay is None or (name := context.peer()).startswith(("ipv4:", "ipv6:")):
             return context  # from a port of grpc.aio's own
         peer = self._relay.peer(name)
-        if peer is None or (peer.certificate is None and self._relay.requires_certificate):
-            return await context.abort(grpc.StatusCode.UNAUTHENTICATED, NO_CERTIFICATE)
+        if peer is None:
+            return await context.abort(grpc.StatusCode.UNAUTHENTICATED, NO_CREDENTIALS)
+        if peer.certificate is None and (check := self._relay.check) is not None:
+            headers = to_headers(context.invocation_metadata())
+            if not await check(peer, method, headers):
+                return await context.abort(grpc.StatusCode.UNAUTHENTICATED, NO_CREDENTIALS)
         return _RelayedContext(context, peer)
 
 
@@ -120,13 +125,13 @@ class _RelayedContext:
 
     def __init__(self, context: Any, peer: Peer) -> None:
         self._context = context
-        self._peer = peer
+        self.tls_peer = peer
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._context, name)
 
     def auth_context(self) -> AuthContext:
-        return auth_context(self._peer)
+        return auth_context(self.tls_peer)
 
     def peer(self) -> str:
-        return peer_name(self._peer)
+        return peer_name(self.tls_peer)

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, cast
 import grpc
 import orjson
 from grpc_health.v1 import health_pb2, health_pb2_grpc
-from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Internal
@@ -19,12 +18,13 @@ from pybernetes.transport.subjects import REMEMBERED_MAX, names_of
 
 from .health import Health
 from .logs import get_logger
+from .reflection import Files, Reflection
 from .rpc_pair import Pair, chosen_pair
 from .tls import TlsFiles, rpc_server_ssl_context, server_credentials
 
 if TYPE_CHECKING:
     from pybernetes.transport.http.front import GrpcAccept
-    from pybernetes.transport.server import Server
+    from pybernetes.transport.server import Failure, Server
 
     from .grpcio_server import GrpcioServer
 
@@ -71,7 +71,12 @@ class RpcServer:
         pair: Pair | None = None,
         receive_max: int = MESSAGE_BYTES_MAX,
         send_max: int = MESSAGE_BYTES_MAX,
+        on_error: "Failure | None" = None,
+        reflected_files: Files = tuple,
     ) -> None:
+        """`on_error` replaces `failure`; `reflected_files` describes services without a module."""
+        on_error = on_error or failure
+        self._reflected_files = reflected_files
         self.listen = listen
         self.health = Health()
         self._tls = tls
@@ -81,12 +86,12 @@ class RpcServer:
         if (pair or chosen_pair()) is Pair.H2:
             from pybernetes.transport import server
 
-            self._ours = server.Server(failure=failure, receive_max=receive_max, send_max=send_max)
+            self._ours = server.Server(failure=on_error, receive_max=receive_max, send_max=send_max)
             self.server = cast("grpc.aio.Server", self._ours)
         else:
             from . import grpcio_server
 
-            self._grpcio = grpcio_server.GrpcioServer(failure, receive_max, send_max)
+            self._grpcio = grpcio_server.GrpcioServer(on_error, receive_max, send_max)
             self.server = self._grpcio.server
 
     def add(self, service_full_name: str) -> None:
@@ -113,13 +118,8 @@ class RpcServer:
         if binds and not activation.is_given(self.listen):
             _refuse_taken(self.listen)
         health_pb2_grpc.add_HealthServicer_to_server(self.health, self.server)
-        names = (
-            *self._services,
-            health_pb2.DESCRIPTOR.services_by_name["Health"].full_name,
-            reflection.SERVICE_NAME,
-        )
-        add_reflection: Any = reflection_pb2_grpc.add_ServerReflectionServicer_to_server
-        add_reflection(reflection.aio.ReflectionServicer(service_names=names), self.server)
+        names = (*self._services, health_pb2.DESCRIPTOR.services_by_name["Health"].full_name)
+        Reflection(names, self._reflected_files).add_to(self.server)
         port = await self._bind() if binds else 0
         await self.server.start()
         self.set_serving(is_serving)

@@ -102,6 +102,8 @@ def _decode_quantity(raw: bytes) -> str:
 def _decode_int_or_string(raw: bytes) -> int | str:
     found = parts(raw)
     match _number(found, 1):
+        case 0 if not _number(found, 2) and _text(found, 3):  # Differs: Go would drop the string
+            return _text(found, 3)
         case 0:
             value = _number(found, 2) & (_INT32 - 1)
             return value - _INT32 if value >> 31 else value

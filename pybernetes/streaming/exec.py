@@ -37,33 +37,13 @@ class Session:
         """Begin at the agent, then let the client in. Raises ApiError if there is no beginning."""
         try:
             async with self._idle.limited():
-                call = await self._begin(agent)
+                call = await begin(agent, self._start)
                 try:
                     await self._meet(call, opening)
                 finally:
                     call.cancel()
         except ExceptionGroup as group:
             raise _meant(group) from None
-
-    async def _begin(self, agent: "pb_grpc.NodeAgentAsyncStub") -> Any:
-        is_exec = bool(self._start.command)
-        call: Any = (agent.Exec if is_exec else agent.Attach)(timeout=CALL_S)
-        is_begun = False
-        try:
-            await call.write(pb.ExecInput(start=self._start))
-            async with asyncio.timeout(BEGIN_S):
-                first = await call.read()
-            if first is grpc.aio.EOF:
-                raise Internal("the node agent ended the session before it began")
-            if first.exit.error:
-                raise Internal(f"unable to upgrade connection: {first.exit.error}")
-            is_begun = True
-        except TimeoutError:
-            raise Timeout("the node agent did not begin in time") from None
-        finally:
-            if not is_begun:
-                call.cancel()
-        return call
 
     async def _meet(self, call: Any, opening: Opening) -> None:
         """Let the client in, and carry bytes both ways."""
@@ -103,13 +83,13 @@ class Session:
                     if size is not None and start.tty:
                         width, height = size
                         found = pb.TerminalSize(width=width, height=height)
-                        await _tell(call, pb.ExecInput(resize=found))
+                        await tell(call, pb.ExecInput(resize=found))
                 elif not start.stdin:
                     continue
                 elif each.channel == STDIN:
-                    await _tell(call, pb.ExecInput(stdin=each.data))
+                    await tell(call, pb.ExecInput(stdin=each.data))
                 else:
-                    await _tell(call, pb.ExecInput(stdin_closed=True))
+                    await tell(call, pb.ExecInput(stdin_closed=True))
         raise Disconnected("the client has gone")
 
     async def _carry_output(self, call: Any, console: Console) -> None:
@@ -129,7 +109,29 @@ class Session:
                     return
 
 
-async def _tell(call: Any, message: pb.ExecInput) -> None:
+async def begin(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart) -> Any:
+    """Start a session at a node agent and return its call. Raises ApiError, AioRpcError."""
+    is_exec = bool(start.command)
+    call: Any = (agent.Exec if is_exec else agent.Attach)(timeout=CALL_S)
+    is_begun = False
+    try:
+        await call.write(pb.ExecInput(start=start))
+        async with asyncio.timeout(BEGIN_S):
+            first = await call.read()
+        if first is grpc.aio.EOF:
+            raise Internal("the node agent ended the session before it began")
+        if first.exit.error:
+            raise Internal(f"unable to upgrade connection: {first.exit.error}")
+        is_begun = True
+    except TimeoutError:
+        raise Timeout("the node agent did not begin in time") from None
+    finally:
+        if not is_begun:
+            call.cancel()
+    return call
+
+
+async def tell(call: Any, message: pb.ExecInput) -> None:
     """Hand on a message, or drop it: a program that has ended takes no more."""
     with suppress(asyncio.InvalidStateError):
         await call.write(message)

@@ -12,6 +12,7 @@ from .inbox import Inbox
 from .messages import prefix, too_large
 from .metadata import Pairs, from_headers, to_headers
 from .methods import Method
+from .peer import Peer
 from .status import OK, encode_details
 
 RESPONSE_HEADERS = ((b":status", b"200"), (b"content-type", b"application/grpc"))
@@ -190,6 +191,16 @@ class Context:
             self._drained = None
 
     # --- facts ---
+
+    @property
+    def tls_peer(self) -> Peer:
+        """The client's connection; grpc.aio has no such property."""
+        return self._stream.peer
+
+    @property
+    def raw_headers(self) -> Sequence[tuple[bytes, bytes]]:
+        """The request's headers, not decoded; grpc.aio has no such property."""
+        return self._stream.headers
 
     def invocation_metadata(self) -> tuple[tuple[str, Any], ...]:
         """Return the caller's metadata, in order."""

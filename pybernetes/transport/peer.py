@@ -1,7 +1,7 @@
 """Who is at the other end of a connection."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import field
 
 from pybernetes.machinery.dataclass import dataclass
@@ -23,6 +23,10 @@ class Peer:
     """Why not."""
     authenticated: Callable[[], None] = field(default=lambda: None, compare=False, repr=False)
     """Called for a valid token: the limits on anonymous connections no longer apply to this one."""
+
+
+Check = Callable[[Peer, str, Sequence[tuple[bytes, bytes]]], Awaitable[bool]]
+"""Says whether a gRPC call, given by peer, method and headers, has valid credentials."""
 
 
 def peer_of(

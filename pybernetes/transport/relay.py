@@ -14,7 +14,7 @@ from typing import Final, cast
 
 from .anonymous import AnonymousConnections
 from .log import get_logger
-from .peer import Peer, peer_of
+from .peer import Check, Peer, peer_of
 
 SCHEME: Final = "unix-abstract:"
 """gRPC's name for abstract Unix sockets, which leave no file behind."""
@@ -34,7 +34,8 @@ class Relay:
     def __init__(self) -> None:
         self._name = _random_name()
         self.address = SCHEME + self._name
-        self.requires_certificate = False
+        self.check: Check | None = None
+        """Asked about every call whose client has no certificate."""
         self._connections: dict[str, RelayedConnection] = {}
         self._connecting: set[asyncio.Task[None]] = set()
         self._is_empty = asyncio.Event()

@@ -12,7 +12,7 @@ import grpc
 
 OK: Final = grpc.StatusCode.OK
 
-NO_CERTIFICATE: Final = "Unauthorized: gRPC needs a client certificate"
+NO_CREDENTIALS: Final = "Unauthorized: no valid client certificate or other credentials"
 
 CODES: Final[dict[int, grpc.StatusCode]] = {code.value[0]: code for code in grpc.StatusCode}
 

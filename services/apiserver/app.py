@@ -6,10 +6,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack
 from functools import partial
 from ipaddress import ip_network
-from typing import TYPE_CHECKING
 
 from pybernetes.component.clock import Clock, SystemClock
-from pybernetes.component.ids import Ids, SystemIds
+from pybernetes.component.ids import SystemIds
 from pybernetes.component.metrics import Metrics
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.component.run import Service
@@ -63,7 +62,10 @@ from .reading.resource_metrics import ResourceMetrics
 from .reading.watching import Watches
 from .served_resources import ServedResources
 from .service_addresses import cidrs_in_force, settle_addresses
+from .servicers.failures import failure
+from .servicers.gate import Gate
 from .servicers.objects import ObjectsServicer
+from .servicers.routing import TypedServices, reflected_files
 from .settling import restarted_on_error
 from .storage import paths
 from .storage.allocation import Allocation
@@ -78,9 +80,6 @@ from .writing.registry import Registry
 from .writing.removal import UnsafeDeletions
 from .writing.template_cache import TemplateCache
 from .writing.transact import Transactor
-
-if TYPE_CHECKING:
-    from .audit.auditor import Auditor
 
 DRAIN_S = 2.0
 """How long requests in flight may take once we are told to stop; watches end at once."""
@@ -97,10 +96,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     etcd = Etcd(config.etcd_servers, etcd_tls, timings=Timings(layout.owner), vault=vault)
     resources.push_async_callback(etcd.close)
     caches = Caches(etcd, layout, partial(_fields_of, served))
-    await caches.reload()
-    for run in (caches.follow, caches.answer, caches.press, caches.decrypt_again):
-        tasks.create_task(run(), name=f"cache-{run.__name__}")
-    await caches.reached(caches.newest, timeout_s=None)
+    await _load(caches, tasks)
 
     reader, watches = Reader(etcd, caches), Watches(caches)
     nodes = Nodes(served, reader, tls)
@@ -131,9 +127,10 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
 
     streams = Streams(operations, nodes, rng, tls)
     auditor = optional.auditor(config, clock, tasks, resources)
-    rpc = _rpc_server(config, tls, operations, identity.authorizers, streams, auditor, ids)
     recorder = Recorder(served, clock.monotonic_s)
     flow_control = optional.flow_control(config, served, own, caches, watches, clock, tasks)
+    gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids)
+    rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
     metrics = ApiServerMetrics(
         recorder, watches, caches, etcd.timings, VERSION, asking.figures, flow_control
     )
@@ -144,7 +141,10 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         _openid(config, identity),
         *(streams, clock, identity.callers, identity.authorizers, auditor, flow_control),
     )
-    http = HttpServer(config.listen, tls, handler, recorder, tasks, clock, rpc.accept, auditor, ids)
+    http = HttpServer(
+        *(config.listen, tls, handler, recorder, tasks, clock),
+        *(rpc.accept, auditor, ids, gate.is_authenticated),
+    )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
         trust = ClusterTrust(served, own, reader, watches, clock, said_by(tls, config))
@@ -155,6 +155,14 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     _compact(config, etcd, reader, tasks)
     tasks.create_task(publish(config.components, bootstrap), name="component-services")
     return Service(partial(_drain, documents.health, caches, http, rpc))
+
+
+async def _load(caches: Caches, tasks: asyncio.TaskGroup) -> None:
+    """Fill the watch caches and keep them current."""
+    await caches.reload()
+    for run in (caches.follow, caches.answer, caches.press, caches.decrypt_again):
+        tasks.create_task(run(), name=f"cache-{run.__name__}")
+    await caches.reached(caches.newest, timeout_s=None)
 
 
 def _housekeep(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
@@ -293,22 +301,23 @@ def _rpc_server(
     config: Config,
     tls: TlsFiles | None,
     operations: Operations,
-    authorizers: Authorizers,
+    gate: Gate,
     streams: Streams,
-    auditor: "Auditor | None",
-    ids: Ids,
+    nodes: Nodes,
 ) -> RpcServer:
-    rpc = RpcServer(config.grpc_listen, tls, receive_max=BODY_BYTES_MAX)
-    objects = ObjectsServicer(
-        operations, authorizers, streams.extension, is_secure=tls is not None, auditor=auditor
+    rpc = RpcServer(
+        config.grpc_listen,
+        tls,
+        receive_max=BODY_BYTES_MAX,
+        on_error=failure,
+        reflected_files=reflected_files,
     )
-    servicer: objects_pb_grpc.ObjectsServicer = objects
-    if auditor is not None:
-        from .audit.calls import AuditedObjects
-
-        servicer = AuditedObjects(objects, auditor, ids)
-    objects_pb_grpc.add_ObjectsServicer_to_server(servicer, rpc.server)
-    rpc.add(objects_pb.DESCRIPTOR.services_by_name["Objects"].full_name)
+    objects = ObjectsServicer(operations, gate, streams.extension)
+    objects_pb_grpc.add_ObjectsServicer_to_server(objects, rpc.server)
+    typed = TypedServices(schemes.load(), objects, streams, nodes)
+    rpc.server.add_generic_rpc_handlers([typed])
+    for name in (objects_pb.DESCRIPTOR.services_by_name["Objects"].full_name, *typed.names):
+        rpc.add(name)
     return rpc
 
 

@@ -18,6 +18,7 @@ from .auth.authn import User
 from .auth.reviews import Reviews
 from .auth.tokens import TokenRequests
 from .core import trees
+from .core.custom.kind import CustomResource
 from .core.resources import pods
 from .core.watching.entry import Entry
 from .core.watching.selection import Selection
@@ -68,6 +69,11 @@ class Target:
     subresource: str = ""
     user: User | None = None
     """Who asks; None: the server itself."""
+
+    @property
+    def has_protobuf(self) -> bool:
+        """Whether it has a protobuf encoding: of custom resources only the Scale has."""
+        return self.subresource == "scale" or not isinstance(self.served, CustomResource)
 
 
 @dataclass(frozen=True, slots=True)

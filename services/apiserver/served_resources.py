@@ -6,8 +6,10 @@ from collections.abc import Iterator, Sequence
 from pybernetes.machinery.errors import MethodNotAllowed, NotFound
 from pybernetes.schema.scheme import ResourceType, Scheme
 
+from .core.custom import deprecation
 from .core.custom.catalogue import Catalogue
 from .core.custom.definition import Definition
+from .core.custom.kind import CustomResource
 
 _SUBRESOURCES = frozenset(
     {
@@ -27,6 +29,13 @@ _SUBRESOURCES = frozenset(
         "token",
     }
 )
+
+_DEPRECATED = {
+    ("", "v1", "componentstatuses"): "v1 ComponentStatus is deprecated in v1.19+",
+    ("", "v1", "endpoints"): (
+        "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
+    ),
+}
 
 STREAMED = frozenset({"attach", "exec", "log", "portforward", "proxy"})
 """Subresources that are HTTP streams. Their verbs never apply to the parent object."""
@@ -108,6 +117,14 @@ def check_verb(served: ResourceType, subresource: str, verb: str) -> None:
         verbs = () if subresource in STREAMED else served.subresources[subresource].verbs
     if verb not in verbs:
         raise MethodNotAllowed(NOT_ALLOWED_TEXT)
+
+
+def deprecation_warning(served: ResourceType) -> str:
+    """Return the warning for every request to a deprecated resource; empty for others."""
+    if isinstance(served, CustomResource):
+        return deprecation.warning(served.definition, served.resource)
+    resource = served.resource
+    return _DEPRECATED.get((resource.group, resource.version, resource.plural), "")
 
 
 def _implemented(scheme: Scheme) -> Iterator[ResourceType]:

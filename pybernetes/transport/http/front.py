@@ -20,9 +20,8 @@ from ..limits import Limits
 from ..listener import Listener
 from ..listener import listen as listen_on
 from ..log import get_logger
-from ..peer import peer_of
+from ..peer import Check, peer_of
 from ..relay import Relay, RelayedConnection
-from ..status import NO_CERTIFICATE
 from . import eager
 from .http1 import Http1Connection
 from .limits import HttpLimits
@@ -75,10 +74,14 @@ class Front:
         *,
         context: ssl.SSLContext | None = None,
         grpc: GrpcAccept | None = None,
+        grpc_check: Check | None = None,
         limits: HttpLimits | None = None,
         http2_limits: Limits | None = None,
     ) -> None:
-        """Connections run in `tasks`. `context` gets its ALPN from us."""
+        """Connections run in `tasks`. `context` gets its ALPN from us.
+
+        `grpc_check` decides on gRPC calls whose client has no certificate.
+        """
         self.handler = handler
         self.limits = limits or HttpLimits()
         self.anonymous = AnonymousConnections(self.limits.anonymous_max)
@@ -87,6 +90,12 @@ class Front:
         self._tasks = tasks
         self._clock = clock
         self._context = context
+        if isinstance(grpc, Relay) and grpc_check is not None:
+            grpc.check = grpc_check
+        elif callable(grpc) and grpc_check is not None:
+            from .authenticated import authenticated
+
+            grpc = authenticated(grpc, grpc_check, self.run)
         self._grpc = grpc
         self._http2_limits = http2_limits or Limits()
         self._server: Listener | None = None
@@ -295,27 +304,14 @@ class _Greeter(asyncio.Protocol):
 
 
 def certified(grpc: GrpcAccept) -> GrpcAccept:
-    """Return how calls of gRPC are taken whose peer has shown a certificate; others are told.
-
-    For a port where plain HTTP is open to those who have none, but a token.
-    """
+    """Wrap `grpc` so that calls without a client certificate are refused."""
     if isinstance(grpc, Relay):
-        grpc.requires_certificate = True
+        grpc.check = _never
         return grpc
-    from ..http2 import GONE
+    from .authenticated import refuse
 
-    def accept(stream: "ServerStream") -> "StreamHandler":
-        if stream.peer.certificate is not None:
-            return grpc(stream)
-        stream.respond(_NO_CERTIFICATE, end=True)
-        return GONE
-
-    return accept
+    return lambda stream: refuse(stream) if stream.peer.certificate is None else grpc(stream)
 
 
-_NO_CERTIFICATE: Final = (
-    (b":status", b"200"),
-    (b"content-type", b"application/grpc"),
-    (b"grpc-status", b"16"),
-    (b"grpc-message", NO_CERTIFICATE.encode()),
-)
+async def _never(*_: object) -> bool:
+    return False

@@ -77,6 +77,12 @@ class Auditor:
         if event is not None and body and (not is_patch or event.level >= REQUEST):
             event.sent(value_of(body, ""))
 
+    def replied(self, code: int, body: bytes) -> None:
+        """Record the response to a gRPC call."""
+        event = CURRENT.get()
+        if event is not None:
+            event.answered(code, value_of(body, "") if body and event.level >= RESPONSE else None)
+
     def authorized(self, reason: str, *, is_allowed: bool) -> None:
         """Note whether the request is allowed, and why."""
         event = CURRENT.get()

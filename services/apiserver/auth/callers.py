@@ -60,10 +60,13 @@ class Callers:
         self._proxy = proxy
         self._is_secure = is_secure
 
-    async def identify(self, peer: Peer, headers: Headers, path: str, token: str = "") -> User:
+    async def identify(
+        self, peer: Peer, headers: Headers, path: str | None, token: str = ""
+    ) -> User:
         """Return who asks. Raises Unauthorized.
 
-        `token` is one that came some other way than in the header for it.
+        `path` is None for gRPC, which is never anonymous. `token` is one from outside the
+        Authorization header.
         """
         if not self._is_secure:
             peer.authenticated()
@@ -84,7 +87,7 @@ class Callers:
                 return user
             except Unauthorized as error:
                 why = f"{why}; {error.message}" if why else error.message
-        if not why and self._anonymous.may_ask(path):
+        if not why and path is not None and self._anonymous.may_ask(path):
             return ANONYMOUS
         log.info("not authenticated", path=path, why=why or "no credentials")
         raise Unauthorized("Unauthorized")

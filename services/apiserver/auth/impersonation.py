@@ -10,6 +10,7 @@ from urllib.parse import unquote
 
 from pybernetes.machinery.errors import BadRequest, Forbidden
 from pybernetes.machinery.service_accounts import account_of
+from pybernetes.transport.http.request import Headers
 
 from ..core.auth.grants import Access
 from ..core.auth.impersonation import Mode, Need, Wanted, modes
@@ -26,6 +27,12 @@ _worked: dict[str, str] = {}
 def is_wanted(fields: Mapping[bytes, bytes]) -> bool:
     """Return whether headers (names in lower case) ask for somebody else's name."""
     return any(name.startswith(_PREFIX) for name in fields)
+
+
+def pairs_of(headers: Headers) -> list[tuple[str, str]]:
+    """Return the impersonation headers of a request."""
+    names = [name.decode("latin-1") for name in headers.fields if name.startswith(_PREFIX)]
+    return [(name, value) for name in names for value in headers.all(name)]
 
 
 async def impersonated(

@@ -30,7 +30,6 @@ from ..auth.authz import Authorizers
 from ..auth.callers import Callers
 from ..core.auth.accesses import SELECTING, access_to, selecting
 from ..core.auth.grants import Access
-from ..core.custom import deprecation
 from ..core.custom.kind import CustomResource
 from ..core.tables.table import check_include
 from ..core.writing.scale import Scales
@@ -38,12 +37,12 @@ from ..flow_control.admission import FlowControl
 from ..operations import Operations, Target
 from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions
-from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT, STREAMED
+from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT, STREAMED, deprecation_warning
 from ..writing.patches import PatchRequest, patch_type
 from ..writing.registry import Written
 from . import request_options, watch_socket
 from .documents import Documents
-from .messages import TEXT_TYPE, Answer, Draft, Events, Request, Response, Upgrade, warned
+from .messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warned, warning_headers
 from .negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, Form, form
 from .openid import OpenId
 from .paths import REMEMBERED_CHARS_MAX, ResourcePath, parse, verb_of
@@ -61,13 +60,6 @@ _MISFITS = {
 _TRUE = ("1", "t", "T", "TRUE", "true", "True")
 _PEOPLES_TOOLS = ("curl", "Wget", "Mozilla/5.0")
 _SCALES = Scales()
-DEPRECATED = {
-    ("", "v1", "componentstatuses"): "v1 ComponentStatus is deprecated in v1.19+",
-    ("", "v1", "endpoints"): (
-        "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
-    ),
-}
-"""Resources whose every use is answered with a warning."""
 REPLACED = frozenset({"metrics.k8s.io"})
 """Groups that we answer only while nobody else is registered for them, and available."""
 
@@ -234,7 +226,7 @@ class Handler:
         if self._auditor is not None:
             self._auditor.begin(request, user, access, version)
         if headers.once(_wishes).impersonates:
-            pairs = [(name, value) for name in headers for value in headers.all(name)]
+            pairs = impersonation.pairs_of(headers)
             user, constraint = await impersonation.impersonated(
                 user, access, pairs, self._authorizers
             )
@@ -268,7 +260,7 @@ class Handler:
             is_too_long = path.rest and path.subresource != "proxy"
             if is_too_long or is_homeless or is_misplaced:
                 served = None
-        route = _Route(access, served, "" if served is None else _warning(served))
+        route = _Route(access, served, "" if served is None else deprecation_warning(served))
         if served is not None and len(requested) <= REMEMBERED_CHARS_MAX:
             if len(self._routes) >= ROUTES_MAX:
                 del self._routes[next(iter(self._routes))]
@@ -403,7 +395,7 @@ class Handler:
             wanted = form(request.header("accept"), PARTIAL, PARTIAL_LIST, streams=streams)
         if wanted.convert and wanted.convert not in conversions:
             raise NotAcceptable(_MISFITS[wanted.convert])
-        if wanted.media_type == PROTOBUF_TYPE and not _has_message(target):
+        if wanted.media_type == PROTOBUF_TYPE and not target.has_protobuf:
             wanted = form(
                 request.header("accept"), *conversions, streams=streams, has_message=False
             )
@@ -413,14 +405,6 @@ class Handler:
         check_include(include)
         columns = _SCALES if target.subresource == "scale" else None
         return Renderer(target.served, wanted, include, self._clock.now, columns)
-
-
-def _warning(served: ResourceType) -> str:
-    """Return what users of a resource are told each time, "" if it has a future."""
-    if isinstance(served, CustomResource):
-        return deprecation.warning(served.definition, served.resource)
-    resource = served.resource
-    return DEPRECATED.get((resource.group, resource.version, resource.plural), "")
 
 
 @lru_cache(maxsize=REMEMBERED_PATHS_MAX)
@@ -446,11 +430,8 @@ def _is_pretty(request: Request) -> bool:
 
 
 def _written(renderer: Renderer, written: Written) -> Response:
-    draft = Draft([_NO_CACHE])
-    for warning in written.warnings:
-        draft.warn(warning)
     answer = renderer.one(written.raw, 201 if written.is_new else 200)
-    answer.headers = draft.headers
+    answer.headers = (_NO_CACHE, *warning_headers(written.warnings))
     return answer
 
 
@@ -464,11 +445,6 @@ def _has_columns(target: Target) -> bool:
     if target.subresource:
         return target.subresource not in ("binding", "eviction", "token")
     return "get" in target.served.verbs
-
-
-def _has_message(target: Target) -> bool:
-    """Whether answers can be in protobuf: custom resources have none but their Scale."""
-    return target.subresource == "scale" or not isinstance(target.served, CustomResource)
 
 
 def _needs_namespace(target: Target) -> None:

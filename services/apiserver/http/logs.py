@@ -29,10 +29,17 @@ _STREAMS = ("All", "Stderr", "Stdout")
 
 
 async def answer(pod: Json, request: Request, nodes: Nodes) -> Answer:
-    """Return a container's log, as it is or as it grows."""
-    query = request.query
+    """Return a container's log as a REST response."""
     if request.method != "GET":
         raise MethodNotAllowed("the server does not allow this method on the requested resource")
+    log = await open_log(pod, request.query, nodes)
+    if log is None:
+        return Response(204, b"", TEXT_TYPE)
+    return log_socket.answer(request, log) if sockets.is_wanted(request) else Stream(log, TEXT_TYPE)
+
+
+async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[bytes, None] | None:
+    """Return the log that PodLogOptions select; None if the pod has no node yet."""
     if wrong := list(_faults(query)):
         raise errors.invalid(_OPTIONS, trees.name_of(pod), wrong)
     wanted = pb.LogsRequest(
@@ -54,12 +61,11 @@ async def answer(pod: Json, request: Request, nodes: Nodes) -> Answer:
     query.flag("insecureSkipTLSVerifyBackend")  # accepted: our agents' certificates are known
     node = trees.text(pod, "spec.nodeName")
     if not node:
-        return Response(204, b"", TEXT_TYPE)
+        return None
     chunks = _chunks(nodes, node, wanted)
     # Wait for the first piece, so that a refusal is an answer and not a broken stream.
     first = await anext(chunks, b"")
-    log = _after(first, chunks)
-    return log_socket.answer(request, log) if sockets.is_wanted(request) else Stream(log, TEXT_TYPE)
+    return _after(first, chunks)
 
 
 def _faults(query: Query) -> list[Cause]:

@@ -1,6 +1,6 @@
 """What passes between the HTTP server and the handler of requests: neither knows the other."""
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import field, replace
 from typing import Protocol
 
@@ -102,37 +102,33 @@ WARNINGS_CHARS_MAX = 4 << 10
 """Of all warnings together: clients bound the headers that they read."""
 
 
-@dataclass(slots=True)
-class Draft:
-    """Headers of an answer in the making."""
+def limited_warnings(texts: Iterable[str]) -> Iterator[str]:
+    """Yield the warnings that fit into a response's headers; long ones are truncated.
 
-    headers: Headers = field(default_factory=list)
-    _warned_chars: int = 0
+    Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/warning.go.
+    """
+    room = WARNINGS_CHARS_MAX
+    for whole in texts:
+        text = whole if len(whole) <= room else whole[:WARNING_CHARS_MAX]
+        if len(text) <= room:
+            room -= len(text)
+            yield text
 
-    def warn(self, text: str) -> None:
-        """Add a warning that kubectl prints; nothing once there are too many.
 
-        Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/warning.go.
-        """
-        if self._warned_chars + len(text) > WARNINGS_CHARS_MAX:
-            text = text[:WARNING_CHARS_MAX]
-        if self._warned_chars + len(text) > WARNINGS_CHARS_MAX:
-            return
-        self._warned_chars += len(text)
+def warning_headers(texts: Iterable[str]) -> Iterator[tuple[str, str]]:
+    """Yield the Warning headers that kubectl prints."""
+    for text in limited_warnings(texts):
         escaped = text.replace("\\", "\\\\").replace('"', '\\"')
         if not escaped.isprintable():
             escaped = "".join(
                 char if char.isprintable() else char.encode("unicode_escape").decode()
                 for char in escaped
             )
-        self.headers.append(("Warning", f'299 - "{escaped}"'))
+        yield "Warning", f'299 - "{escaped}"'
 
 
 def warned(answer: Answer, texts: Iterable[str]) -> Answer:
-    """Return an answer that warns its reader, too."""
+    """Return a response with warnings added."""
     if isinstance(answer, Upgrade):
         return answer
-    draft = Draft(list(answer.headers))
-    for text in texts:
-        draft.warn(text)
-    return replace(answer, headers=draft.headers)
+    return replace(answer, headers=[*answer.headers, *warning_headers(texts)])

@@ -11,12 +11,13 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles, asking_ssl_context
 from pybernetes.machinery.errors import ApiError, Internal, RequestEntityTooLarge
 from pybernetes.transport.http import request as http
-from pybernetes.transport.http.front import Front, GrpcAccept, certified
+from pybernetes.transport.http.front import Front, GrpcAccept
 from pybernetes.transport.http.limits import HttpLimits
 from pybernetes.transport.http.opening import HttpOpening
 from pybernetes.transport.http.query import NO_QUERY, Query
 from pybernetes.transport.http.reply import Disconnected, Reply
 from pybernetes.transport.http.request import HttpError
+from pybernetes.transport.peer import Check
 
 from .. import remarks
 from ..core.watching import deflate
@@ -70,6 +71,7 @@ class HttpServer:
         grpc: GrpcAccept | None = None,
         auditor: "Auditor | None" = None,
         ids: Ids | None = None,
+        grpc_check: Check | None = None,
     ) -> None:
         self._listen = listen
         self._auditor = auditor
@@ -84,7 +86,8 @@ class HttpServer:
             tasks,
             clock,
             context=asking_ssl_context(tls) if tls is not None else None,
-            grpc=grpc if tls is None or grpc is None else certified(grpc),
+            grpc=grpc,
+            grpc_check=grpc_check,
             limits=LIMITS,
         )
         self.port = 0

@@ -67,11 +67,10 @@ class Streams:
 
     async def answer(self, target: Target, request: Request) -> Answer:
         """Return the stream that a request asks for."""
-        if target.subresource != "log":
-            await self._operations.connect(target, partial(_asked, request))
         if target.subresource == "proxy":
+            await self._operations.connect(target, partial(_asked, request.query, request.path))
             return await self._proxy(target, request)
-        pod = await self._get(target)
+        pod = await self.pod(target, request.query)
         if target.subresource == "log":
             return await logs.answer(pod, request, self._nodes)
         if request.method not in ("GET", "POST"):
@@ -81,6 +80,12 @@ class Streams:
         if target.subresource == "portforward":
             return self._portforward(pod, request)
         return self._console(pod, target, request)
+
+    async def pod(self, target: Target, query: Query) -> Json:
+        """Run admission for a stream to a pod, and return the pod."""
+        if target.subresource != "log":
+            await self._operations.connect(target, partial(_asked, query, ""))
+        return await self._get(target)
 
     async def _proxy(self, target: Target, request: Request) -> Answer:
         from .proxy import Proxying
@@ -107,13 +112,7 @@ class Streams:
     def _console(self, pod: Json, target: Target, request: Request) -> Answer:
         from pybernetes.streaming.exec import Session
 
-        is_exec = target.subresource == "exec"
-        start = _start(pod, request.query, is_exec=is_exec)
-        node = _node_of(pod)
-        phase = trees.text(pod, "status.phase")
-        if phase in _ENDED:
-            what = "exec into a container" if is_exec else "attach to a container"
-            raise BadRequest(f"cannot {what} in a completed pod; current phase is {phase}")
+        node, start = console_start(pod, request.query, is_exec=target.subresource == "exec")
         protocols = _protocols(request)
 
         async def run(opening: Opening) -> None:
@@ -125,18 +124,9 @@ class Streams:
     def _portforward(self, pod: Json, request: Request) -> Answer:
         from pybernetes.streaming.portforward import PortForward, ports_of
 
-        node = _node_of(pod)
-        phase = trees.text(pod, "status.phase")
-        if phase != "Running":
-            raise BadRequest(f"unable to forward port because pod is not running. phase={phase}")
+        node, start = forward_start(pod)
         ports = ports_of(request.query.all("ports"))
-        protocols = _protocols(request)
-        start = pb.ForwardStart(
-            namespace=trees.namespace_of(pod),
-            pod=trees.name_of(pod),
-            pod_uid=trees.text(pod, "metadata.uid"),
-        )
-        session = PortForward(start, ports, protocols)
+        session = PortForward(start, ports, _protocols(request))
 
         async def run(opening: Opening) -> None:
             async with self._nodes.agent(node) as agent:
@@ -151,17 +141,42 @@ class Streams:
         return found
 
 
-def _asked(request: Request, kind: Type) -> Json:
+def console_start(pod: Json, query: Query, *, is_exec: bool) -> tuple[str, pb.ExecStart]:
+    """Return the node and the first message of an exec or attach session. Raises BadRequest."""
+    start, node = _start(pod, query, is_exec=is_exec), _node_of(pod)
+    phase = trees.text(pod, "status.phase")
+    if phase in _ENDED:
+        what = "exec into a container" if is_exec else "attach to a container"
+        raise BadRequest(f"cannot {what} in a completed pod; current phase is {phase}")
+    return node, start
+
+
+def forward_start(pod: Json) -> tuple[str, pb.ForwardStart]:
+    """Return the node and the first message, without a port, of a port-forward.
+
+    Raises BadRequest.
+    """
+    node, phase = _node_of(pod), trees.text(pod, "status.phase")
+    if phase != "Running":
+        raise BadRequest(f"unable to forward port because pod is not running. phase={phase}")
+    return node, pb.ForwardStart(
+        namespace=trees.namespace_of(pod),
+        pod=trees.name_of(pod),
+        pod_uid=trees.text(pod, "metadata.uid"),
+    )
+
+
+def _asked(query: Query, path: str, kind: Type) -> Json:
     """Return the parameters of a request as the kind that stands for them."""
     found: Json = {}
     if "path" in kind.fields:
-        found["path"] = split_target(request.path)[1]
+        found["path"] = split_target(path)[1]
     for name, field in kind.fields.items():
-        if name not in request.query:
+        if name not in query:
             continue
-        values = request.query.all(name)
+        values = query.all(name)
         if field.scalar is Scalar.BOOL:
-            found[name] = request.query.flag(name)
+            found[name] = query.flag(name)
         elif field.scalar is Scalar.INT32:
             found[name] = [int(each) for each in ",".join(values).split(",") if each.isdecimal()]
         else:

@@ -1,40 +1,38 @@
-"""The Objects service: the same operations as REST, for our own services."""
+"""The Objects service: the same operations as REST, with objects as bytes."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, closing
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
 import orjson
 
-from pybernetes.component.rpc_server import MESSAGE_BYTES_MAX, Context, peer_identity
-from pybernetes.machinery.errors import BadRequest, NotFound, Unauthorized
+from pybernetes.component.rpc_server import MESSAGE_BYTES_MAX, Context
+from pybernetes.machinery.errors import BadRequest, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
 
-from ..audit.current import CURRENT
-from ..auth.authn import UNSECURED, User, of_certificate
-from ..auth.authz import Authorizers
-from ..auth.impersonation import as_service_account, impersonated
-from ..core.auth.accesses import selecting
+from ..auth.authn import User
 from ..core.auth.grants import Access
 from ..core.custom.kind import CustomResource
 from ..core.watching.list_rules import NOT_OLDER_THAN
 from ..operations import Operations, Selectors, Target
 from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions, type_of
-from ..served_resources import NOT_FOUND_TEXT
+from ..served_resources import NOT_FOUND_TEXT, deprecation_warning
+from ..wire import protobuf
 from ..wire.decode import field_validation
 from ..writing.ownership import UNKNOWN, check_manager
 from ..writing.patches import PatchRequest, PatchType, patch_type
 from ..writing.registry import Options, Written
+from .gate import Call, Gate
 from .payloads import Payload, payload_of
 from .refs import access_of, access_of_path, check_scope, check_segments, rest_path
 
 if TYPE_CHECKING:
-    from ..audit.auditor import Auditor
     from ..http.extensions import Extension
 
 _DISCOVERY = Access(verb="get", path="/apis")
@@ -47,159 +45,160 @@ _PATCH_TYPES = {
 
 
 class ObjectsServicer(pb_grpc.ObjectsServicer):
-    """Objects over gRPC; who calls is what its certificate says."""
+    """Objects over gRPC."""
 
     def __init__(
         self,
         operations: Operations,
-        authorizers: Authorizers,
+        gate: Gate,
         extension: Callable[[str, str, User], Awaitable["Extension | None"]],
-        *,
-        is_secure: bool,
-        auditor: "Auditor | None" = None,
     ) -> None:
-        """`extension` finds the server that answers for a group that is not ours."""
+        """`extension` finds the aggregated API server of a group."""
         self._operations = operations
+        self._gate = gate
         self._extension = extension
-        self._authorizers = authorizers
-        self._is_secure = is_secure
-        self._auditor = auditor
 
     async def Get(self, request: pb.GetRequest, context: Context) -> pb.ObjectReply:
-        """One object."""
-        target, _ = await self._target(request.ref, "get", context)
-        payload = payload_of(request.payload)
-        if target.subresource == "scale":
-            raw = await self._operations.get(target, request.resource_version)
-            return pb.ObjectReply(object=payload.of_json(raw))
-        entry = await self._operations.entry(target, request.resource_version)
-        return pb.ObjectReply(object=payload.of_entry(entry, target.served))
+        """Return one object."""
+        async with self.authorized(request.ref, "get", context) as (call, target):
+            payload, version = payload_of(request.payload, target), request.resource_version
+            if target.subresource == "scale":
+                body = payload.of_json(await self._operations.get(target, version))
+            else:
+                entry = await self._operations.entry(target, version)
+                body = payload.of_entry(entry, target.served)
+            call.responded(200, body)
+            return pb.ObjectReply(object=body)
 
     async def List(self, request: pb.ListRequest, context: Context) -> pb.ListReply:
-        """Many objects, or a page of them."""
-        target, _ = await self._target(request.ref, "list", context, request.selection)
-        payload = payload_of(request.payload)
-        options = ListOptions(
-            resource_version=request.resource_version,
-            match=request.resource_version_match,
-            limit=request.limit,
-            continue_=getattr(request, "continue"),
-            message_bytes=MESSAGE_BYTES_MAX,
-        )
-        listed = await self._operations.list(target, _selectors(request.selection), options)
-        reply = pb.ListReply(
-            items=[payload.of_entry(item, target.served) for item in listed.items],
-            resource_version=str(listed.revision),
-            remaining_item_count=listed.remaining or 0,
-        )
-        setattr(reply, "continue", listed.continue_)
-        return reply
+        """Return a page of objects."""
+        selection = request.selection
+        async with self.authorized(request.ref, "list", context, selection) as (call, target):
+            payload = payload_of(request.payload, target)
+            options = ListOptions(
+                resource_version=request.resource_version,
+                match=request.resource_version_match,
+                limit=request.limit,
+                continue_=getattr(request, "continue"),
+                message_bytes=MESSAGE_BYTES_MAX,
+            )
+            listed = await self._operations.list(target, _selectors(selection), options)
+            reply = pb.ListReply(
+                items=[payload.of_entry(item, target.served) for item in listed.items],
+                resource_version=str(listed.revision),
+                remaining_item_count=listed.remaining or 0,
+            )
+            setattr(reply, "continue", listed.continue_)
+            call.responded(200)
+            return reply
 
     async def Watch(
         self, request: pb.WatchRequest, context: Context
-    ) -> AsyncIterator[pb.WatchEvent]:
-        """Changes, until the deadline."""
-        target, _ = await self._target(request.ref, "watch", context, request.selection)
-        payload = payload_of(request.payload)
-        options = WatchOptions(
-            resource_version=request.resource_version,
-            match=NOT_OLDER_THAN if request.send_initial_events else "",
-            bookmarks=request.allow_bookmarks,
-            send_initial_events=request.send_initial_events or None,
-            timeout_s=request.timeout_seconds,
-        )
-        watch = await self._operations.watch(target, _selectors(request.selection), options)
-        if self._auditor is not None and (event := CURRENT.get()) is not None:
-            event.answered(200)
-            self._auditor.started()
-        async with aclosing(watch.batches()) as batches:
-            async for batch in batches:
-                for told in batch:
-                    yield pb.WatchEvent(
-                        type=type_of(told), object=payload.of_told(told, target.served)
-                    )
+    ) -> AsyncGenerator[pb.WatchEvent, None]:
+        """Stream changes until the timeout."""
+        selection = request.selection
+        async with self.authorized(request.ref, "watch", context, selection) as (call, target):
+            payload = payload_of(request.payload, target)
+            options = WatchOptions(
+                resource_version=request.resource_version,
+                match=NOT_OLDER_THAN if request.send_initial_events else "",
+                bookmarks=request.allow_bookmarks,
+                send_initial_events=request.send_initial_events or None,
+                timeout_s=request.timeout_seconds,
+            )
+            watch = await self._operations.watch(target, _selectors(selection), options)
+            with closing(watch):
+                await call.start_stream()
+                async with aclosing(watch.batches()) as batches:
+                    async for batch in batches:
+                        for told in batch:
+                            yield pb.WatchEvent(
+                                type=type_of(told), object=payload.of_told(told, target.served)
+                            )
 
     async def Create(self, request: pb.CreateRequest, context: Context) -> pb.ObjectReply:
         """Create an object, or a subresource such as a binding."""
-        target, user = await self._target(request.ref, "create", context, body=request.object)
-        payload, options = payload_of(request.payload), _options(request.options)
-        written = await self._operations.create(
-            target, request.object, options, user, payload.media_type
-        )
-        return _reply(written, payload)
+        body = request.object
+        async with self.authorized(request.ref, "create", context, body=body) as (call, target):
+            payload, options = payload_of(request.payload, target), _options(request.options)
+            written = await self._operations.create(
+                target, body, options, call.user, payload.media_type
+            )
+            return _reply(call, written, payload)
 
     async def Update(self, request: pb.UpdateRequest, context: Context) -> pb.ObjectReply:
         """Replace an object."""
-        target, _ = await self._target(request.ref, "update", context, body=request.object)
-        payload, options = payload_of(request.payload), _options(request.options)
-        written = await self._operations.update(target, request.object, options, payload.media_type)
-        return _reply(written, payload)
+        body = request.object
+        async with self.authorized(request.ref, "update", context, body=body) as (call, target):
+            payload, options = payload_of(request.payload, target), _options(request.options)
+            written = await self._operations.update(target, body, options, payload.media_type)
+            return _reply(call, written, payload)
 
     async def Patch(self, request: pb.PatchRequest, context: Context) -> pb.ObjectReply:
         """Patch an object."""
-        target, _ = await self._target(request.ref, "patch", context, body=request.patch)
-        kind = _PATCH_TYPES.get(request.type) or patch_type(str(request.type))
-        patch_type(kind.value, is_strategic=not isinstance(target.served, CustomResource))
-        patch = PatchRequest(kind, request.patch)
-        options = replace(_options(request.options), force=request.force)
-        payload = payload_of(request.payload)
-        return _reply(await self._operations.patch(target, patch, options), payload)
+        body = request.patch
+        async with self.authorized(request.ref, "patch", context, body=body) as (call, target):
+            kind = _PATCH_TYPES.get(request.type) or patch_type(str(request.type))
+            patch_type(kind.value, is_strategic=not isinstance(target.served, CustomResource))
+            options = replace(_options(request.options), force=request.force)
+            payload = payload_of(request.payload, target)
+            written = await self._operations.patch(target, PatchRequest(kind, body), options)
+            return _reply(call, written, payload)
 
     async def Delete(self, request: pb.DeleteRequest, context: Context) -> pb.ObjectReply:
         """Delete an object."""
-        target, _ = await self._target(request.ref, "delete", context, body=request.options)
-        payload = payload_of(request.payload)
-        written = await self._operations.delete(
-            target, request.options, dry_run=False, media_type=payload.media_type
-        )
-        return _reply(written, payload)
+        body = request.options
+        async with self.authorized(request.ref, "delete", context, body=body) as (call, target):
+            payload = payload_of(request.payload, target)
+            written = await self._operations.delete(
+                target, body, dry_run=False, media_type=_media_type(body, payload)
+            )
+            return _reply(call, written, payload)
 
     async def DeleteCollection(
         self, request: pb.DeleteCollectionRequest, context: Context
     ) -> pb.ObjectReply:
-        """Delete many objects, those of another server if they are of its group."""
-        ref, verb = request.ref, "deletecollection"
-        user = await self._authorized(ref, verb, context, request.selection)
-        payload = payload_of(request.payload)
-        try:
-            target = await self._resolved(ref, verb, user, request.options)
-        except NotFound:
-            extension = await self._extension(ref.group, ref.version, user)
-            if extension is None or ref.name or ref.subresource:
-                raise
-            path, query = rest_path(ref), self._deletion_query(request, payload)
-            await extension.ask(f"{path}?{query}" if query else path, "DELETE")
-            return pb.ObjectReply(object=payload.of_json(orjson.dumps(_SUCCESS)))
-        await self._operations.delete_collection(
-            target,
-            _selectors(request.selection),
-            request.options,
-            dry_run=False,
-            media_type=payload.media_type,
-        )
-        return pb.ObjectReply(object=payload.of_json(orjson.dumps(_SUCCESS)))
+        """Delete the selected objects, also those of an aggregated API server."""
+        ref, verb, body = request.ref, "deletecollection", request.options
+        async with self._call(ref, verb, context, request.selection) as call:
+            payload = payload_of(request.payload)
+            media_type = _media_type(body, payload)
+            try:
+                target = await self._target(call, ref, verb, body)
+            except NotFound:
+                extension = await self._extension(ref.group, ref.version, call.user)
+                if extension is None or ref.name or ref.subresource:
+                    raise
+                path, query = rest_path(ref), self._deletion_query(request, media_type)
+                await extension.ask(f"{path}?{query}" if query else path, "DELETE")
+            else:
+                await self._operations.delete_collection(
+                    target, _selectors(request.selection), body, False, media_type=media_type
+                )
+            return _reply(call, Written(orjson.dumps(_SUCCESS)), payload)
 
     async def RequestProgress(
         self, request: pb.RequestProgressRequest, context: Context
     ) -> pb.RequestProgressReply:
-        """Bookmarks for all who watch."""
-        await self._user(context, _DISCOVERY)
+        """Send a bookmark to every watch."""
+        await self._gate.identify(context, _DISCOVERY)
         revision = await self._operations.request_progress()
         return pb.RequestProgressReply(resource_version=str(revision))
 
     async def Ask(self, request: pb.AskRequest, context: Context) -> pb.ObjectReply:
-        """What another server answers."""
+        """Forward a GET to an aggregated API server."""
         access, group, version = access_of_path(request.path)
-        user = await self._user(context, access)
-        await self._check(user, access)
-        extension = await self._extension(group, version, user) if group else None
-        if extension is None:
-            raise NotFound(NOT_FOUND_TEXT)
-        return pb.ObjectReply(object=await extension.ask(request.path))
+        async with self._gate.call(context, access, lambda: request.path) as call:
+            extension = await self._extension(group, version, call.user) if group else None
+            if extension is None:
+                raise NotFound(NOT_FOUND_TEXT)
+            body = await extension.ask(request.path)
+            call.responded(200, body)
+            return pb.ObjectReply(object=body)
 
     async def Discover(self, request: pb.DiscoverRequest, context: Context) -> pb.DiscoverReply:
-        """Every resource that is served."""
-        await self._user(context, _DISCOVERY)
+        """Return every resource that is served."""
+        await self._gate.identify(context, _DISCOVERY)
         return pb.DiscoverReply(
             resources=[
                 pb.ApiResource(
@@ -214,68 +213,36 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             ]
         )
 
-    def caller(self, context: Context) -> User:
-        """Return the user that the client certificate names. Raises Unauthorized."""
-        if not self._is_secure:
-            return UNSECURED
-        identity = peer_identity(context)
-        if identity is None or not identity.user:
-            raise Unauthorized("Unauthorized")
-        return of_certificate(identity.user, identity.groups)
-
-    async def _target(
+    @asynccontextmanager
+    async def authorized(
         self,
         ref: pb.ResourceRef,
         verb: str,
         context: Context,
         selection: pb.Selection | None = None,
         body: bytes = b"",
-    ) -> tuple[Target, User]:
-        user = await self._authorized(ref, verb, context, selection)
-        return await self._resolved(ref, verb, user, body), user
+    ) -> AsyncIterator[tuple[Call, Target]]:
+        """Pass a call through the gate and resolve its target. Raises ApiError."""
+        async with self._call(ref, verb, context, selection) as call:
+            yield call, await self._target(call, ref, verb, body)
 
-    async def _authorized(
+    def _call(
         self, ref: pb.ResourceRef, verb: str, context: Context, selection: pb.Selection | None
-    ) -> User:
-        access = access_of(ref, verb)
-        user = await self._user(context, access)
-        check_segments(ref)
-        if selection is not None:
-            access = selecting(access, selection.label_selector, selection.field_selector)
-        await self._check(user, access)
-        return user
+    ) -> AbstractAsyncContextManager[Call]:
+        return self._gate.call(context, access_of(ref, verb), partial(rest_path, ref), selection)
 
-    async def _resolved(self, ref: pb.ResourceRef, verb: str, user: User, body: bytes) -> Target:
+    async def _target(self, call: Call, ref: pb.ResourceRef, verb: str, body: bytes) -> Target:
+        check_segments(ref)
         served = await self._operations.find(ref.group, ref.version, ref.resource)
         check_scope(ref, verb, served)
-        if self._auditor is not None:
-            self._auditor.sent(body, is_patch=verb == "patch")
-        return Target(served, ref.namespace, ref.name, ref.subresource, user)
+        call.received(body, is_patch=verb == "patch")
+        if warning := deprecation_warning(served):
+            call.remarks.warnings.append(warning)
+        return Target(served, ref.namespace, ref.name, ref.subresource, call.user)
 
-    async def _check(self, user: User, access: Access) -> None:
-        if self._auditor is None:
-            await self._authorizers.check(user, access)
-        else:
-            await self._auditor.check(self._authorizers, user, access)
-
-    async def _user(self, context: Context, access: Access) -> User:
-        """Return the caller, or the user that it impersonates."""
-        user = self.caller(context)
-        metadata = context.invocation_metadata() or ()
-        pairs = [(key, str(value)) for key, value in metadata if key.startswith("impersonate-")]
-        if not pairs:
-            return user
-        if account := await as_service_account(user, pairs, self._authorizers):
-            user, constraint = account, ""
-        else:
-            user, constraint = await impersonated(user, access, pairs, self._authorizers)
-        if self._auditor is not None:
-            self._auditor.impersonated(user, constraint)
-        return user
-
-    def _deletion_query(self, request: pb.DeleteCollectionRequest, payload: Payload) -> str:
+    def _deletion_query(self, request: pb.DeleteCollectionRequest, media_type: str) -> str:
         """Return selectors and DeleteOptions as the query for an aggregated API server."""
-        options = self._operations.delete_options(request.options, None, payload.media_type)
+        options = self._operations.delete_options(request.options, None, media_type)
         if options.get("preconditions"):
             raise BadRequest("preconditions are not supported for aggregated resources")
         query = {
@@ -302,7 +269,13 @@ def _options(options: pb.WriteOptions) -> Options:
     )
 
 
-def _reply(written: Written, payload: Payload) -> pb.ObjectReply:
-    if written.is_new and (event := CURRENT.get()) is not None:
-        event.answered(201)
-    return pb.ObjectReply(object=payload.of_json(written.raw))
+def _media_type(delete_options: bytes, payload: Payload) -> str:
+    """CustomResources sends DeleteOptions as protobuf although its objects are JSON."""
+    return protobuf.MEDIA_TYPE if delete_options.startswith(protobuf.MAGIC) else payload.media_type
+
+
+def _reply(call: Call, written: Written, payload: Payload) -> pb.ObjectReply:
+    call.remarks.warnings[:0] = written.warnings
+    body = payload.of_json(written.raw)
+    call.responded(201 if written.is_new else 200, body)
+    return pb.ObjectReply(object=body)

@@ -6,11 +6,12 @@ from typing import Final, Protocol
 import msgspec
 import orjson
 
-from pybernetes.machinery.errors import BadRequest
+from pybernetes.machinery.errors import BadRequest, NotAcceptable
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.schema.scheme import ResourceType
 
 from ..core.watching.entry import Entry
+from ..operations import Target
 from ..reading.watching import Bookmark, Told, raw_of
 from ..wire import protobuf
 from ..wire.decode import JSON_TYPE
@@ -88,8 +89,10 @@ _PAYLOADS: Final[Mapping[int, Payload]] = {
 }
 
 
-def payload_of(wanted: int) -> Payload:
-    """Return the payload that a request asks for. Raises BadRequest."""
+def payload_of(wanted: int, target: Target | None = None) -> Payload:
+    """Return the payload that a request asks for. Raises BadRequest, NotAcceptable."""
+    if wanted == pb.PAYLOAD_PROTOBUF and target is not None and not target.has_protobuf:
+        raise NotAcceptable("custom resources have no protobuf encoding: use PAYLOAD_JSON")
     found = _PAYLOADS.get(wanted)
     if found is None:
         raise BadRequest(f"payload: Unsupported value: {wanted}: supported values: 0, 1, 2")

@@ -14,15 +14,16 @@ from pybernetes.schema.types import Type
 from ..core import trees
 from ..core.writing import meta
 from ..core.writing.patch_faults import converted
-from ..wire import json_bodies, yaml_bodies
-from ..wire.decode import Decoded, FieldValidation
+from ..wire import json_bodies, protobuf, yaml_bodies
+from ..wire.decode import Decoded, FieldValidation, read
 from ..wire.json_bodies import JsonError
 from ..wire.yaml_bodies import YamlError
 
 
 def configuration(body: bytes, type_: Type, validation: FieldValidation) -> Decoded:
     """Return what a body says of an object. Raises BadRequest, Unexplained."""
-    config = _read(body)
+    is_protobuf = body.startswith(protobuf.MAGIC)  # from a typed gRPC client
+    config = read(body, protobuf.MEDIA_TYPE, type_, validation).tree if is_protobuf else _read(body)
     if (config.get("apiVersion"), config.get("kind")) != (type_.api_version, type_.short_name):
         raise BadRequest(f"invalid object type: {_kind(config)}")
     if isinstance(trees.at(config, "metadata.managedFields"), list):
@@ -31,7 +32,7 @@ def configuration(body: bytes, type_: Type, validation: FieldValidation) -> Deco
         raise Unexplained(
             f"failed to create typed patch object ({_place(config)}): {typed.listed(found)}"
         )
-    if validation is FieldValidation.IGNORE:
+    if is_protobuf or validation is FieldValidation.IGNORE:
         return Decoded(config)
     repeated = yaml_bodies.duplicates(body)
     if repeated and validation is FieldValidation.STRICT:

@@ -109,6 +109,7 @@ async def test_reflection_lists_the_services(pairs: tuple[Pair, Pair]) -> None:
     assert {service.name for service in answers[0].list_services_response.service} == {
         "pybernetes.objects.v1.Objects",
         "grpc.health.v1.Health",
+        "grpc.reflection.v1.ServerReflection",
         "grpc.reflection.v1alpha.ServerReflection",
     }
     await server.drain(0)

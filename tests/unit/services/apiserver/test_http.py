@@ -7,7 +7,7 @@ from pybernetes.services.apiserver.auth import authz
 from pybernetes.services.apiserver.auth.authn import AUTHENTICATED, User
 from pybernetes.services.apiserver.core.auth.grants import Access
 from pybernetes.services.apiserver.http.encodings import accepts_gzip
-from pybernetes.services.apiserver.http.messages import Draft
+from pybernetes.services.apiserver.http.messages import warning_headers
 from pybernetes.services.apiserver.http.negotiate import (
     AGGREGATED,
     PARTIAL,
@@ -171,16 +171,13 @@ def test_a_client_says_whether_it_takes_gzip(header: str, expected: bool) -> Non
 
 
 def test_warnings_fit_into_headers() -> None:
-    draft = Draft()
-    draft.warn("a\r\nSet-Cookie: b\0")
-    assert draft.headers == [("Warning", '299 - "a\\r\\nSet-Cookie: b\\x00"')]
-    for _ in range(100):
-        draft.warn("x" * 3_000)
-    assert len(draft.headers) < 10
-    assert sum(len(value) for _, value in draft.headers) < 5_000
+    headers = list(warning_headers(["a\r\nSet-Cookie: b\0", *["x" * 3_000] * 100]))
+    assert headers[0] == ("Warning", '299 - "a\\r\\nSet-Cookie: b\\x00"')
+    assert len(headers) < 10
+    assert sum(len(value) for _, value in headers) < 5_000
 
 
 def test_warnings_are_quoted() -> None:
-    draft = Draft()
-    draft.warn('unknown field "a"')
-    assert draft.headers == [("Warning", '299 - "unknown field \\"a\\""')]
+    assert list(warning_headers(['unknown field "a"'])) == [
+        ("Warning", '299 - "unknown field \\"a\\""')
+    ]

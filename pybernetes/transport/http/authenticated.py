@@ -1,0 +1,89 @@
+"""Authenticates a gRPC stream before its body is read, on a port that anyone can reach.
+
+Until then the stream's data stays unacknowledged, so HTTP/2 flow control bounds what a client
+without credentials can make the server hold.
+"""
+
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+from ..http2 import GONE, Accept, ServerStream, StreamHandler
+from ..peer import Check
+from ..status import NO_CREDENTIALS
+
+_UNAUTHENTICATED: Final = (
+    (b":status", b"200"),
+    (b"content-type", b"application/grpc"),
+    (b"grpc-status", b"16"),
+    (b"grpc-message", NO_CREDENTIALS.encode()),
+)
+
+
+def refuse(stream: ServerStream) -> StreamHandler:
+    """End a call with UNAUTHENTICATED."""
+    stream.respond(_UNAUTHENTICATED, end=True)
+    return GONE
+
+
+def authenticated(
+    grpc: Accept,
+    check: Check,
+    run: Callable[[Coroutine[Any, Any, None]], object],
+) -> Accept:
+    """Wrap `grpc` so that it gets only streams with a client certificate or other credentials.
+
+    `run` starts a coroutine; it may take the first step immediately.
+    """
+
+    async def decide(stream: ServerStream, held: _Held) -> None:
+        is_known = False
+        try:
+            is_known = await check(stream.peer, stream.path.decode("latin-1"), stream.headers)
+        finally:
+            held.release(grpc(stream) if is_known and stream.is_open else refuse(stream))
+
+    def accept(stream: ServerStream) -> StreamHandler:
+        if stream.peer.certificate is not None:
+            return grpc(stream)
+        held = _Held()
+        run(decide(stream, held))
+        return held
+
+    return accept
+
+
+class _Held:
+    """Holds a stream's events until its handler is known, then forwards them."""
+
+    def __init__(self) -> None:
+        self._handler: StreamHandler | None = None
+        self._pieces: list[bytes] = []
+        self._has_ended = False
+
+    def release(self, handler: StreamHandler) -> None:
+        self._handler = handler
+        pieces, self._pieces = self._pieces, []
+        for piece in pieces:
+            handler.data_received(piece)
+        if self._has_ended:
+            handler.end_received()
+
+    def data_received(self, data: bytes) -> None:
+        if self._handler is None:
+            self._pieces.append(data)
+        else:
+            self._handler.data_received(data)
+
+    def end_received(self) -> None:
+        self._has_ended = True
+        if self._handler is not None:
+            self._handler.end_received()
+
+    def writable(self) -> None:
+        if self._handler is not None:
+            self._handler.writable()
+
+    def closed(self, error_code: int | None) -> None:
+        self._pieces.clear()
+        if self._handler is not None:
+            self._handler.closed(error_code)

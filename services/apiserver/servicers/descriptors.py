@@ -1,0 +1,41 @@
+"""Descriptors of the typed services, loaded by the first call that needs them.
+
+They have their own pool, so that a test's generated stubs cannot conflict with them.
+"""
+
+from functools import cache
+from typing import Any
+
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf.descriptor import FileDescriptor
+
+from pybernetes.schema.scheme import PROTOS
+
+
+@cache
+def _loaded() -> tuple[descriptor_pool.DescriptorPool, list[str]]:
+    pool, names = descriptor_pool.DescriptorPool(), []
+    for name in ("kube.fds", "services.fds"):
+        for file in descriptor_pb2.FileDescriptorSet.FromString((PROTOS / name).read_bytes()).file:
+            pool.AddSerializedFile(file.SerializeToString())
+            names.append(file.name)
+    return pool, names
+
+
+def request_class(service: str, method: str) -> Any:
+    """Return the class of a method's requests; None if there is no such method."""
+    found = _loaded()[0].FindServiceByName(service).methods_by_name.get(method)
+    return None if found is None else message_factory.GetMessageClass(found.input_type)
+
+
+def message_class(name: str) -> Any:
+    """Return the class of a message by its full name."""
+    return message_factory.GetMessageClass(_loaded()[0].FindMessageTypeByName(name))
+
+
+def files() -> list[FileDescriptor]:
+    """Return what reflection needs to describe the typed services and their errors."""
+    from google.rpc import error_details_pb2, status_pb2
+
+    pool, names = _loaded()
+    return [*map(pool.FindFileByName, names), status_pb2.DESCRIPTOR, error_details_pb2.DESCRIPTOR]

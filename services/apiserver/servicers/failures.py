@@ -1,0 +1,76 @@
+"""The status of a failed gRPC call, with google.rpc error details.
+
+gRPC clients reject trailers above 8 KiB and then report RESOURCE_EXHAUSTED instead of the real
+error, so the details are cut to fit.
+"""
+
+from typing import Final
+
+import grpc
+
+from pybernetes.component import rpc_server
+from pybernetes.component.rpc_server import Metadata
+from pybernetes.machinery.errors import ApiError
+
+DETAILS_METADATA_KEY: Final = "grpc-status-details-bin"
+DOMAIN: Final = "kubernetes.io"
+
+TRAILER_BYTES_MAX: Final = 5_000
+"""Before base64, which adds a third."""
+MESSAGE_BYTES_MAX: Final = 800
+"""It is sent twice, once percent-encoded."""
+FIELD_BYTES_MAX: Final = 300
+
+
+def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metadata]:
+    """Return the code, message and trailers for what a handler raised."""
+    code, message, trailers = rpc_server.failure(error, method)
+    if not isinstance(error, ApiError):
+        return code, message, trailers
+    if method.startswith("/kube."):
+        message, trailers = _cut(message, MESSAGE_BYTES_MAX), ()
+    used = _encoded_size(message) + sum(len(value) for _, value in trailers)
+    details = _details(error, code, message, TRAILER_BYTES_MAX - used)
+    return code, message, (*trailers, (DETAILS_METADATA_KEY, details)) if details else trailers
+
+
+def _details(error: ApiError, code: grpc.StatusCode, message: str, bytes_max: int) -> bytes:
+    """Return a google.rpc.Status with as many field violations as fit; empty if none does."""
+    from google.rpc import error_details_pb2 as pb
+    from google.rpc import status_pb2
+
+    given = error.details
+    status = status_pb2.Status(code=code.value[0], message=message)
+    causes = given.get("causes") or ()
+    facts = {"httpCode": str(error.http_code)}
+    facts |= {key: _cut(str(given[key])) for key in ("group", "kind", "name") if given.get(key)}
+    facts |= {"causes": str(len(causes))} if causes else {}
+    facts |= {"continue": token} if (token := error.metadata.get("continue")) else {}
+    status.details.add().Pack(pb.ErrorInfo(reason=error.reason, domain=DOMAIN, metadata=facts))
+    if wait_s := given.get("retryAfterSeconds"):
+        status.details.add().Pack(pb.RetryInfo(retry_delay={"seconds": wait_s}))
+    room = bytes_max - status.ByteSize() - len(pb.BadRequest.DESCRIPTOR.full_name) * 2
+    violations = pb.BadRequest()
+    for cause in causes:
+        violations.field_violations.add(
+            field=_cut(cause.get("field", "")),
+            description=_cut(cause.get("message", "")),
+            reason=_cut(cause.get("reason", "")),
+        )
+        if violations.ByteSize() > room:
+            del violations.field_violations[-1]
+            break
+    if violations.field_violations:
+        status.details.add().Pack(violations)
+    return bytes(status.SerializeToString()) if room >= 0 else b""
+
+
+def _cut(text: str, bytes_max: int = FIELD_BYTES_MAX) -> str:
+    raw = text.encode(errors="replace")
+    return (
+        raw.decode() if len(raw) <= bytes_max else raw[:bytes_max].decode(errors="ignore") + "..."
+    )
+
+
+def _encoded_size(message: str) -> int:
+    return len(message) if message.isascii() else 3 * len(message.encode(errors="replace"))

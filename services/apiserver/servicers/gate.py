@@ -1,0 +1,213 @@
+"""The filters that every gRPC call passes, in the same order as a REST request.
+
+Authentication, audit, impersonation, API Priority and Fairness, authorization, and warnings.
+"""
+
+import ssl
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pybernetes.component.ids import Ids
+from pybernetes.component.rpc_server import Context
+from pybernetes.machinery.errors import ApiError, Unauthorized
+from pybernetes.rpc.objects import v1_pb2 as pb
+from pybernetes.transport.http.request import Headers
+from pybernetes.transport.metadata import to_headers
+from pybernetes.transport.peer import Peer
+
+from .. import remarks
+from ..auth import impersonation
+from ..auth.authn import User
+from ..auth.authz import Authorizers
+from ..auth.callers import Callers
+from ..core.audit.event import Asked, Event
+from ..core.auth.accesses import selecting
+from ..core.auth.grants import Access
+from ..flow_control.admission import FlowControl
+from ..http.messages import limited_warnings
+from ..served_resources import STREAMED
+
+if TYPE_CHECKING:
+    from ..audit.auditor import Auditor
+
+
+class Call:
+    """An authorized call."""
+
+    def __init__(self, context: Context, auditor: "Auditor | None") -> None:
+        self.user: User
+        self.event: Event | None = None
+        """Its audit event, if the policy wants one."""
+        self.remarks = remarks.begin()
+        self.headers: list[tuple[str, str]] = []
+        self.release_seats: Callable[[], None] | None = None
+        self._context = context
+        self._auditor = auditor
+        self._has_responded = False
+
+    def received(self, body: bytes, *, is_patch: bool) -> None:
+        """Record the request body in the audit event."""
+        if self._auditor is not None:
+            self._auditor.sent(body, is_patch=is_patch)
+
+    def responded(self, code: int, body: bytes = b"") -> None:
+        """Record the response in the audit event, with the status code that REST would have."""
+        if self._auditor is not None:
+            self._auditor.replied(code, body)
+
+    async def start_stream(self, code: int = 200) -> None:
+        """Begin a long-running response: it holds no seat, and the client gets the headers now."""
+        self.release()
+        if self._auditor is not None:
+            self._auditor.replied(code, b"")
+            self._auditor.started()
+        await self.send_headers(always=True)
+
+    def release(self) -> None:
+        """Give back the call's API Priority and Fairness seats."""
+        release, self.release_seats = self.release_seats, None
+        if release is not None:
+            release()
+
+    async def send_headers(self, *, always: bool = False) -> None:
+        """Send the audit ID and the warnings, once."""
+        warnings = self.remarks.warnings
+        if self._has_responded or not (always or warnings or self.headers):
+            return
+        self._has_responded = True
+        escaped = (("warning", _printable(text)) for text in limited_warnings(warnings))
+        await self._context.send_initial_metadata((*self.headers, *escaped))
+
+
+class Gate:
+    """Admits calls."""
+
+    def __init__(
+        self,
+        callers: Callers,
+        authorizers: Authorizers,
+        flow_control: FlowControl,
+        auditor: "Auditor | None",
+        ids: Ids,
+    ) -> None:
+        self._callers = callers
+        self._authorizers = authorizers
+        self._flow_control = flow_control
+        self._auditor = auditor
+        self._ids = ids
+
+    async def is_authenticated(
+        self, peer: Peer, method: str, headers: Sequence[tuple[bytes, bytes]]
+    ) -> bool:
+        """Say whether a call without a client certificate has other valid credentials."""
+        access = Access(verb="post", path=method)
+        try:
+            await self._authenticate(peer, Headers(headers), access, lambda: method)
+        except Unauthorized:
+            return False
+        return True
+
+    async def identify(self, context: Context, access: Access) -> User:
+        """Authenticate a call that every user may make. Raises Unauthorized, Forbidden."""
+        peer, headers = _credentials(context)
+        user = await self._authenticate(peer, headers, access, lambda: access.path)
+        return await self._impersonated(user, headers, access)
+
+    @asynccontextmanager
+    async def call(
+        self,
+        context: Context,
+        access: Access,
+        uri: Callable[[], str],
+        selection: pb.Selection | None = None,
+    ) -> AsyncIterator[Call]:
+        """Authorize a call and follow it to its end. Raises ApiError.
+
+        `uri` returns the equivalent REST path, for the audit log.
+        """
+        peer, headers = _credentials(context)
+        user = await self._authenticate(peer, headers, access, uri)
+        auditor, call = self._auditor, Call(context, self._auditor)
+        if auditor is not None:
+            asked = self._asked(peer, headers, uri())
+            call.event = auditor.follow(asked, user, access, access.version)
+            call.headers.append(("audit-id", _printable(asked.audit_id)))
+        try:
+            call.user = user = await self._impersonated(user, headers, access)
+            if access.subresource not in STREAMED:
+                call.release_seats = await self._take_seats(user, access)
+            if selection is not None:
+                access = selecting(access, selection.label_selector, selection.field_selector)
+            if auditor is None:
+                await self._authorizers.check(user, access)
+            else:
+                await auditor.check(self._authorizers, user, access)
+            yield call
+            await call.send_headers()
+        except ApiError as error:
+            if call.event is not None:
+                call.event.answered(error.http_code, error.to_status())
+            await call.send_headers()
+            raise
+        finally:
+            call.release()
+            if auditor is not None and call.event is not None:
+                call.event.annotations.update(call.remarks.annotations)
+                auditor.end()
+
+    async def _authenticate(
+        self, peer: Peer, headers: Headers, access: Access, uri: Callable[[], str]
+    ) -> User:
+        try:
+            return await self._callers.identify(peer, headers, None)
+        except Unauthorized:
+            if self._auditor is not None:
+                asked = self._asked(peer, headers, uri())
+                why = "Authentication failed"
+                self._auditor.unauthenticated(asked, access, access.version, why)
+            raise
+
+    async def _impersonated(self, user: User, headers: Headers, access: Access) -> User:
+        pairs = impersonation.pairs_of(headers)
+        if not pairs:
+            return user
+        if account := await impersonation.as_service_account(user, pairs, self._authorizers):
+            user, constraint = account, ""
+        else:
+            user, constraint = await impersonation.impersonated(
+                user, access, pairs, self._authorizers
+            )
+        if self._auditor is not None:
+            self._auditor.impersonated(user, constraint)
+        return user
+
+    async def _take_seats(self, user: User, access: Access) -> Callable[[], None]:
+        control = self._flow_control
+        flow, width = control.flow_of(user, access), control.width(access)
+        await control.begin(flow, user, access, width)
+        return partial(control.end, flow, width)
+
+    def _asked(self, peer: Peer, headers: Headers, uri: str) -> Asked:
+        address = peer.address.rpartition(":")[0].strip("[]")
+        audit_id = headers.get("audit-id") or self._ids.uid()
+        return Asked(uri, audit_id, headers.get("user-agent", ""), (address,) if address else ())
+
+
+def _credentials(context: Context) -> tuple[Peer, Headers]:
+    """Return a call's connection and metadata as the REST authenticators expect them."""
+    raw = getattr(context, "raw_headers", None) or to_headers(context.invocation_metadata())
+    peer: Peer | None = getattr(context, "tls_peer", None)
+    if peer is None:  # a port of grpc.aio's own
+        pem = next(iter(context.auth_context().get("x509_pem_cert", ())), None)
+        certificate = ssl.PEM_cert_to_DER_cert(pem.decode()) if pem else None
+        peer = Peer(context.peer().partition(":")[2], certificate)
+    return peer, Headers(raw)
+
+
+def _printable(text: str) -> str:
+    """Escape what gRPC metadata cannot carry: anything but printable ASCII."""
+    return "".join(
+        char if " " <= char <= "~" else char.encode("unicode_escape").decode() for char in text
+    )

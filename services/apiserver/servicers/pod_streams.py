@@ -1,0 +1,208 @@
+"""Logs, Exec, Attach and PortForward of kube.core.v1.Pods, relayed to the pod's node agent."""
+
+import asyncio
+import codecs
+from collections.abc import AsyncIterator, Coroutine
+from contextlib import aclosing, asynccontextmanager
+from typing import Any, Final
+
+import grpc
+
+from pybernetes.component.rpc_server import Context
+from pybernetes.machinery.errors import BadRequest, Internal, Unavailable
+from pybernetes.machinery.resource import Json
+from pybernetes.rpc.node import v1_pb2 as node_pb
+from pybernetes.rpc.objects import v1_pb2 as pb
+from pybernetes.streaming import exec as sessions
+from pybernetes.streaming.idle import Idle
+from pybernetes.streaming.tunnels import Tunnel, tunnel
+from pybernetes.transport.http.query import Query
+from pybernetes.transport.http.reply import Disconnected
+
+from ..http import logs
+from ..http.streams import Streams, console_start, forward_start
+from ..nodes.agents import Nodes
+from . import descriptors
+from .gate import Call
+from .objects import ObjectsServicer
+from .typed import parser
+
+SWITCHING_PROTOCOLS: Final = 101
+"""The code that the audit log has for the same session over REST."""
+PORT_MAX: Final = 65_535
+
+
+class PodStreams:
+    """One streaming method of Pods."""
+
+    def __init__(
+        self,
+        objects: ObjectsServicer,
+        streams: Streams,
+        nodes: Nodes,
+        request_class: Any,
+        subresource: str,
+    ) -> None:
+        self._objects = objects
+        self._streams = streams
+        self._nodes = nodes
+        self._parse = parser(request_class)
+        self._subresource = subresource
+
+    def handler(self) -> "grpc.RpcMethodHandler[bytes, bytes]":
+        """Return the method's handler."""
+        if self._subresource == "log":
+            return grpc.unary_stream_rpc_method_handler(self._logs)
+        is_forward = self._subresource == "portforward"
+        return grpc.stream_stream_rpc_method_handler(self._forward if is_forward else self._console)
+
+    @asynccontextmanager
+    async def _pod(
+        self, named: Any, verb: str, query: Query, context: Context
+    ) -> AsyncIterator[tuple[Call, Json]]:
+        """Authorize and admit a stream; yield its pod."""
+        if not (named.namespace and named.name):
+            raise BadRequest("namespace and name are required")
+        ref = pb.ResourceRef(version="v1", resource="pods", subresource=self._subresource)
+        ref.namespace, ref.name = named.namespace, named.name
+        async with self._objects.authorized(ref, verb, context) as (call, target):
+            try:
+                yield call, await self._streams.pod(target, query)
+            except Disconnected as error:
+                raise Unavailable(str(error)) from None
+
+    async def _logs(self, raw: bytes, context: Context) -> None:
+        request = self._parse(raw)
+        query = Query([(field.name, str(value)) for field, value in request.ListFields()])
+        async with self._pod(request, "get", query, context) as (call, pod):
+            log = await logs.open_log(pod, query, self._nodes)
+            if log is None:
+                return call.responded(204)
+            decode = codecs.getincrementaldecoder("utf-8")("replace").decode
+            async with aclosing(log):
+                await call.start_stream()
+                async for chunk in log:
+                    part = {"data": chunk} if request.binary else {"text": decode(chunk)}
+                    if any(part.values()):
+                        await _write(context, "LogsResponse", **part)
+            if rest := decode(b"", True):
+                await _write(context, "LogsResponse", text=rest)
+
+    async def _console(self, _: Any, context: Context) -> None:
+        given = await self._start(context)
+        is_exec = self._subresource == "exec"
+        if given.command and not is_exec:
+            raise BadRequest("command must be empty for Attach")
+        flags = {"stdin": given.stdin, "stdout": True, "stderr": not given.tty, "tty": given.tty}
+        query = Query(
+            [
+                *([("container", given.container)] if given.container else ()),
+                *(("command", each) for each in given.command),
+                *((name, "true") for name, is_set in flags.items() if is_set),
+            ]
+        )
+        async with self._pod(given, "create", query, context) as (call, pod):
+            node, start = console_start(pod, query, is_exec=is_exec)
+            idle = Idle()
+            async with self._nodes.agent(node) as agent, idle.limited():
+                session = await sessions.begin(agent, start)
+                try:
+                    await call.start_stream(SWITCHING_PROTOCOLS)
+                    await _relay(
+                        self._console_input(context, session, start, idle),
+                        _console_output(context, session, idle, is_exec=is_exec),
+                    )
+                finally:
+                    session.cancel()
+
+    async def _console_input(
+        self, context: Context, session: Any, start: node_pb.ExecStart, idle: Idle
+    ) -> None:
+        async for request in self._requests(context, idle):
+            if request.HasField("resize"):
+                if not start.tty:
+                    raise BadRequest("resize requires a terminal: set start.tty")
+                size = node_pb.TerminalSize(
+                    width=request.resize.width, height=request.resize.height
+                )
+                await sessions.tell(session, node_pb.ExecInput(resize=size))
+            elif not start.stdin:
+                raise BadRequest("stdin requires start.stdin")
+            else:
+                await sessions.tell(session, node_pb.ExecInput(stdin=request.stdin))
+        if start.stdin:
+            await sessions.tell(session, node_pb.ExecInput(stdin_closed=True))
+
+    async def _forward(self, _: Any, context: Context) -> None:
+        given = await self._start(context)
+        if not 0 < given.port <= PORT_MAX:
+            raise BadRequest(f"port must be between 1 and {PORT_MAX}, not {given.port}")
+        query = Query([("ports", str(given.port))])
+        async with self._pod(given, "create", query, context) as (call, pod):
+            node, start = forward_start(pod)
+            start.port, idle = given.port, Idle()
+            async with self._nodes.agent(node) as agent, tunnel(agent, start) as connection:
+                await call.start_stream(SWITCHING_PROTOCOLS)
+                async with idle.limited():
+                    await _relay(
+                        self._forward_input(context, connection, idle),
+                        _forward_output(context, connection, idle),
+                    )
+
+    async def _forward_input(self, context: Context, connection: Tunnel, idle: Idle) -> None:
+        async for request in self._requests(context, idle):
+            await connection.write(request.data)
+        await connection.end()
+
+    async def _start(self, context: Context) -> Any:
+        """Return the `start` of a stream's first message. Raises BadRequest."""
+        raw = await context.read()
+        if raw is grpc.aio.EOF or not (first := self._parse(raw)).HasField("start"):
+            raise BadRequest("the first message must be `start`")
+        return first.start
+
+    async def _requests(self, context: Context, idle: Idle) -> AsyncIterator[Any]:
+        """Yield the messages after `start`."""
+        while (raw := await context.read()) is not grpc.aio.EOF:
+            request = self._parse(raw)
+            if request.HasField("start"):
+                raise BadRequest("only the first message may be `start`")
+            idle.moved()
+            yield request
+
+
+async def _console_output(context: Context, session: Any, idle: Idle, *, is_exec: bool) -> None:
+    while (output := await session.read()) is not grpc.aio.EOF:
+        idle.moved()
+        match output.WhichOneof("output"):
+            case "stdout" | "stderr" as name:
+                await _write(context, "ExecResponse", **{name: getattr(output, name)})
+            case "exit":
+                if output.exit.error:
+                    raise Internal(output.exit.error)
+                if is_exec:
+                    await _write(context, "ExecResponse", exitCode=output.exit.code)
+                return
+    raise Unavailable("the node agent ended the session before the process exited")
+
+
+async def _forward_output(context: Context, connection: Tunnel, idle: Idle) -> None:
+    while data := await connection.read():
+        idle.moved()
+        await _write(context, "PortForwardResponse", data=data)
+
+
+async def _relay(inputs: Coroutine[Any, Any, None], outputs: Coroutine[Any, Any, None]) -> None:
+    """Run both directions until the output ends; raise the first error of either."""
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            sending = tasks.create_task(inputs, name="stream-input")
+            await outputs
+            sending.cancel()
+    except ExceptionGroup as group:
+        raise group.exceptions[0] from None
+
+
+async def _write(context: Context, message: str, **fields: Any) -> None:
+    response = descriptors.message_class(f"kube.rpc.v1.{message}")(**fields)
+    await context.write(response.SerializeToString())

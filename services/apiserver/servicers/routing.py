@@ -1,0 +1,65 @@
+"""Finds the handler of a typed method. Nothing is loaded before a typed service is called."""
+
+from typing import Any
+
+import grpc
+
+from pybernetes.schema.scheme import Scheme
+from pybernetes.schema.typed_services import CUSTOM_RESOURCES, STREAMS, methods_of, service_name
+
+from ..http.streams import Streams
+from ..nodes.agents import Nodes
+from .objects import ObjectsServicer
+
+
+class TypedServices(grpc.GenericRpcHandler):
+    """All typed services, as one generic handler."""
+
+    def __init__(
+        self, scheme: Scheme, objects: ObjectsServicer, streams: Streams, nodes: Nodes
+    ) -> None:
+        self._scheme = scheme
+        self._objects = objects
+        self._streams = streams
+        self._nodes = nodes
+        self._resources = {service_name(served): served for served in scheme.resources()}
+        self.names = (*self._resources, CUSTOM_RESOURCES)
+        self._handlers: dict[str, grpc.RpcMethodHandler[Any, Any]] = {}
+
+    def service(
+        self, handler_call_details: grpc.HandlerCallDetails
+    ) -> "grpc.RpcMethodHandler[Any, Any] | None":
+        """Return the handler of a path; None if it is no typed method."""
+        path = str(handler_call_details.method)
+        if path not in self._handlers:
+            service, _, name = path[1:].partition("/")
+            handler = self._handler(service, name) if service in self.names else None
+            if handler is None:
+                return None
+            self._handlers[path] = handler
+        return self._handlers[path]
+
+    def _handler(self, service: str, name: str) -> "grpc.RpcMethodHandler[Any, Any] | None":
+        from .descriptors import request_class
+        from .typed import BuiltInCalls, CustomCalls
+
+        request = request_class(service, name)
+        if request is None:
+            return None
+        if service == CUSTOM_RESOURCES:
+            return CustomCalls(self._objects, request).handler(name)
+        served = self._resources[service]
+        method = next(each for each in methods_of(served, self._scheme) if each.name == name)
+        if method.subresource not in STREAMS:
+            return BuiltInCalls(self._objects, request, served, method).handler(method.action)
+        from .pod_streams import PodStreams
+
+        parts = (self._objects, self._streams, self._nodes)
+        return PodStreams(*parts, request, method.subresource).handler()
+
+
+def reflected_files() -> list[Any]:
+    """Return the files that reflection adds for the typed services."""
+    from .descriptors import files
+
+    return files()

@@ -1,0 +1,246 @@
+"""The typed services, such as kube.apps.v1.Deployments, and CustomResources.
+
+One generic handler translates their calls to those of the Objects service, which authorizes and
+performs them. Objects pass through as bytes: Kubernetes' protobuf messages, or JSON.
+"""
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing
+from typing import Any, Final
+
+import grpc
+from google.protobuf.message import DecodeError
+
+from pybernetes.component.rpc_server import Context
+from pybernetes.machinery.errors import BadRequest
+from pybernetes.rpc.objects import v1_pb2 as pb
+from pybernetes.schema import wire
+from pybernetes.schema.scheme import ResourceType
+from pybernetes.schema.typed_services import TypedMethod
+from pybernetes.schema.wire_parts import delimited
+
+from . import descriptors
+from .objects import ObjectsServicer
+from .write_options import write_options
+
+_FIELD_1: Final = b"\x0a"
+_FIELD_2: Final = b"\x12"
+DRY_RUN_ALL: Final = "All"
+
+
+def parser(message_class: Any) -> Callable[[bytes], Any]:
+    """Return a function that parses a request or raises BadRequest."""
+
+    def parse(raw: bytes) -> Any:
+        try:
+            return message_class.FromString(raw)
+        except DecodeError:
+            name = message_class.DESCRIPTOR.full_name
+            raise BadRequest(f"the request is not a valid {name}") from None
+
+    return parse
+
+
+class CustomCalls:
+    """One method of CustomResources. Its requests name the resource; objects are JSON."""
+
+    payload = pb.PAYLOAD_JSON
+
+    def __init__(self, objects: ObjectsServicer, request_class: Any) -> None:
+        self._objects = objects
+        self._parse = parser(request_class)
+
+    def handler(self, action: str) -> "grpc.RpcMethodHandler[bytes, bytes]":
+        """Return the handler that performs an action."""
+        if action == "Watch":
+            return grpc.unary_stream_rpc_method_handler(self.Watch)
+        return grpc.unary_unary_rpc_method_handler(getattr(self, action))
+
+    def _ref(self, request: Any, namespace: str, name: str = "") -> pb.ResourceRef:
+        given = request.resource
+        if not (given.version and given.resource):
+            raise BadRequest("resource.version and resource.resource are required")
+        ref = pb.ResourceRef(group=given.group, version=given.version, resource=given.resource)
+        ref.subresource, ref.namespace, ref.name = given.subresource, namespace, name
+        return ref
+
+    def _written(self, raw: bytes, *, is_create: bool = False) -> tuple[pb.ResourceRef, bytes]:
+        """Return the target and the body of a request that carries an object."""
+        request = self._parse(raw)
+        return self._ref(request, request.namespace, request.name), request.json.encode()
+
+    def _item(self, body: bytes) -> bytes:
+        """Return an object as a list or a watch event holds it."""
+        return body
+
+    def _response(self, reply: pb.ObjectReply) -> bytes:
+        return _FIELD_1 + delimited(reply.object)
+
+    def _deleted(self, reply: pb.ObjectReply) -> bytes:
+        return self._response(reply)
+
+    async def Get(self, raw: bytes, context: Context) -> bytes:
+        """Return one object."""
+        request = self._parse(raw)
+        ref = self._ref(request, request.namespace, _required_name(request))
+        asked = pb.GetRequest(
+            ref=ref, resource_version=request.resourceVersion, payload=self.payload
+        )
+        return self._response(await self._objects.Get(asked, context))
+
+    async def List(self, raw: bytes, context: Context) -> bytes:
+        """Return a page of objects."""
+        request = self._parse(raw)
+        asked = pb.ListRequest(
+            ref=self._ref(request, request.namespace),
+            selection=_selection(request),
+            resource_version=request.resourceVersion,
+            resource_version_match=request.resourceVersionMatch,
+            limit=request.limit,
+            payload=self.payload,
+        )
+        setattr(asked, "continue", getattr(request, "continue"))
+        reply = await self._objects.List(asked, context)
+        metadata = descriptors.message_class("kube.meta.v1.ListMeta")(
+            resourceVersion=reply.resource_version,
+            remainingItemCount=reply.remaining_item_count or None,
+            **{"continue": getattr(reply, "continue")},
+        )
+        items = (wire.list_item(self._item(each)) for each in reply.items)
+        return b"".join((wire.list_head(metadata.SerializeToString()), *items))
+
+    async def Watch(self, raw: bytes, context: Context) -> AsyncIterator[bytes]:
+        """Stream changes."""
+        request = self._parse(raw)
+        asked = pb.WatchRequest(
+            ref=self._ref(request, request.namespace, request.name),
+            selection=_selection(request),
+            resource_version=request.resourceVersion,
+            allow_bookmarks=request.allowWatchBookmarks,
+            send_initial_events=request.sendInitialEvents,
+            timeout_seconds=request.timeoutSeconds,
+            payload=self.payload,
+        )
+        async with aclosing(self._objects.Watch(asked, context)) as events:
+            async for event in events:
+                kind, item = delimited(event.type.encode()), delimited(self._item(event.object))
+                yield b"".join((_FIELD_1, kind, _FIELD_2, item))
+
+    async def Create(self, raw: bytes, context: Context) -> bytes:
+        """Create an object or a subresource."""
+        ref, body = self._written(raw, is_create=True)
+        options, _ = write_options(context)
+        asked = pb.CreateRequest(ref=ref, object=body, options=options, payload=self.payload)
+        return self._response(await self._objects.Create(asked, context))
+
+    async def Update(self, raw: bytes, context: Context) -> bytes:
+        """Replace an object or a subresource."""
+        ref, body = self._written(raw)
+        _required_name(ref)
+        options, _ = write_options(context)
+        asked = pb.UpdateRequest(ref=ref, object=body, options=options, payload=self.payload)
+        return self._response(await self._objects.Update(asked, context))
+
+    async def Apply(self, raw: bytes, context: Context) -> bytes:
+        """Apply an object on the server side."""
+        ref, body = self._written(raw)
+        return await self._patch(ref, pb.PATCH_TYPE_APPLY, body, context)
+
+    async def Patch(self, raw: bytes, context: Context) -> bytes:
+        """Patch an object or a subresource."""
+        request = self._parse(raw)
+        ref = self._ref(request, request.namespace, request.name)
+        return await self._patch(ref, request.type, request.patch.encode(), context)
+
+    async def _patch(self, ref: pb.ResourceRef, kind: Any, body: bytes, context: Context) -> bytes:
+        _required_name(ref)
+        options, force = write_options(context, is_apply=kind == pb.PATCH_TYPE_APPLY)
+        asked = pb.PatchRequest(
+            ref=ref, type=kind, patch=body, options=options, force=force, payload=self.payload
+        )
+        return self._response(await self._objects.Patch(asked, context))
+
+    async def Delete(self, raw: bytes, context: Context) -> bytes:
+        """Delete an object."""
+        request = self._parse(raw)
+        ref = self._ref(request, request.namespace, _required_name(request))
+        options = _delete_options(request, context)
+        asked = pb.DeleteRequest(ref=ref, options=options, payload=self.payload)
+        return self._deleted(await self._objects.Delete(asked, context))
+
+    async def DeleteCollection(self, raw: bytes, context: Context) -> bytes:
+        """Delete the selected objects."""
+        request = self._parse(raw)
+        asked = pb.DeleteCollectionRequest(
+            ref=self._ref(request, request.namespace),
+            selection=_selection(request),
+            options=_delete_options(request, context),
+            payload=self.payload,
+        )
+        return self._response(await self._objects.DeleteCollection(asked, context))
+
+
+class BuiltInCalls(CustomCalls):
+    """One method of a built-in resource's service; objects are protobuf messages."""
+
+    payload = pb.PAYLOAD_PROTOBUF
+
+    def __init__(
+        self,
+        objects: ObjectsServicer,
+        request_class: Any,
+        served: ResourceType,
+        method: TypedMethod,
+    ) -> None:
+        super().__init__(objects, request_class)
+        self._resource = served.resource
+        self._method = method
+
+    def _ref(self, request: Any, namespace: str, name: str = "") -> pb.ResourceRef:
+        resource = self._resource
+        if namespace and not resource.namespaced:
+            raise BadRequest(f"{resource.plural} are cluster-scoped: namespace must be empty")
+        if not namespace and resource.namespaced and self._method.action not in ("List", "Watch"):
+            raise BadRequest(f"{resource.plural} are namespaced: namespace is required")
+        return pb.ResourceRef(
+            group=resource.group,
+            version=resource.version,
+            resource=resource.plural,
+            subresource=self._method.subresource,
+            namespace=namespace,
+            name=name,
+        )
+
+    def _written(self, raw: bytes, *, is_create: bool = False) -> tuple[pb.ResourceRef, bytes]:
+        metadata = self._parse(raw).metadata
+        name = "" if is_create and not self._method.subresource else _required_name(metadata)
+        type_ = self._method.type
+        body = wire.wrap(type_.api_version, type_.short_name, raw)
+        return self._ref(None, metadata.namespace, name), body
+
+    def _item(self, body: bytes) -> bytes:
+        return wire.unwrap(body).raw
+
+    def _response(self, reply: pb.ObjectReply) -> bytes:
+        return wire.unwrap(reply.object).raw
+
+    def _deleted(self, reply: pb.ObjectReply) -> bytes:
+        envelope = wire.unwrap(reply.object)
+        return (_FIELD_2 if envelope.kind == "Status" else _FIELD_1) + delimited(envelope.raw)
+
+
+def _required_name(named: Any) -> str:
+    if not named.name:
+        raise BadRequest("name is required")
+    return str(named.name)
+
+
+def _selection(request: Any) -> pb.Selection:
+    return pb.Selection(label_selector=request.labelSelector, field_selector=request.fieldSelector)
+
+
+def _delete_options(request: Any, context: Context) -> bytes:
+    if write_options(context)[0].dry_run:
+        request.options.dryRun.append(DRY_RUN_ALL)
+    raw = request.options.SerializeToString()
+    return wire.wrap("v1", "DeleteOptions", raw) if raw else b""
