@@ -26,7 +26,7 @@ STORE ?= ours
 # Tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
 
-.PHONY: help setup clients upgrade proto fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-store clean
+.PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-store clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -51,6 +51,9 @@ upgrade:  ## the newest versions of all dependencies, into constraints.txt
 proto: setup  ## regenerate pybernetes/rpc, pybernetes/api and the descriptors from protos/
 	bash tools/genproto.sh
 	$(BIN)/python tools/genkube.py
+
+proto-release: setup  ## at a release: record protos/, so that later changes must stay compatible
+	$(BIN)/python tools/released_protos.py --release
 
 fmt: setup  ## format and fix
 	$(BIN)/ruff check --fix --quiet . || true

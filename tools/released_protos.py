@@ -1,0 +1,139 @@
+"""Check that protos/ is compatible with every release; with --release, record a new one.
+
+released_protos.txt has a line for each released message, enum and service, with its members:
+
+    message  NUMBER:name:type   `[]`: repeated; `?`: has presence; `@oneof`; `=jsonName` if unusual
+    enum     NUMBER:NAME
+    service  Method:request>response   `*`: streamed
+
+Types in the same package are written without it. Anything may be added, and a scalar field may
+become `optional`. Names count as well as numbers, because JSON clients use them.
+"""
+
+import argparse
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import grpc_tools
+from google.protobuf import descriptor_pb2 as pb
+from grpc_tools import protoc
+
+BASELINE = Path(__file__).with_suffix(".txt")
+PROTOS = Path(__file__).parents[1] / "protos"
+HEADER = "# What releases have promised to gRPC clients. Written by `make proto-release`.\n"
+
+Api = dict[str, list[str]]
+"""Members, by the kind and full name of what has them."""
+Field = pb.FieldDescriptorProto
+
+
+def compiled(directory: Path) -> Api:
+    """Return what the .proto files below a directory define."""
+    files = sorted(map(str, directory.rglob("*.proto")))
+    standard = Path(grpc_tools.__file__).parent / "_proto"
+    with tempfile.TemporaryDirectory() as scratch:
+        out = Path(scratch) / "all.fds"
+        if protoc.main(["protoc", f"-I{directory}", f"-I{standard}", f"-o{out}", *files]):
+            raise SystemExit(f"{directory}: protoc has failed")
+        found = pb.FileDescriptorSet.FromString(out.read_bytes())
+    api: Api = {}
+    for file in found.file:
+        for name, members in _definitions(file):
+            api.setdefault(name, []).extend(members)
+    return api
+
+
+def _definitions(file: pb.FileDescriptorProto) -> Iterator[tuple[str, list[str]]]:
+    package = file.package
+    yield from _types(package, package, file.message_type, file.enum_type)
+    for field in file.extension:
+        yield f"extend {field.extendee[1:]}", [_field(package, field, pb.DescriptorProto())]
+    for service in file.service:
+        methods = [
+            f"{each.name}:{'*' * each.client_streaming}{_short(package, each.input_type)}"
+            f">{'*' * each.server_streaming}{_short(package, each.output_type)}"
+            for each in service.method
+        ]
+        yield f"service {package}.{service.name}", methods
+
+
+def _types(
+    package: str,
+    scope: str,
+    messages: Sequence[pb.DescriptorProto],
+    enums: Sequence[pb.EnumDescriptorProto],
+) -> Iterator[tuple[str, list[str]]]:
+    for enum in enums:
+        yield f"enum {scope}.{enum.name}", [f"{each.number}:{each.name}" for each in enum.value]
+    for message in messages:
+        if not message.options.map_entry:
+            name = f"{scope}.{message.name}"
+            yield f"message {name}", [_field(package, each, message) for each in message.field]
+            yield from _types(package, name, message.nested_type, message.enum_type)
+
+
+def _field(package: str, field: Field, message: pb.DescriptorProto) -> str:
+    text = f"{field.number}:{field.name}:{_type(package, field, message)}"
+    first, *others = field.name.split("_")
+    if field.json_name != first + "".join(each[:1].upper() + each[1:] for each in others):
+        text += f"={field.json_name}"
+    if field.proto3_optional:
+        return text if field.type == Field.TYPE_MESSAGE else f"{text}?"  # messages always have it
+    if field.HasField("oneof_index"):
+        return f"{text}@{message.oneof_decl[field.oneof_index].name}"
+    return text
+
+
+def _type(package: str, field: Field, message: pb.DescriptorProto) -> str:
+    for entry in message.nested_type:
+        if entry.options.map_entry and field.type_name.endswith(f".{message.name}.{entry.name}"):
+            return f"map<{','.join(_type(package, each, entry) for each in entry.field)}>"
+    scalar = Field.Type.Name(field.type).removeprefix("TYPE_").lower()
+    name = _short(package, field.type_name) or scalar
+    return f"[]{name}" if field.label == Field.LABEL_REPEATED else name
+
+
+def _short(package: str, type_name: str) -> str:
+    return type_name.removeprefix(f".{package}.")
+
+
+def breaks(released: Api, now: Api) -> Iterator[str]:
+    """Yield each released thing that is gone or has changed."""
+    for name, members in released.items():
+        if name not in now:
+            yield f"{name} was removed or renamed"
+            continue
+        for member in members:
+            if member not in now[name] and f"{member}?" not in now[name]:
+                key = member.partition(":")[0]
+                new = next((each for each in now[name] if each.startswith(f"{key}:")), None)
+                yield f"{name}: {member} " + (f"became {new}" if new else "was removed")
+
+
+def read(baseline: Path) -> Api:
+    """Return what was released."""
+    rows = (line.split() for line in baseline.read_text().splitlines() if not line.startswith("#"))
+    return {f"{kind} {name}": members for kind, name, *members in rows}
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Return 1 for an incompatible change, which is never recorded."""
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("--release", action="store_true", help="add these protos to the baseline")
+    parser.add_argument("--protos", type=Path, default=PROTOS)
+    parser.add_argument("--baseline", type=Path, default=BASELINE)
+    arguments = parser.parse_args(argv)
+    now = compiled(arguments.protos)
+    if found := list(breaks(read(arguments.baseline), now)):
+        print("Incompatible with a release; add a new field or method instead:", *found, sep="\n  ")
+        return 1
+    if arguments.release:
+        lines = (" ".join((name, *members)) + "\n" for name, members in sorted(now.items()))
+        arguments.baseline.write_text(HEADER + "".join(lines))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
