@@ -84,6 +84,9 @@ def _parser() -> argparse.ArgumentParser:
     loading.add_argument("--as", dest="tag", default="", help="its name, if the archive has none")
     of_one("images", _images, "Show the images that nodes without Docker have.")
     showing = of_one("status", _status, "Show the processes of a cluster.")
+    showing.add_argument(
+        "-v", "--verbose", action="store_true", help="also the controllers and the proxy's routes"
+    )
     why = of_one("why", _why, "Say why a pod is on its node, or on none.")
     why.add_argument("pod", metavar="pod/NAME")
     why.add_argument("-n", "--namespace", default="default")
@@ -264,13 +267,21 @@ def _status(arguments: argparse.Namespace) -> int:
         print("The cluster is down.")
         return 1
     expiry, grpc = renewal.expiry(spec), plan.grpc_access(spec)
+    reports = {}
+    if arguments.verbose:
+        from . import details
+
+        reports = details.observe(spec)
     if arguments.json:
         more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport}
-        print(orjson.dumps({**found, **more}).decode())
+        print(orjson.dumps({**found, **more, **reports}).decode())
         return 0
     print(status.format_status(found), renewal.format_expiry(expiry), sep="\n")
     print(status.format_grpc(grpc))
-    return 1 if control.unready(spec, found) or renewal.has_expired(expiry) else 0
+    if arguments.verbose:
+        print(details.format_details(reports))
+    is_silent = any("error" in each for each in reports.values())
+    return 1 if control.unready(spec, found) or renewal.has_expired(expiry) or is_silent else 0
 
 
 def _chaos(arguments: argparse.Namespace) -> int:

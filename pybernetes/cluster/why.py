@@ -1,7 +1,7 @@
 """`pybernetes why`: what the scheduler says about a pod, to read."""
 
 import asyncio
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 import grpc
 
@@ -11,6 +11,7 @@ from pybernetes.rpc.scheduling import v1_pb2 as pb
 from pybernetes.rpc.scheduling import v1_pb2_grpc as pb_grpc
 
 from .spec import LOOPBACK, ClusterError, ClusterSpec
+from .table import table
 
 TIMEOUT_S = 30.0
 """Plugins of users are asked about each of thousands of nodes."""
@@ -78,9 +79,7 @@ def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
             yield f"{more} more could, down to a total of {reply.candidates[-1].total}"
     if reply.refusals:
         yield ""
-        yield from _table(
-            ("NODES", "REFUSED BY", "BECAUSE", "WHICH"), map(_refusal, reply.refusals)
-        )
+        yield from table(("NODES", "REFUSED BY", "BECAUSE", "WHICH"), map(_refusal, reply.refusals))
     if reply.eviction.node:
         yield ""
         yield f"On {reply.eviction.node} there is room once these have gone:"
@@ -107,11 +106,4 @@ def _scores(reply: pb.ExplainReply, shown: Sequence[pb.Candidate]) -> Iterator[s
         if any(each.scores[at] for each in shown)
     ]
     rows.append(("total", *(str(each.total) for each in shown)))
-    yield from _table(("SCORES", *(each.node for each in shown)), rows)
-
-
-def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
-    every = [head, *rows]
-    widths = [max(len(row[at]) for row in every) + 3 for at in range(len(head))]
-    for row in every:
-        yield "".join(text.ljust(width) for text, width in zip(row, widths, strict=True)).rstrip()
+    yield from table(("SCORES", *(each.node for each in shown)), rows)

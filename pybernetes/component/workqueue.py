@@ -62,6 +62,11 @@ class WorkQueue(Generic[K]):
         """How many keys wait for a worker now."""
         return len(self._ready)
 
+    @property
+    def failing(self) -> int:
+        """How many keys have failed since `forget`."""
+        return len(self._failures)
+
     def left(self) -> Iterator[K]:
         """Yield the keys that wait, are with a worker, or come again after work was put off."""
         yield from self._working

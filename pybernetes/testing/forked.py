@@ -100,7 +100,8 @@ def _serve() -> None:
     """Fork whoever is asked for, until nobody can ask any more."""
     for program in PRELOADED:
         programs.load(program)
-    transport.load()
+    if rpc_pair.chosen_pair() is rpc_pair.Pair.H2:
+        transport.load()
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody waits for those who wait
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:

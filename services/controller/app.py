@@ -24,10 +24,11 @@ from .loops.catalogue import LOOPS
 from .loops.parts import Parts
 from .metrics import ControllerMetrics
 from .offered import Offered
+from .servicer import serve_controllers
 
 LEASE = "kube-controller-manager"
 DRAIN_S = 1.0
-"""Health checks are all that is ever in flight."""
+"""Health checks and status requests are all that is ever in flight."""
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
@@ -43,9 +44,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     caches = Caches(informers)
     identity = config.identity or f"{socket.gethostname()}_{config.listen}"
     elected = Elected(client, lease=LEASE, identity=identity, clock=clock)
-    metrics = ControllerMetrics(
-        client, config.apiserver, caches.nodes, elected if config.leader_elect else None
-    )
+    election = elected if config.leader_elect else None
+    metrics = ControllerMetrics(client, config.apiserver, caches.nodes, election)
+    serve_controllers(client, election, rpc)
     admit = Callers(client, clock).admit
     status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
     await status.start()

@@ -15,7 +15,7 @@ from pybernetes.component.metrics import labelled
 from pybernetes.component.workqueue_metrics import queue_metrics
 from pybernetes.machinery.node_labels import REGION, ZONE
 
-from .shell import Controller
+from .shell import controllers_of
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
@@ -41,8 +41,7 @@ class ControllerMetrics:
 
     def collect(self) -> "Iterator[Metric]":
         """Yield every metric."""
-        loops = [part for part in self._client.progress.parts() if isinstance(part, Controller)]
-        loops.sort(key=lambda loop: loop.name)
+        loops = controllers_of(self._client.progress)
         yield from queue_metrics((loop.name, loop.queue) for loop in loops)
         yield from self._zones()
         yield from self._client.requests.metrics(self._apiserver)

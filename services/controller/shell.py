@@ -6,7 +6,8 @@ and does not hold up others; a crash outside of a pass is a crash of the process
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
-from typing import Generic, Protocol, TypeVar
+from datetime import datetime
+from typing import Any, Generic, Protocol, TypeVar
 
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Kind
@@ -16,6 +17,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Progress
 from pybernetes.machinery import errors
+from pybernetes.machinery.dataclass import dataclass
 
 from .core.actions import Action, RecheckAt
 from .perform import Note
@@ -35,6 +37,18 @@ _RACES = (errors.Conflict, errors.AlreadyExists, errors.NotFound)
 """Somebody wrote first, or our cache is behind: look again."""
 _OUTAGES = (errors.Unavailable, errors.Timeout)
 """Nobody said no."""
+RACES_TOLERATED = 3
+"""Lost races are routine; only more than so many in a row are reported as an error."""
+ERROR_CHARACTERS_MAX = 1_024
+
+
+@dataclass(frozen=True, slots=True)
+class SyncError:
+    """A pass that failed."""
+
+    key: str
+    message: str
+    time: datetime
 
 
 class Caches(Protocol):
@@ -77,6 +91,7 @@ class Controller(Generic[K, S]):
         """`size` says how many objects a pass reads; so much longer the next one waits for more."""
         self.name = name
         self.queue: WorkQueue[K] = WorkQueue(moved=progress.moved)
+        self.last_error: SyncError | None = None
         progress.add(self)
         self._observe = observe
         self._size = size
@@ -93,8 +108,7 @@ class Controller(Generic[K, S]):
     def left(self) -> Iterator[str]:
         """Name the keys that are not done with, and what went wrong with them."""
         for key in self.queue.left():
-            name = "/".join(key) if isinstance(key, tuple) else str(key)
-            failure = self.queue.failure(key)
+            name, failure = _name(key), self.queue.failure(key)
             yield name if failure is None else f"{name} ({failure})"
 
     async def run(self, workers: int) -> None:
@@ -118,15 +132,22 @@ class Controller(Generic[K, S]):
                     self.queue.forget(key)
             except _RACES as error:
                 self._log.debug("looking again", key=key, reason=error.reason)
+                if self.queue.retries(key) >= RACES_TOLERATED:
+                    self._record(key, error.message)
                 self.queue.retry(key, error)
             except errors.ApiError as error:
                 self._log.warning("sync failed", key=key, reason=error.reason, error=error.message)
+                self._record(key, error.message)
                 self.queue.retry(key, error)
             except Exception as error:  # boundary: one bad object must not stop the rest
                 self._log.exception("sync failed", key=key)
+                self._record(key, repr(error))
                 self.queue.retry(key, error)
             finally:
                 self.queue.done(key)
+
+    def _record(self, key: K, message: str) -> None:
+        self.last_error = SyncError(_name(key), message[:ERROR_CHARACTERS_MAX], self._clock.now())
 
     def refusal(self, key: K) -> str:
         """Return with which words the server refused a write of the last pass; empty: it did not.
@@ -165,3 +186,13 @@ class Controller(Generic[K, S]):
             self._writes.deleted(key, cache, obj)
         else:
             self._writes.wrote(key, cache, obj)
+
+
+def controllers_of(progress: Progress) -> list[Controller[Any, Any]]:
+    """Return the controllers of this process, by name."""
+    found = (part for part in progress.parts() if isinstance(part, Controller))
+    return sorted(found, key=lambda each: each.name)
+
+
+def _name(key: Hashable) -> str:
+    return "/".join(map(str, key)) if isinstance(key, tuple) else str(key)

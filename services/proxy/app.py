@@ -34,6 +34,7 @@ from .listeners import Listeners
 from .machines import Machines
 from .metrics import ProxyMetrics
 from .service_warnings import ServiceWarnings
+from .servicer import RoutesServicer
 from .sockets import raise_descriptor_limit
 from .syncs import Syncs
 
@@ -83,8 +84,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tasks.create_task(engine.run(), name="engine")
 
     metrics = ProxyMetrics(syncs, engine, client, config.apiserver, clock)
-    admit = Callers(client, clock).admit
-    status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
+    RoutesServicer(client, listeners, load, outliers).add_to(rpc)
+    status = StatusServer(rpc, tls, Callers(client, clock).admit, metrics.collect, tasks, clock)
     await status.start(is_serving=False)
     if dns is not None:
         tasks.create_task(dns.run(), name="dns")

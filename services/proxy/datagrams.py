@@ -6,6 +6,7 @@ What is between them is a flow. Datagrams may get lost: what a socket does not t
 import asyncio
 import socket
 from collections import OrderedDict
+from collections.abc import Iterator
 from typing import Final
 
 from pybernetes.component.logs import get_logger
@@ -72,6 +73,10 @@ class Datagrams:
             self.close(sock)
         if self._sweep is not None:
             self._sweep.cancel()
+
+    def balancers(self) -> Iterator[Balancer]:
+        """Yield the balancer of each flow."""
+        return (self._fronts[front] for front, _ in self._flows)
 
     def _from_clients(self, front: socket.socket) -> None:
         for _ in range(DATAGRAMS_MAX):

@@ -18,6 +18,7 @@ import select
 import socket
 import struct
 from collections import deque
+from collections.abc import Iterator
 from mmap import mmap
 
 from pybernetes.component.logs import get_logger
@@ -95,6 +96,10 @@ class Engine:
     def connections(self) -> int:
         """How many sockets are in use, of clients and backends."""
         return len(self._sides)
+
+    def choosers(self) -> Iterator[Chooser]:
+        """Yield the chooser of each open connection."""
+        return (side.chooser for side in self._sides.values() if side.chooser is not None)
 
     async def run(self) -> None:
         """Serve until cancelled; every connection is reset then."""

@@ -7,7 +7,9 @@ that somebody else holds) is reported once and tried again until it works or is 
 import asyncio
 import random
 import socket
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterable
+from itertools import chain
 from typing import assert_never
 
 from pybernetes.component.logs import get_logger
@@ -58,6 +60,15 @@ class Listeners:
     def unbound(self) -> frozenset[Front]:
         """Fronts that are wanted and cannot be had."""
         return frozenset(self._unbound)
+
+    def error(self, front: Front) -> str:
+        """Return why a front cannot be had; empty if it is served."""
+        return self._unbound.get(front, "")
+
+    def connections(self, fronts: Iterable[Front]) -> list[int]:
+        """Count the open connections or flows of some fronts of the table."""
+        counts = Counter(chain(self._engine.choosers(), self._datagrams.balancers()))
+        return [counts[self._balancers[front]] for front in fronts]
 
     def apply(self, table: Table) -> None:
         """Serve this table from now on. Raises Inconsistent if it is not newer, and serves on."""

@@ -19,6 +19,8 @@ from pybernetes.api.core_v1 import Event, Node, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.machinery import host_ports
 from pybernetes.machinery.host_ports import Claim
+from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest, Route
+from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
 from pybernetes.services.proxy import anyip
 from pybernetes.testing.objects import FakeObjects
 from pybernetes.testing.ports import free_port
@@ -320,3 +322,49 @@ def test_the_service_network_is_local_until_cleanup() -> None:
     anyip.remove(cidr)
     assert not is_local()
     assert not anyip.is_needed("127.96.0.0/16")
+
+
+async def test_routes_report_connections_failed_backends_and_taken_ports(
+    fake: FakeObjects, proxy: Proxy
+) -> None:
+    async def routes() -> dict[str, Route]:
+        request, found = ListRoutesRequest(limit=1), {}
+        while True:
+            reply = await stub.List(request, timeout=WAIT_S)
+            found |= {each.address: each for each in reply.routes}
+            if not reply.next_page_token:
+                return found
+            request.page_token = reply.next_page_token
+
+    async def has_many_backends() -> bool:
+        return (await routes())[front].backend_count == 150
+
+    front = f"{CLUSTER_IP}:{proxy.port}"
+    async with AsyncExitStack() as held:
+        pod = await held.enter_async_context(backend(b"pod-1"))
+        stub = RoutesStub(await held.enter_async_context(grpc.aio.insecure_channel(proxy.listen)))
+        node_port = held.enter_context(socket.create_server((NODE_IP, free_port()))).getsockname()[
+            1
+        ]
+        put_service(fake, proxy.port, node_port)
+        put_endpoints(fake, pod, ("127.0.0.2", pod[1]))
+        await until(CLUSTER_IP, proxy.port, b"pod-1")
+        for _ in range(2):  # the second goes to the idle backend first, which refuses
+            reader, writer = await asyncio.open_connection("127.0.0.1", node_port)
+            held.callback(writer.close)
+            assert await reader.read(10) == b"pod-1"
+        found = await routes()
+        route = found[f"127.0.0.1:{node_port}"]
+        assert (route.service, route.connections, route.healthy_backend_count) == ("shop/web", 2, 1)
+        dead, alive = route.backends
+        assert (dead.address, dead.healthy, dead.connections) == (f"127.0.0.2:{pod[1]}", False, 0)
+        assert alive.healthy
+        assert alive.connections >= 2  # the first greeting may not have ended yet
+        taken = found[f"{NODE_IP}:{node_port}"]
+        assert (taken.error, taken.connections) == ("Address already in use", 0)
+
+        put_endpoints(fake, *((f"127.0.1.{number}", 80) for number in range(1, 151)))
+        await eventually(has_many_backends)
+        assert len((await routes())[front].backends) == 100
+        with pytest.raises(grpc.aio.AioRpcError, match="limit: Invalid value: -1"):
+            await stub.List(ListRoutesRequest(limit=-1), timeout=WAIT_S)

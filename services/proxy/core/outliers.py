@@ -34,6 +34,10 @@ class Outliers:
         """Note a connection that came about: all is forgiven."""
         self._failures.pop(backend, None)
 
+    def has_failed(self, backend: Backend) -> bool:
+        """Tell whether the last connection to the backend failed."""
+        return backend in self._failures
+
     def rests(self, backend: Backend, now_s: float) -> bool:
         """Tell whether the backend should be spared now."""
         entry = self._failures.get(backend)

@@ -2,14 +2,14 @@
 
 from collections.abc import Mapping
 
-from pybernetes.api.authorization_v1 import SubjectAccessReview
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.informer import Informers
+from pybernetes.client.list_rights import require_list
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
-from pybernetes.component.rpc_server import Context, Identity, RpcServer, peer_identity
+from pybernetes.component.rpc_server import Context, RpcServer
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.errors import Forbidden, NotFound
+from pybernetes.machinery.errors import NotFound
 from pybernetes.rpc.scheduling import v1_pb2 as pb
 from pybernetes.rpc.scheduling import v1_pb2_grpc as pb_grpc
 
@@ -20,9 +20,6 @@ from ..core.nominations import Nominations
 from ..core.preemption import Declined, Preempting, Preemption
 from ..core.queue import SchedulingQueue
 from ..extenders import Extenders
-
-ADMINISTRATORS = "system:masters"
-"""Who may do everything: the API server would not say anything else."""
 
 
 class Explainer:
@@ -90,23 +87,8 @@ class _Servicer(pb_grpc.SchedulingServicer):
 
     async def Explain(self, request: pb.ExplainRequest, context: Context) -> pb.ExplainReply:
         """Judge the caller, then the pod."""
-        identity = peer_identity(context)
-        if identity is not None and ADMINISTRATORS not in identity.groups:
-            for resource in ("pods", "nodes"):
-                await self._authorize(identity, resource)
+        await require_list(self._client, context, "pods", "nodes")
         return _reply(*self._explainer.explain(request.namespace, request.name))
-
-    async def _authorize(self, identity: Identity, resource: str) -> None:
-        attributes = {"verb": "list", "version": "v1", "resource": resource}
-        spec = {
-            "user": identity.user,
-            "groups": [*identity.groups, "system:authenticated"],
-            "resourceAttributes": attributes,
-        }
-        review = await self._client.create(SubjectAccessReview, {"spec": spec})
-        if not review.status.allowed or review.status.denied:
-            told = f'User "{identity.user}" cannot list resource "{resource}" in the whole cluster'
-            raise Forbidden(told)
 
 
 def _since(pod: Pod) -> str:

@@ -1,0 +1,36 @@
+"""Authorizes the read-only gRPC APIs of components: their callers may list what a reply reveals."""
+
+from pybernetes.api.authorization_v1 import SubjectAccessReview
+from pybernetes.component.rpc_server import Context, peer_identity
+from pybernetes.machinery.errors import Forbidden
+
+from .callers import ADMINISTRATORS, AUTHENTICATED
+from .objects import ObjectsClient
+
+
+async def require_list(client: ObjectsClient, context: Context, *resources: str) -> None:
+    """Return if the caller may list these in the whole cluster. Raises ApiError.
+
+    Resources are written as `pods`, `endpointslices.discovery.k8s.io` or `*.*`. A call has no
+    identity only on a server without TLS, which is open to all.
+    """
+    identity = peer_identity(context)
+    if identity is None or ADMINISTRATORS in identity.groups:
+        return
+    for each in resources:
+        resource, _, group = each.partition(".")
+        attributes = {
+            "group": group,
+            "version": "*" if group == "*" else "v1",
+            "resource": resource,
+        }
+        spec = {
+            "user": identity.user,
+            "groups": [*identity.groups, AUTHENTICATED],
+            "resourceAttributes": {"verb": "list", **attributes},
+        }
+        review = await client.create(SubjectAccessReview, {"spec": spec})
+        if not review.status.allowed or review.status.denied:
+            raise Forbidden(
+                f'User "{identity.user}" cannot list resource "{each}" in the whole cluster'
+            )

@@ -1,0 +1,30 @@
+"""Splits the routing table into pages whose size and cost are bounded."""
+
+import heapq
+from collections.abc import Iterable
+
+from .table import Route
+
+ROUTES_MAX = 500
+BACKENDS_MAX = 5_000
+"""A page ends once its routes have so many: no traffic is forwarded while a page is made."""
+
+
+def page(routes: Iterable[Route], token: str, limit: int) -> tuple[list[Route], str]:
+    """Return the routes after `token`, and the token of the next page; "" if there is none."""
+    limit = min(limit or ROUTES_MAX, ROUTES_MAX)
+    later = ((key, route) for route in routes if (key := _key(route)) > token)
+    found: list[Route] = []
+    backends = 0
+    for _, route in heapq.nsmallest(limit + 1, later):
+        if len(found) == limit or backends >= BACKENDS_MAX:
+            return found, _key(found[-1])
+        found.append(route)
+        backends += len(route.backends)
+    return found, ""
+
+
+def _key(route: Route) -> str:
+    """Unique, since a table has one route for each front."""
+    address, port, protocol = route.front
+    return f"{route.service} {address} {port:5} {protocol}"

@@ -1,0 +1,67 @@
+"""The proxy's read-only gRPC API: routes, the health of their backends, and connections."""
+
+from pybernetes.client.list_rights import require_list
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.rpc_server import Context, RpcServer
+from pybernetes.machinery.errors import BadRequest
+from pybernetes.rpc.routes import v1_pb2 as pb
+from pybernetes.rpc.routes import v1_pb2_grpc as pb_grpc
+
+from .core.balancer import Load
+from .core.outliers import Outliers
+from .core.pages import page
+from .core.table import Route
+from .listeners import Listeners
+
+BACKENDS_SHOWN_MAX = 100
+REVEALED = ("services", "endpointslices.discovery.k8s.io", "pods")
+"""Pods, because the route of a host port names its pod."""
+
+
+class RoutesServicer(pb_grpc.RoutesServicer):
+    """Reads the proxy's state when asked; forwarding does no work for it."""
+
+    def __init__(
+        self, client: ObjectsClient, listeners: Listeners, load: Load, outliers: Outliers
+    ) -> None:
+        self._client = client
+        self._listeners = listeners
+        self._load = load
+        self._outliers = outliers
+
+    def add_to(self, rpc: RpcServer) -> None:
+        """Add the API to a server that has not started."""
+        pb_grpc.add_RoutesServicer_to_server(self, rpc.server)
+        rpc.add(pb.DESCRIPTOR.services_by_name["Routes"].full_name)
+
+    async def List(self, request: pb.ListRoutesRequest, context: Context) -> pb.ListRoutesReply:
+        """List one page of routes."""
+        await require_list(self._client, context, *REVEALED)
+        if request.limit < 0:
+            raise BadRequest(f"limit: Invalid value: {request.limit}: must not be negative")
+        listeners = self._listeners
+        routes, token = page(listeners.table.routes.values(), request.page_token, request.limit)
+        connections = listeners.connections(route.front for route in routes)
+        return pb.ListRoutesReply(
+            routes=map(self._message, routes, connections), next_page_token=token
+        )
+
+    def _message(self, route: Route, connections: int) -> pb.Route:
+        backends = sorted((not self._outliers.has_failed(each), each) for each in route.backends)
+        front = route.front
+        message = pb.Route(
+            service=route.service,
+            port_name=route.port_name,
+            address=f"{front.address}:{front.port}",
+            protocol=front.protocol,
+            connections=connections,
+            backend_count=len(backends),
+            healthy_backend_count=sum(is_healthy for is_healthy, _ in backends),
+            error=self._listeners.error(front),
+        )
+        for is_healthy, each in backends[:BACKENDS_SHOWN_MAX]:
+            address = f"{each.address}:{each.port}"
+            message.backends.add(
+                address=address, healthy=is_healthy, connections=self._load.of(each)
+            )
+        return message
