@@ -44,7 +44,7 @@ async def _ask(
         async with dial(f"{LOOPBACK}:{spec.ports[name]}", files) as channel:
             return await read(channel)
     except grpc.aio.AioRpcError as error:
-        what = "does not respond" if error.code() in SILENT else "refuses the request"
+        what = "does not respond" if error.code() in SILENT else "returned an error"
         return {"error": f"The {name} {what}: {error.details()}"}
     except OSError as error:
         return {"error": f"The {name} cannot be asked without the admin certificate: {error}"}
@@ -117,6 +117,8 @@ def _route_lines(report: Json) -> Iterator[str]:
 def _problem(route: Json) -> str:
     if route["error"]:
         return f"cannot listen: {route['error']}"
+    if not route["backend_count"]:
+        return "no ready endpoints"
     unhealthy = route["backend_count"] - route["healthy_backend_count"]
     if not unhealthy:
         return ""

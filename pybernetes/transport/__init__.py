@@ -37,7 +37,7 @@ _NEED_NGH2 = {"Channel": ".channel", "Server": ".server", "unexpected": ".server
 
 def load() -> None:
     """Import all that needs ngh2, so that forks of this process share it."""
-    for module in (*_NEED_NGH2.values(), ".http.http2"):
+    for module in (*_NEED_NGH2.values(), ".http.http2", ".http.authenticated"):
         import_module(module, __name__)
 
 

@@ -68,7 +68,8 @@ class Listeners:
     def connections(self, fronts: Iterable[Front]) -> list[int]:
         """Count the open connections or flows of some fronts of the table."""
         counts = Counter(chain(self._engine.choosers(), self._datagrams.balancers()))
-        return [counts[self._balancers[front]] for front in fronts]
+        balancers = map(self._balancers.get, fronts)  # a front without backends has none
+        return [0 if each is None else counts[each] for each in balancers]
 
     def apply(self, table: Table) -> None:
         """Serve this table from now on. Raises Inconsistent if it is not newer, and serves on."""

@@ -336,8 +336,8 @@ async def test_routes_report_connections_failed_backends_and_taken_ports(
                 return found
             request.page_token = reply.next_page_token
 
-    async def has_many_backends() -> bool:
-        return (await routes())[front].backend_count == 150
+    async def has_backends(count: int) -> bool:
+        return (await routes())[front].backend_count == count
 
     front = f"{CLUSTER_IP}:{proxy.port}"
     async with AsyncExitStack() as held:
@@ -364,7 +364,9 @@ async def test_routes_report_connections_failed_backends_and_taken_ports(
         assert (taken.error, taken.connections) == ("Address already in use", 0)
 
         put_endpoints(fake, *((f"127.0.1.{number}", 80) for number in range(1, 151)))
-        await eventually(has_many_backends)
+        await eventually(lambda: has_backends(150))
         assert len((await routes())[front].backends) == 100
+        put_endpoints(fake)
+        await eventually(lambda: has_backends(0))
         with pytest.raises(grpc.aio.AioRpcError, match="limit: Invalid value: -1"):
             await stub.List(ListRoutesRequest(limit=-1), timeout=WAIT_S)
