@@ -23,10 +23,11 @@ SECONDS ?= 60
 SEED ?= 1
 MINUTES ?= 10
 STORE ?= ours
+KUBE_APISERVER ?= kube-apiserver
 # Tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
 
-.PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-store clean
+.PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-store clean
 
 help:  ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -115,6 +116,9 @@ demo: up  ## a cluster, and the guestbook on it
 
 bench: setup  ## every figure of docs/performance.md, for this machine (25 minutes)
 	for it in cluster node process controllers scheduler kube_scheduler scale store apiserver custom restart rbac http transport proxy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
+
+bench-api: setup  ## the API server beside kube-apiserver on etcd (KUBE_APISERVER=FILE, 3 minutes)
+	$(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)'
 
 bench-store: setup  ## the store beside etcd
 	$(BIN)/python tests/benchmarks/bench_store.py

@@ -8,16 +8,16 @@ of it. etcd takes the store's place with STORE=etcd.
 """
 
 import asyncio
+import itertools
 import os
 import ssl
-import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 import orjson
 import uvloop
@@ -36,8 +36,12 @@ EVENTS = 100
 EVENTS_PER_S = 20
 PODS_PATH = "/api/v1/namespaces/default/pods"
 LEASES_PATH = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
+AS_TABLE = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io\r\n"
 PATCHERS = 16
 PHASES = {"ready", "create", "patch", "get", "cached", "list", "watch", "memory"}
+
+T = TypeVar("T")
+P = TypeVar("P", bound=asyncio.Protocol)
 
 
 def pod(name: str) -> dict[str, Any]:
@@ -72,14 +76,27 @@ def pod(name: str) -> dict[str, Any]:
     }
 
 
+def unique_pod(number: int) -> bytes:
+    """Return a pod whose labels, images and environment no other has, so that no cache knows it."""
+    return _UNIQUE_POD.replace(b"@", b"%d" % number)
+
+
+_UNIQUE_POD = (
+    orjson.dumps(pod("unique-@"))
+    .replace(b"6d4cf56db6", b"hash-@")
+    .replace(b":1.2.3", b":1.2.@")
+    .replace(b'"value-', b'"value-@-')
+    .replace(b"SETTING_0", b"SETTING_0_@")
+)
+
+
 def request(
     method: str, path: str, body: bytes = b"", headers: str = "", kind: str = "application/json"
 ) -> bytes:
     """Return a request as it goes over the wire."""
-    head = (
-        f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nUser-Agent: bench/1\r\n"
-        f"Accept: application/json\r\n{headers}"
-    )
+    head = f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nUser-Agent: bench/1\r\n{headers}"
+    if "Accept:" not in headers:
+        head += "Accept: application/json\r\n"
     if body:
         head += f"Content-Type: {kind}\r\nContent-Length: {len(body)}\r\n"
     return head.encode() + b"\r\n" + body
@@ -99,6 +116,13 @@ class Client(asyncio.Protocol):
         self.transport = cast("asyncio.Transport", transport)
         self._next()
 
+    async def send(self, requests: Iterator[bytes]) -> None:
+        """Send more requests on this connection; return after the last response."""
+        self._requests = requests
+        self.done = asyncio.get_running_loop().create_future()
+        self._next()
+        await self.done
+
     def _next(self) -> None:
         following = next(self._requests, None)
         if following is None:
@@ -113,11 +137,16 @@ class Client(asyncio.Protocol):
             end = self._buffer.find(b"\r\n\r\n")
             if end < 0:
                 return
-            head = self._buffer[:end].lower()
+            head = self._buffer[: end + 2].lower()
             assert head[9:10] == b"2", self._buffer[:2000]
-            at = head.index(b"content-length:") + 15
-            length = int(head[at : (head + b"\r").index(b"\r", at)])
-            self._missing = length - (len(self._buffer) - end - 4)
+            if b"content-length:" in head:
+                at = head.index(b"content-length:") + 15
+                length = int(head[at : head.index(b"\r", at)])
+                self._missing = length - (len(self._buffer) - end - 4)
+            elif self._buffer.endswith(b"\r\n0\r\n\r\n"):  # kube-apiserver sends chunks
+                self._missing = 0
+            else:
+                return
             self._buffer = b""
         else:
             self._missing -= len(data)
@@ -132,18 +161,22 @@ class Client(asyncio.Protocol):
 
 
 class Watcher(asyncio.Protocol):
-    """One watch: when each event came."""
+    """One watch, which reports the number of each event as it arrives."""
 
-    def __init__(self, path: str, counted: Callable[[float], None]) -> None:
-        self._path, self._counted, self._left = path, counted, b""
+    def __init__(self, path: str, arrived: Callable[[int], None]) -> None:
+        self._path, self._arrived, self._count = path, arrived, 0
+        self.started: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        cast("asyncio.Transport", transport).write(request("GET", self._path))
+        self.transport = cast("asyncio.Transport", transport)
+        self.transport.write(request("GET", self._path))
 
     def data_received(self, data: bytes) -> None:
-        now = time.perf_counter()
+        if not self.started.done():
+            self.started.set_result(data)
         for _ in range(data.count(b'{"type":"')):
-            self._counted(now)
+            self._arrived(self._count)
+            self._count += 1
 
 
 def cpu_s(pid: int) -> float:
@@ -155,6 +188,34 @@ def cpu_s(pid: int) -> float:
 
 
 @dataclass
+class Result:
+    """One measurement. CPU is per request, or per event and watcher."""
+
+    per_s: float
+    p50_ms: float
+    p99_ms: float
+    apiserver_us: float
+    store_us: float
+    client_us: float
+
+    def __str__(self) -> str:
+        return (
+            f"{self.per_s:>6.0f}/s  p50 {self.p50_ms:>6.2f} ms  p99 {self.p99_ms:>6.2f} ms  "
+            f"CPU us: apiserver {self.apiserver_us:>6.1f}  store {self.store_us:>5.1f}  "
+            f"client {self.client_us:>4.1f}"
+        )
+
+
+def for_seconds(seconds: float, requests: Iterable[T]) -> Iterator[T]:
+    """Yield requests until the time is over, counted from the first one."""
+    deadline = time.perf_counter() + seconds
+    for each in requests:
+        if time.perf_counter() >= deadline:
+            return
+        yield each
+
+
+@dataclass
 class Bench:
     server: ApiServerProcess
     context: ssl.SSLContext
@@ -163,50 +224,51 @@ class Bench:
         running = self.server._running
         return running["apiserver"].pid, running["store"].pid
 
-    async def load(self, name: str, clients: int, make: Callable[[int], Iterator[bytes]]) -> None:
-        """Let clients ask, and print what that took."""
-        loop = asyncio.get_running_loop()
-        before = [cpu_s(pid) for pid in self.pids()]
+    async def connect(self, protocol: P) -> P:
+        await asyncio.get_running_loop().create_connection(
+            lambda: protocol, "127.0.0.1", self.server.port, ssl=self.context
+        )
+        return protocol
+
+    async def measured(self, work: Awaitable[list[float]]) -> Result:
+        """Wait for work that returns the latency of each operation, in seconds."""
+        pids = (*self.pids(), os.getpid())
+        before = [cpu_s(pid) for pid in pids]
         began = time.perf_counter()
-        protocols = []
-        for number in range(clients):
-            _, protocol = await loop.create_connection(
-                lambda number=number: Client(make(number)),  # type: ignore[misc]
-                "127.0.0.1",
-                self.server.port,
-                ssl=self.context,
-                server_hostname="127.0.0.1",
-            )
-            protocols.append(protocol)
-        for protocol in protocols:
-            await protocol.done
+        times = await work
         took_s = time.perf_counter() - began
-        used = [after - was for after, was in zip(map(cpu_s, self.pids()), before, strict=True)]
-        times = sorted(time_s for protocol in protocols for time_s in protocol.times_s)
-        for protocol in protocols:
-            protocol.transport.close()
         count = len(times)
-        p50, p99 = times[count // 2] * 1e3, times[count * 99 // 100] * 1e3
-        api, store = (each / count * 1e6 for each in used)
-        print(
-            f"{name:<22}{clients:>4} clients {count / took_s:>8.0f}/s  "
-            f"p50 {p50:>7.2f} ms  p99 {p99:>7.2f} ms  "
-            f"CPU us/op: apiserver {api:>7.1f}  store {store:>6.1f}",
-            flush=True,
+        used = [(cpu_s(pid) - was) / count * 1e6 for pid, was in zip(pids, before, strict=True)]
+        times.sort()
+        return Result(
+            count / took_s, times[count // 2] * 1e3, times[count * 99 // 100] * 1e3, *used
         )
 
+    async def run(self, clients: int, make: Callable[[int], Iterator[bytes]]) -> Result:
+        """Let each client send its requests, one at a time. Connecting is not measured."""
+        connected = [await self.connect(Client(iter(()))) for _ in range(clients)]
+
+        async def work() -> list[float]:
+            await asyncio.gather(*(each.send(make(n)) for n, each in enumerate(connected)))
+            return [time_s for each in connected for time_s in each.times_s]
+
+        result = await self.measured(work())
+        for each in connected:
+            each.transport.close()
+        return result
+
+    async def load(self, name: str, clients: int, make: Callable[[int], Iterator[bytes]]) -> None:
+        print(f"{name:<22}{clients:>3} clients {await self.run(clients, make)}", flush=True)
+
     async def create(self) -> None:
-        for clients in CLIENTS:
-            deadline = time.perf_counter() + PHASE_S
-
-            def make(number: int, clients: int = clients, deadline: float = deadline) -> Any:
-                count = 0
-                while time.perf_counter() < deadline:
-                    count += 1
-                    body = orjson.dumps(pod(f"create-{clients}-{number}-{count}"))
-                    yield request("POST", PODS_PATH, body)
-
-            await self.load("create", clients, make)
+        numbers = itertools.count()
+        for name, bodies in (
+            ("create from template", (orjson.dumps(pod(f"create-{n}")) for n in numbers)),
+            ("create unique", map(unique_pod, numbers)),
+        ):
+            requests = (request("POST", PODS_PATH, body) for body in bodies)
+            for clients in CLIENTS:
+                await self.load(name, clients, lambda _, r=requests: for_seconds(PHASE_S, r))  # type: ignore[misc]
 
     async def patches(self) -> None:
         """Merge patches, reports on pods, renewals of leases: each client has its own objects."""
@@ -224,14 +286,9 @@ class Bench:
             ("lease renewal", f"{LEASES_PATH}/node-%d", {"spec": {"holderIdentity": "%s"}}),
         ):
             text = orjson.dumps(part).decode()
-            deadline = time.perf_counter() + PHASE_S
 
-            def make(
-                number: int, path: str = path, text: str = text, deadline: float = deadline
-            ) -> Iterator[bytes]:
-                count = 0
-                while time.perf_counter() < deadline:
-                    count += 1
+            def make(number: int, path: str = path, text: str = text) -> Iterator[bytes]:
+                for count in for_seconds(PHASE_S, itertools.count()):
                     yield request("PATCH", path % number, (text % count).encode(), kind=MERGE)
 
             await self.load(name, PATCHERS, make)
@@ -246,15 +303,9 @@ class Bench:
         await self.load("fill", 16, make)
 
     async def reads(self, name: str, query: str) -> None:
+        requests = itertools.repeat(request("GET", f"{PODS_PATH}/pod-17{query}"))
         for clients in CLIENTS:
-            deadline = time.perf_counter() + PHASE_S
-            raw = request("GET", f"{PODS_PATH}/pod-17{query}")
-
-            def make(_: int, deadline: float = deadline, raw: bytes = raw) -> Iterator[bytes]:
-                while time.perf_counter() < deadline:
-                    yield raw
-
-            await self.load(name, clients, make)
+            await self.load(name, clients, lambda _: for_seconds(PHASE_S, requests))
 
     async def lists(self) -> None:
         for name, path, headers in (
@@ -262,6 +313,7 @@ class Bench:
             ("LIST cached", f"{PODS_PATH}?resourceVersion=0", ""),
             ("LIST gzip", PODS_PATH, "Accept-Encoding: gzip\r\n"),
             ("LIST limit=500", f"{PODS_PATH}?limit=500", ""),
+            ("Table limit=500", f"{PODS_PATH}?limit=500", AS_TABLE),
         ):
             for turn in range(2):
                 raw = request("GET", path, headers=headers)
@@ -269,67 +321,38 @@ class Bench:
                 label = f"{name} {'first' if turn == 0 else 'again'}"
                 await self.load(label, 1, lambda _, raw=raw, n=times: iter([raw] * n))  # type: ignore[misc]
 
-    async def watch(self) -> None:
-        """Many watchers of one namespace, and a steady stream of changes."""
-        loop = asyncio.get_running_loop()
-        path = "/api/v1/namespaces/default/configmaps"
+    async def watch(self, namespace: str, events: int = EVENTS) -> Result:
+        """Create ConfigMaps at a steady rate in a new namespace that many clients watch."""
+        self.server.add_namespace(namespace)
+        path = f"/api/v1/namespaces/{namespace}/configmaps"
         sent: list[float] = []
         delays: list[float] = []
         done = asyncio.Event()
 
-        def counted(now: float) -> None:
-            delays.append(now - sent[-1])
-            if len(delays) == WATCHERS * EVENTS:
+        def arrived(number: int) -> None:
+            delays.append(time.perf_counter() - sent[number])
+            if len(delays) == WATCHERS * events:
                 done.set()
 
-        transports = []
-        for _ in range(WATCHERS):
-            transport, _protocol = await loop.create_connection(
-                lambda: Watcher(f"{path}?watch=1&resourceVersion=0", counted),
-                "127.0.0.1",
-                self.server.port,
-                ssl=self.context,
-                server_hostname="127.0.0.1",
-            )
-            transports.append(transport)
-        await asyncio.sleep(2)
-        body = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"text": "x" * 1000}}
+        watched = f"{path}?watch=1&resourceVersion=0"
+        watchers = [await self.connect(Watcher(watched, arrived)) for _ in range(WATCHERS)]
+        for watcher in watchers:
+            assert (await watcher.started).startswith(b"HTTP/1.1 200"), watcher.started.result()
+        writer = await self.connect(Client(iter(())))
 
-        def make(_: int) -> Iterator[bytes]:
-            for number in range(EVENTS):
-                tree = {**body, "metadata": {"name": f"watched-{number}"}}
-                yield request("POST", path, orjson.dumps(tree))
+        async def work() -> list[float]:
+            for number in range(events):
+                tree = {"metadata": {"name": f"watched-{number}"}, "data": {"text": "x" * 1000}}
+                sent.append(time.perf_counter())
+                await writer.send(iter([request("POST", path, orjson.dumps(tree))]))
+                await asyncio.sleep(max(0.0, sent[-1] + 1 / EVENTS_PER_S - time.perf_counter()))
+            await asyncio.wait_for(done.wait(), 60)
+            return delays
 
-        delays.clear()
-        before = cpu_s(self.pids()[0])
-        requests = make(0)
-        for _ in range(EVENTS):
-            began = loop.time()
-            sent.append(time.perf_counter())
-            _, client = await loop.create_connection(
-                lambda: Client(iter([next(requests)])),
-                "127.0.0.1",
-                self.server.port,
-                ssl=self.context,
-                server_hostname="127.0.0.1",
-            )
-            await client.done
-            client.transport.close()
-            await asyncio.sleep(max(0.0, began + 1 / EVENTS_PER_S - loop.time()))
-        async with asyncio.timeout(20):
-            await done.wait()
-        used = cpu_s(self.pids()[0]) - before
-        delays.sort()
-        count = len(delays)
-        p99 = delays[count * 99 // 100] * 1e3
-        print(
-            f"watch: {WATCHERS} watchers, {EVENTS_PER_S} events/s: "
-            f"CPU per delivery {used / count * 1e6:.1f} us, write to delivery "
-            f"p50 {statistics.median(delays) * 1e3:.1f} ms p99 {p99:.1f} ms",
-            flush=True,
-        )
-        for transport in transports:
-            transport.close()
+        result = await self.measured(work())
+        for each in (writer, *watchers):
+            each.transport.close()
+        return result
 
     def memory(self, label: str) -> None:
         api, store = map(memory_mib, self.pids())
@@ -362,7 +385,7 @@ async def measure(server: ApiServerProcess, phases: set[str]) -> None:
     if "list" in phases:
         await bench.lists()
     if "watch" in phases:
-        await bench.watch()
+        print(f"{WATCHERS} watchers, {EVENTS_PER_S} events/s: {await bench.watch('watched')}")
     if "create" in phases:
         await bench.create()
     if "patch" in phases:

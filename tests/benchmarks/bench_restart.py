@@ -10,24 +10,18 @@ answered, for which a server must have read every object.
 import argparse
 import asyncio
 import shutil
-import subprocess
-import sys
-import tempfile
 import threading
 import time
-from collections.abc import Callable
-from http.client import HTTPException
-from pathlib import Path
 from typing import Any
 
 import uvloop
 from bench_apiserver import cpu_s
+from control_plane import ControlPlane, running
 
 from pybernetes.component.rpc_channel import dial
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
 from pybernetes.testing import interpreter
-from pybernetes.testing.apiserver_process import ApiServerProcess
 from pybernetes.testing.local_cluster import memory_mib
 
 OBJECTS_PER_CRD = 500
@@ -35,66 +29,6 @@ DATA = {f"field-{number:03}": f"{number:03} " * 19 for number in range(100)}
 GROUP = "bench.example.com"
 TEMPLATE = "object-template"
 WRITERS = 64
-WAIT_S = 900
-BIN = Path(sys.executable).parent
-
-
-class ControlPlane(ApiServerProcess):
-    """Either pair, as ordinary processes that load their own code."""
-
-    kube_apiserver = ""
-
-    def _start(self, name: str, command: Any) -> None:
-        if name == "apiserver" and self.kube_apiserver:
-            command = self._kube_apiserver()
-        elif command[0] != "etcd":
-            command = [BIN / command[0], *command[1:]]
-        with (self.directory / f"{name}.log").open("ab") as log:
-            self._running[name] = subprocess.Popen(command, stdout=log, stderr=log)
-
-    def _wait_for_port(self, name: str, port: int) -> None:
-        """Start both at once, as a supervisor does."""
-
-    def _kube_apiserver(self) -> list[str]:
-        tls = self.certificates["kube-apiserver"]
-        key = self.directory / "sa.key"
-        if not key.exists():
-            subprocess.run(
-                ["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True
-            )
-        return [
-            self.kube_apiserver,
-            *(f"--etcd-servers=http://127.0.0.1:{self.store_port}", f"--secure-port={self.port}"),
-            *("--bind-address=127.0.0.1", "--advertise-address=192.0.2.1"),
-            *(f"--tls-cert-file={tls.cert}", f"--tls-private-key-file={tls.key}"),
-            *(f"--client-ca-file={tls.ca}", "--authorization-mode=RBAC"),
-            f"--service-account-key-file={key}",
-            f"--service-account-signing-key-file={key}",
-            "--service-account-issuer=https://kubernetes.default.svc",
-            "--service-cluster-ip-range=10.96.0.0/16",
-            "--endpoint-reconciler-type=none",
-        ]
-
-    def until(self, method: str, path: str, body: Any = None) -> Any:
-        """Repeat a request until it succeeds."""
-        deadline = time.monotonic() + WAIT_S
-        while True:
-            try:
-                status, answer = self.request(method, path, body)
-            except (OSError, HTTPException) as error:
-                status, answer = 503, error
-            if status < 300:
-                return answer
-            assert status in (404, 429, 500, 503, 504), answer
-            assert time.monotonic() < deadline, answer
-            if self.kube_apiserver and self._running["apiserver"].poll() is not None:
-                self.start_apiserver()  # it gives up when etcd takes 20 s to start
-            for name, process in self._running.items():
-                assert process.poll() is None, self.log(name)[-2000:]
-            time.sleep(0.05)
-
-    def total(self, of_process: Callable[[int], float]) -> float:
-        return sum(of_process(process.pid) for process in self._running.values())
 
 
 def crd(number: int) -> dict[str, Any]:
@@ -187,19 +121,9 @@ def restart(plane: ControlPlane, paths: list[str]) -> dict[str, float]:
 
 def measure(objects: int, kube_apiserver: str, rounds: int) -> dict[str, float]:
     print("etcd and kube-apiserver" if kube_apiserver else "Pybernetes", flush=True)
-    with tempfile.TemporaryDirectory() as directory:
-        plane = ControlPlane(Path(directory), "etcd" if kube_apiserver else "pybernetes")
-        plane.kube_apiserver = kube_apiserver
-        plane.store_flags = (f"--quota-backend-bytes={8 << 30}",)
-        plane.flags = ("--enable-priority-and-fairness=true",)
-        try:
-            plane.start_store()
-            plane.start_apiserver()
-            plane.until("GET", "/readyz")
-            paths = fill(plane, objects)
-            runs = [restart(plane, paths) for _ in range(rounds)]
-        finally:
-            plane.stop_all()
+    with running(kube_apiserver) as plane:
+        paths = fill(plane, objects)
+        runs = [restart(plane, paths) for _ in range(rounds)]
     best = min(runs, key=lambda run: run["listed s"])
     print("  " + ", ".join(f"{name} {value:,.1f}" for name, value in best.items()), flush=True)
     return best

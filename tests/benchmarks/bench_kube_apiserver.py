@@ -1,0 +1,112 @@
+"""Our API server on our store, beside kube-apiserver on etcd: creates, watches and reads.
+
+Run: make bench-api KUBE_APISERVER=FILE    (about 3 minutes)
+Both pairs run at once and take turns under the same load generator, over TLS with an admin's
+client certificate. Each figure is the median of the rounds, and each ratio is ours / theirs.
+"""
+
+import argparse
+import itertools
+import os
+import resource
+import shutil
+import statistics
+from collections.abc import Awaitable, Callable
+from dataclasses import astuple, dataclass
+from functools import partial
+
+import uvloop
+from bench_apiserver import PODS_PATH, WATCHERS, Bench, Result, for_seconds, request, unique_pod
+from control_plane import running
+
+from pybernetes.component.tls import client_ssl_context
+from pybernetes.testing import interpreter
+from pybernetes.testing.apiserver_process import ADMIN
+
+TURN_S = 2.0
+WATCH_EVENTS = 60
+NUMBERS = itertools.count()
+
+
+async def creates(bench: Bench, clients: int) -> Result:
+    requests = (request("POST", PODS_PATH, unique_pod(number)) for number in NUMBERS)
+    return await bench.run(clients, lambda _: for_seconds(TURN_S, requests))
+
+
+async def watches(bench: Bench) -> Result:
+    return await bench.watch(f"watched-{next(NUMBERS)}", WATCH_EVENTS)
+
+
+@dataclass
+class Case:
+    title: str
+    run: Callable[[Bench], Awaitable[Result]]
+    targets: dict[str, float]
+    """By field of Result: the least ratio for a rate, the greatest for a cost."""
+
+
+CASES = {
+    "watch": [Case(f"{WATCHERS:,} watchers", watches, {"apiserver_us": 0.7, "p99_ms": 1.0})],
+    "create": [
+        Case(f"creates of unique pods, {n} clients", partial(creates, clients=n), {"per_s": 2.0})
+        for n in (16, 64)
+    ],
+}
+FIGURES = {"per_s": "per second", "apiserver_us": "CPU per event", "p99_ms": "p99 latency"}
+
+
+def median(results: list[Result]) -> Result:
+    return Result(*map(statistics.median, zip(*map(astuple, results), strict=True)))
+
+
+async def compare(case: Case, ours: Bench, theirs: Bench, rounds: int) -> list[str]:
+    """Print what both sides measured; return one row for each target."""
+    turns = [(await case.run(ours), await case.run(theirs)) for _ in range(rounds)]
+    print(f"{case.title} (load average {os.getloadavg()[0]:.1f})")
+    print(f"  ours   {median([mine for mine, _ in turns])}")
+    print(f"  theirs {median([peer for _, peer in turns])}", flush=True)
+    rows = []
+    for figure, target in case.targets.items():
+        ratios = [getattr(mine, figure) / getattr(peer, figure) for mine, peer in turns]
+        ratio = statistics.median(ratios)
+        is_met = ratio >= target if figure == "per_s" else ratio <= target
+        rows.append(
+            f"{f'{case.title}: {FIGURES[figure]}':<62}{ratio:>5.2f}  "
+            f"({min(ratios):.2f} to {max(ratios):.2f})  "
+            f"target {target:.1f} {'met' if is_met else 'MISSED'}"
+        )
+    return rows
+
+
+async def measure(cases: list[Case], benches: list[Bench], rounds: int) -> None:
+    for bench in benches:
+        bench.server.add_namespace("default")
+        await creates(bench, 4)  # warms up both
+    rows = [row for case in cases for row in await compare(case, *benches, rounds)]  # type: ignore[call-arg]
+    print("\nours / kube-apiserver", *rows, sep="\n")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--kube-apiserver", default="kube-apiserver", metavar="FILE")
+    parser.add_argument("--only", nargs="+", choices=CASES, default=list(CASES))
+    parser.add_argument("--rounds", type=int, default=5)
+    arguments = parser.parse_args()
+    peer = shutil.which(arguments.kube_apiserver)
+    if peer is None:
+        parser.exit(2, f"{arguments.kube_apiserver} not found: set KUBE_APISERVER to its binary\n")
+    if shutil.which("etcd") is None:
+        parser.exit(2, "etcd not found in PATH: install it (Debian: etcd-server)\n")
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # a socket per watcher
+    print(interpreter.machine())
+    with running() as ours, running(peer) as theirs:
+        benches = [
+            Bench(each, client_ssl_context(each.certificates[ADMIN])) for each in (ours, theirs)
+        ]
+        cases = [case for name in arguments.only for case in CASES[name]]
+        uvloop.run(measure(cases, benches, arguments.rounds))
+
+
+if __name__ == "__main__":
+    main()

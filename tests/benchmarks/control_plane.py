@@ -1,0 +1,93 @@
+"""Our API server on our store, or kube-apiserver on etcd, behind one interface."""
+
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from http.client import HTTPException
+from pathlib import Path
+from typing import Any
+
+from pybernetes.testing.apiserver_process import ApiServerProcess
+
+WAIT_S = 900
+BIN = Path(sys.executable).parent
+
+
+class ControlPlane(ApiServerProcess):
+    """Either pair, as ordinary processes that load their own code."""
+
+    kube_apiserver = ""
+
+    def _start(self, name: str, command: Any) -> None:
+        if name == "apiserver" and self.kube_apiserver:
+            command = self._kube_apiserver()
+        elif command[0] != "etcd":
+            command = [BIN / command[0], *command[1:]]
+        with (self.directory / f"{name}.log").open("ab") as log:
+            self._running[name] = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def _wait_for_port(self, name: str, port: int) -> None:
+        """Start both at once, as a supervisor does."""
+
+    def _kube_apiserver(self) -> list[str]:
+        tls = self.certificates["kube-apiserver"]
+        key = self.directory / "sa.key"
+        if not key.exists():
+            subprocess.run(
+                ["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True
+            )
+        return [
+            self.kube_apiserver,
+            *(f"--etcd-servers=http://127.0.0.1:{self.store_port}", f"--secure-port={self.port}"),
+            *("--bind-address=127.0.0.1", "--advertise-address=192.0.2.1"),
+            *(f"--tls-cert-file={tls.cert}", f"--tls-private-key-file={tls.key}"),
+            *(f"--client-ca-file={tls.ca}", "--authorization-mode=RBAC"),
+            f"--service-account-key-file={key}",
+            f"--service-account-signing-key-file={key}",
+            "--service-account-issuer=https://kubernetes.default.svc",
+            "--service-cluster-ip-range=10.96.0.0/16",
+            "--endpoint-reconciler-type=none",
+        ]
+
+    def until(self, method: str, path: str, body: Any = None) -> Any:
+        """Repeat a request until it succeeds."""
+        deadline = time.monotonic() + WAIT_S
+        while True:
+            try:
+                status, answer = self.request(method, path, body)
+            except (OSError, HTTPException) as error:
+                status, answer = 503, error
+            if status < 300:
+                return answer
+            assert status in (404, 429, 500, 503, 504), answer
+            assert time.monotonic() < deadline, answer
+            if self.kube_apiserver and self._running["apiserver"].poll() is not None:
+                self.start_apiserver()  # it gives up when etcd takes 20 s to start
+            for name, process in self._running.items():
+                assert process.poll() is None, self.log(name)[-2000:]
+            time.sleep(0.05)
+
+    def total(self, of_process: Callable[[int], float]) -> float:
+        return sum(of_process(process.pid) for process in self._running.values())
+
+
+@contextmanager
+def running(kube_apiserver: str = "") -> Iterator[ControlPlane]:
+    """Run that kube-apiserver and etcd, or our pair, with default admission and flow control."""
+    with tempfile.TemporaryDirectory() as directory:
+        plane = ControlPlane(Path(directory), "etcd" if kube_apiserver else "pybernetes")
+        plane.kube_apiserver = kube_apiserver
+        plane.disabled_plugins = ""
+        plane.store_flags = (f"--quota-backend-bytes={8 << 30}",)
+        plane.flags = ("--enable-priority-and-fairness=true",)
+        try:
+            plane.start_store()
+            plane.start_apiserver()
+            plane.until("GET", "/readyz")
+            plane.until("GET", "/api/v1/namespaces/default")
+            yield plane
+        finally:
+            plane.stop_all()
