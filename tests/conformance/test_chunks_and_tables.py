@@ -93,6 +93,19 @@ def test_a_table_carries_the_objects_asked_for(
     assert (carried and carried["kind"]) == kind
 
 
+def test_tables_and_metadata_lists_carry_all_metadata(api: ApiSession, templates: str) -> None:
+    items = api.get(templates)["items"]
+    metadata = [item["metadata"] for item in items]
+    assert all(each["managedFields"] for each in metadata)
+    rows = api.get(templates, headers={"Accept": TABLE})["rows"]
+    assert [row["object"]["metadata"] for row in rows] == metadata
+    rows = api.get(f"{templates}?includeObject=Object", headers={"Accept": TABLE})["rows"]
+    assert [row["object"] for row in rows] == items
+    partial = TABLE.replace("Table", "PartialObjectMetadataList")
+    listed = api.get(templates, headers={"Accept": partial})["items"]
+    assert [item["metadata"] for item in listed] == metadata
+
+
 def test_a_table_cannot_carry_what_there_is_not(api: ApiSession, templates: str) -> None:
     for query in ("includeObject=Everything", "watch=1&includeObject=Everything"):
         answer = api.ask("GET", f"{templates}?{query}", accept=TABLE)

@@ -57,6 +57,8 @@ class Http1Connection(asyncio.Protocol):
         self.transport = cast("asyncio.Transport", None)
         self.is_lost = False
         self.is_draining = False
+        self.is_writable = True
+        """The peer is not far behind."""
         self.duplex: Http1Duplex | None = None
         self._loop = asyncio.get_running_loop()
         self._limits = owner.limits
@@ -84,7 +86,7 @@ class Http1Connection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel who still works for a peer that has gone."""
-        self.is_lost = True
+        self.is_lost = self.is_writable = True
         self._writable.set()
         if self.duplex is not None:
             self.duplex.feed(b"")
@@ -100,12 +102,14 @@ class Http1Connection(asyncio.Protocol):
 
     def pause_writing(self) -> None:
         """Let writers wait."""
+        self.is_writable = False
         self._writable.clear()
         self._write_deadline = self._loop.time() + self._limits.stall_s
 
     def resume_writing(self) -> None:
         """Let writers go on."""
         self._write_deadline = NEVER
+        self.is_writable = True
         self._writable.set()
 
     def data_received(self, data: bytes) -> None:
@@ -238,11 +242,6 @@ class Http1Connection(asyncio.Protocol):
                 self.transport.resume_reading()
 
     # --- the reply's view ---
-
-    @property
-    def is_writable(self) -> bool:
-        """Whether the peer is not far behind."""
-        return self._writable.is_set()
 
     async def writable(self) -> None:
         """Return once the peer is not far behind. Raises Disconnected."""

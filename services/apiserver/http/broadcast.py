@@ -28,7 +28,8 @@ class FanOut:
     def add(self, broadcast: "Broadcast") -> None:
         """Let one send what it has, soon."""
         self._waiting.append(broadcast)
-        self._go_on()
+        if not self._is_due:
+            self._go_on()
 
     def _serve(self) -> None:
         self._is_due = False
@@ -47,6 +48,18 @@ class FanOut:
 
 class Broadcast:
     """One watch and the client that it is told to."""
+
+    __slots__ = (
+        "_event",
+        "_fan_out",
+        "_has_failed",
+        "_headers",
+        "_is_over",
+        "_is_queued",
+        "_looked_for",
+        "_reply",
+        "_watch",
+    )
 
     def __init__(self, reply: Reply, events: Events, fan_out: FanOut) -> None:
         self._reply = reply

@@ -4,14 +4,17 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from datetime import datetime
 
+import msgspec
 import orjson
 
+from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme, wire
 from pybernetes.schema.scheme import ResourceType
 
 from ..core import strategies, trees
+from ..core.custom.kind import CustomResource
 from ..core.resource import Strategy
 from ..core.tables import table
 from ..core.watching.entry import Encoding, Entry
@@ -33,6 +36,8 @@ YAML_PIECE = 8
 """Items of a list written before others get a turn."""
 
 _META = "meta.k8s.io"
+_MEMBERS = msgspec.json.Decoder(dict[str, msgspec.Raw])
+"""Splits a JSON object into its members without parsing them."""
 
 
 class Renderer:
@@ -53,7 +58,6 @@ class Renderer:
         self._include = include or "Metadata"
         self._now = now
         self._has_columns = False
-        self._name = ""  # of the form in which events are told; made for the first
 
     @property
     def sends_entries(self) -> bool:
@@ -76,7 +80,9 @@ class Renderer:
                 metadata = {"resourceVersion": trees.text(obj, "metadata.resourceVersion")}
                 return self._tree(self._table([obj], metadata), status)
             case _:
-                return self._tree(self._partial(orjson.loads(raw)), status)
+                return self._tree(
+                    self._partial(trees.members(orjson.loads(raw), "metadata")), status
+                )
 
     async def many(self, listed: Listed) -> Response:
         """Return the answer that is a list; a long one gives others a turn as it is made."""
@@ -95,19 +101,17 @@ class Renderer:
         return Response(200, body, JSON_TYPE)
 
     async def _table_of(self, listed: Listed) -> Json:
-        whole: Json | None = None
-        async for objects in self._pieces(listed):
-            part = self._table(objects, listed.metadata)
-            if whole is None:
-                whole = part
-            else:
-                whole["rows"] += part["rows"]
-        return whole if whole is not None else self._table([], listed.metadata)
+        is_custom = isinstance(self._served, CustomResource)  # its columns may show any field
+        read = orjson.loads if is_custom else _with_unparsed_managers
+        whole = self._table([], listed.metadata)
+        async for piece in self._pieces(listed):
+            whole["rows"] += self._table(map(read, piece), listed.metadata)["rows"]
+        return whole
 
     async def _partial_list(self, listed: Listed) -> Json:
         items: list[Json] = []
-        async for objects in self._pieces(listed):
-            items += [self._partial(obj) for obj in objects]
+        async for piece in self._pieces(listed):
+            items += [self._partial(_unparsed(_MEMBERS.decode(raw)["metadata"])) for raw in piece]
         return {
             "kind": "PartialObjectMetadataList",
             "apiVersion": f"{_META}/{self._form.version}",
@@ -115,12 +119,12 @@ class Renderer:
             "items": items,
         }
 
-    async def _pieces(self, listed: Listed) -> AsyncIterator[Iterator[Json]]:
-        """Yield the objects of a list, each read when it is its turn: most of it is not kept."""
+    async def _pieces(self, listed: Listed) -> AsyncIterator[Iterator[bytes]]:
+        """Yield the JSON of a list's objects, and give others a turn between the pieces."""
         for number, segment in enumerate(listed.segments):
             if number:
                 await asyncio.sleep(0)
-            yield map(self._tree_of, segment.entries)
+            yield (versions.json_of(entry, self._served) for entry in segment.entries)
 
     @property
     def stream_type(self) -> str:
@@ -130,19 +134,27 @@ class Renderer:
 
     def event(self, told: Told) -> bytes:
         """Return one event of a watch: a line, or a frame of protobuf."""
-        resource = self._served.resource
-        is_protobuf = self._form.media_type == PROTOBUF_TYPE
-        if not self._form.convert and not is_protobuf:
+        if self._streams_stored_json and isinstance(told, Delivery):
+            return told.frame
+        if not self._form.convert and self._form.media_type != PROTOBUF_TYPE:
             return watching.frame_of(told, self._served)
         if self._form.convert != TABLE and isinstance(told, Delivery):
-            if not self._name:
-                self._name = f"{resource.api_version} {self._form}"
-            return told.form(self._name, self._frame)
+            return told.form(self._form_name, self._frame)
         shown = self._shown(told)
         if self._form.convert == TABLE:
             version = {"resourceVersion": trees.text(shown, "metadata.resourceVersion")}
             shown = self._table([shown], version)
         return self._event(watching.type_of(told), shown)
+
+    @cached_property
+    def _streams_stored_json(self) -> bool:
+        is_json = not self._form.convert and self._form.media_type != PROTOBUF_TYPE
+        return is_json and versions.is_as_stored(self._served)
+
+    @cached_property
+    def _form_name(self) -> str:
+        """The name under which watchers of this version and form share an encoded event."""
+        return f"{self._served.resource.api_version} {self._form}"
 
     def error(self, error: ApiError) -> Response:
         """Return a watch that ends as it begins, with the reason."""
@@ -153,7 +165,9 @@ class Renderer:
             shown = told.tree(self._served.resource)
         else:
             shown = self._tree_of(told.entry)
-        return self._partial(shown) if self._form.convert == PARTIAL else shown
+        if self._form.convert == PARTIAL:
+            return self._partial(trees.members(shown, "metadata"))
+        return shown
 
     def _frame(self, delivery: Delivery) -> bytes:
         if self._form.convert:
@@ -168,11 +182,11 @@ class Renderer:
         assert body is not None
         return wire.watch_frame(type, body)
 
-    def _partial(self, obj: Json) -> Json:
+    def _partial(self, metadata: Json | orjson.Fragment) -> Json:
         return {
             "kind": "PartialObjectMetadata",
             "apiVersion": f"{_META}/{self._form.version}",
-            "metadata": trees.members(obj, "metadata"),
+            "metadata": metadata,
         }
 
     def _table(self, objects: Iterable[Json], metadata: Json) -> Json:
@@ -195,6 +209,23 @@ class Renderer:
     def _tree_of(self, entry: Entry) -> Json:
         tree: Json = orjson.loads(versions.json_of(entry, self._served))
         return tree
+
+
+def _with_unparsed_managers(raw: bytes) -> Json:
+    """Return an object whose managedFields can only be serialised: they are half of its bytes."""
+    members = _MEMBERS.decode(raw)
+    metadata = {
+        name: _unparsed(part) if name == "managedFields" else orjson.loads(memoryview(part))
+        for name, part in _MEMBERS.decode(members["metadata"]).items()
+    }
+    return {
+        name: metadata if name == "metadata" else orjson.loads(memoryview(part))
+        for name, part in members.items()
+    }
+
+
+def _unparsed(part: msgspec.Raw) -> orjson.Fragment:
+    return orjson.Fragment(bytes(part))
 
 
 def json_list(listed: Listed, served: ResourceType) -> ListBody:

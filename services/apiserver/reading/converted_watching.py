@@ -111,4 +111,4 @@ class ConvertedWatch(Watch):
             log.warning("watch ends", resource=self.resource.plural, why=error.message)
             self._is_broken = True
         self._is_asking = False
-        self._wake()
+        self._watcher.wake()

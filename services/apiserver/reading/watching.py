@@ -97,12 +97,11 @@ class Watch:
         self._cache = caches.of(stored)
         self._after = after
         self._known = after  # the client was told that it has everything up to here
-        self._wake: Callable[[], None] = _nobody
         self._tally = tally
         prefix = paths.collection(stored, selection.namespace)
         self._begins_with_state = wants_state
         self._initial = list(self._cache.select(prefix, selection)) if wants_state else []
-        self._watcher = self._cache.watch(selection, after, self._woken)
+        self._watcher = self._cache.watch(selection, after, _nobody)
         loop = asyncio.get_running_loop()
         self.deadline = loop.time() + length_s
         """By the loop's clock."""
@@ -121,7 +120,7 @@ class Watch:
 
     def listen(self, wake: Callable[[], None]) -> None:
         """Let `wake` be called whenever there is something to take, and once now."""
-        self._wake = wake
+        self._watcher.wake = wake
         wake()
 
     def take(self) -> Sequence[Told]:
@@ -151,7 +150,7 @@ class Watch:
 
     def close(self) -> None:
         """Forget it."""
-        self._wake = _nobody
+        self._watcher.wake = _nobody
         self._cache.unwatch(self._watcher)
 
     async def batches(self) -> AsyncGenerator[Sequence[Told], None]:
@@ -177,9 +176,6 @@ class Watch:
                     return
         finally:
             self.close()
-
-    def _woken(self) -> None:
-        self._wake()
 
 
 def _nobody() -> None:

@@ -102,12 +102,12 @@ class Watcher:
     __slots__ = (
         "_bytes",
         "_is_over",
-        "_wake",
         "after",
         "is_cut",
         "owes_progress",
         "pending",
         "selection",
+        "wake",
     )
 
     def __init__(self, selection: Selection, after: int, wake: Callable[[], None]) -> None:
@@ -121,7 +121,8 @@ class Watcher:
         """Somebody asked how far it is; whoever sends its events says so after them."""
         self._bytes = 0
         self._is_over = False
-        self._wake = wake
+        self.wake = wake
+        """Called whenever there is something to take."""
 
     def offer(self, delivery: Delivery, revision: int) -> None:
         """Queue what happened at a revision, and wake the one who sends it."""
@@ -132,7 +133,7 @@ class Watcher:
             self.cut()
             return
         self.pending.append(delivery)
-        self._wake()
+        self.wake()
 
     def take(self) -> list[Delivery]:
         """Return everything pending; nothing is pending then."""
@@ -145,18 +146,18 @@ class Watcher:
     def finish(self) -> None:
         """End this watch once everything pending has been taken."""
         self._is_over = True
-        self._wake() if self.pending else self.cut()
+        self.wake() if self.pending else self.cut()
 
     def ask_progress(self) -> None:
         """Have it said how far this watch is."""
         self.owes_progress = True
-        self._wake()
+        self.wake()
 
     def cut(self) -> None:
         """End this watch: it cannot be kept complete."""
         self.is_cut = True
         self.pending = []
-        self._wake()
+        self.wake()
 
 
 class Clock:
