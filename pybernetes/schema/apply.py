@@ -61,23 +61,39 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
             continue
         step = name if is_list else member_step(name)
         below = _shape_at(shape, step)
-        if below.is_open:
-            below = seen(below, *(each for each in (was, is_) if each is not _MISSING))
-        if below is WHOLE or (_is_empty(was) and _is_empty(is_)):
-            if was is _MISSING or (is_ is not _MISSING and was != is_):
-                made.changed[step] = LEAF
-            elif is_ is _MISSING:
-                made.removed[step] = LEAF
-            continue
-        inner = compare(below, _or_none(was), _or_none(is_))
         if was is _MISSING:
-            made.changed[step] = node({SELF: LEAF, **inner.changed})
-        elif inner.changed:
-            made.changed[step] = inner.changed
+            made.changed[step] = _all_fields(below, is_)
+            continue
         if is_ is _MISSING:
-            made.removed[step] = node({SELF: LEAF, **inner.removed})
-        elif inner.removed:
+            made.removed[step] = _all_fields(below, was)
+            continue
+        if below.is_open:
+            below = seen(below, was, is_)
+        if below is WHOLE or (_is_empty(was) and _is_empty(is_)):
+            made.changed[step] = LEAF
+            continue
+        inner = compare(below, was, is_)
+        if inner.changed:
+            made.changed[step] = inner.changed
+        if inner.removed:
             made.removed[step] = inner.removed
+    return made
+
+
+def _all_fields(shape: Shape, value: Any) -> Fields:
+    """Return a value that was added or removed as a set: the value itself, and all below it."""
+    if shape.is_open:
+        shape = seen(shape, value)
+    if shape is WHOLE or not value:
+        return LEAF
+    made: Fields = {SELF: LEAF}
+    if shape.items is not None:
+        for step, item in _indexed(shape, value).items():
+            made[step] = _all_fields(shape.items, item)
+        return made
+    for name, part in members(value).items():
+        below = shape.at(name)
+        made[f"f:{name}"] = LEAF if below is WHOLE else _all_fields(below, part)
     return made
 
 
@@ -93,11 +109,7 @@ def _shape_at(shape: Shape, step: str) -> Shape:
 
 
 def _is_empty(value: Any) -> bool:
-    return value is _MISSING or value is None or value == {} or value == []
-
-
-def _or_none(value: Any) -> Any:
-    return None if value is _MISSING else value
+    return value is None or value == {} or value == []
 
 
 def merge(shape: Shape, live: Any, config: Any) -> Any:

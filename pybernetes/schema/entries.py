@@ -6,6 +6,7 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/intern
 
 import json
 from collections.abc import Iterable
+from dataclasses import field
 from functools import lru_cache
 from typing import Any, Final
 
@@ -62,6 +63,8 @@ class Owned:
     fields: Fields
     time: str
     """When that last changed."""
+    is_ordered: bool = field(default=False, compare=False)
+    """The fields come from a stored object, so they are in the order in which they are written."""
 
 
 Managers = dict[Manager, Owned]
@@ -85,7 +88,7 @@ def read(entries: Any, *, is_stored: bool = False) -> Managers:
             return {}
         if entry.get("fieldsType") != "FieldsV1" or not (is_stored or _is_set(fields)):
             return {}
-        found[key.identity] = key, Owned(fields, entry.get("time") or "")
+        found[key.identity] = key, Owned(fields, entry.get("time") or "", is_stored)
     return dict(found.values())
 
 
@@ -111,7 +114,8 @@ def write(managers: Managers) -> list[Json]:
         entry |= {"operation": key.operation, "apiVersion": key.api_version}
         if owned.time:
             entry["time"] = owned.time
-        entry |= {"fieldsType": "FieldsV1", "fieldsV1": fieldsets.ordered(owned.fields)}
+        fields = owned.fields if owned.is_ordered else fieldsets.ordered(owned.fields)
+        entry |= {"fieldsType": "FieldsV1", "fieldsV1": fields}
         if key.subresource:
             entry["subresource"] = key.subresource
         entries.append(entry)

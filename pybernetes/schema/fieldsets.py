@@ -105,7 +105,11 @@ def ordered(fields: Fields) -> Fields:
     steps = sorted(fields)
     if len(steps) > 1 and steps[-2][0] in "kv":  # keys and values are not ordered as text
         steps.sort(key=_rank)
-    return {step: ordered(below) if (below := fields[step]) else LEAF for step in steps}
+    made: Fields = {}
+    for step in steps:
+        below = fields[step]
+        made[step] = ordered(below) if below else LEAF
+    return made
 
 
 def paths(fields: Fields, above: Path = ()) -> Iterator[Path]:

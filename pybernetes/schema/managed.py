@@ -5,7 +5,6 @@ structured-merge-diff merge/update.go.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from typing import Any, Final
 
 import orjson
@@ -94,9 +93,9 @@ def inherited(given: Managers, made: Managers) -> Managers:
         for mine in made.values():
             fields = fieldsets.difference(fields, mine.fields)
         if key in made:
-            kept[key] = replace(made[key], fields=fieldsets.union(made[key].fields, fields))
+            kept[key] = Owned(fieldsets.union(made[key].fields, fields), made[key].time)
         elif fields:
-            kept[key] = replace(owned, fields=fields)
+            kept[key] = Owned(fields, owned.time)
     return capped(kept)
 
 
@@ -187,7 +186,7 @@ def updated(
     if changed:
         kept[manager] = Owned(fieldsets.union(mine, changed), now)
     elif before and mine:
-        kept[manager] = replace(before, fields=mine)
+        kept[manager] = Owned(mine, before.time)
     return capped(kept)
 
 
@@ -277,7 +276,7 @@ def _as_divided(versions: _Versions, live: Json, managers: Managers) -> Managers
         type_ = types[version]
         fields = owned.fields if type_ is None else apply.as_divided(of_type(type_), owned.fields)
         if fields is not owned.fields:
-            kept[key] = replace(owned, fields=fields)
+            kept[key] = Owned(fields, owned.time)
     return kept
 
 
@@ -305,7 +304,7 @@ def _left(
         taken += [Conflict(key, path) for path in fieldsets.paths(lost)]
         fields = fieldsets.difference(fieldsets.difference(owned.fields, lost), found.removed)
         if fields:
-            kept[key] = owned if fields == owned.fields else replace(owned, fields=fields)
+            kept[key] = owned if fields == owned.fields else Owned(fields, owned.time)
     return kept, taken
 
 

@@ -42,7 +42,7 @@ def common(pod: Any) -> Any:
     return {**pod, "metadata": metadata, "fields": fields}
 
 
-def test_the_second_pod_of_a_template_equals_the_first(server: ApiServerProcess) -> None:
+def test_a_pod_made_from_a_template_equals_the_first(server: ApiServerProcess) -> None:
     first, second, third = (create(server, name=f"web-{n}") for n in range(3))
     dotted = create(server, name="web.dotted")  # warned of, so made step by step
     assert common(first) == common(second) == common(third) == common(dotted)
@@ -66,8 +66,8 @@ def test_generated_names_differ_and_taken_ones_are_refused(server: ApiServerProc
 
 
 def test_what_the_account_gives_is_looked_up_for_each_pod(server: ApiServerProcess) -> None:
-    before = create(server, name="before-1"), create(server, name="before-2")
+    before = [create(server, name=f"before-{n}") for n in range(3)]
     account(server, imagePullSecrets=[{"name": "registry"}])
-    after = create(server, name="after-1"), create(server, name="after-2")
-    assert [pod["spec"].get("imagePullSecrets") for pod in before] == [None, None]
-    assert [pod["spec"].get("imagePullSecrets") for pod in after] == [[{"name": "registry"}]] * 2
+    after = [create(server, name=f"after-{n}") for n in range(3)]
+    assert [pod["spec"].get("imagePullSecrets") for pod in before] == [None] * 3
+    assert [pod["spec"].get("imagePullSecrets") for pod in after] == [[{"name": "registry"}]] * 3

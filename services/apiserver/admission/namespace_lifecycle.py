@@ -7,7 +7,7 @@ beforehand only where other plugins would otherwise look for what a namespace br
 from pybernetes.machinery.resource import Json, Resource
 
 from ..storage import paths
-from ..writing.namespaces import NAMESPACES, check_mortal, check_open
+from ..writing.namespaces import NAMESPACES, check_mortal, check_open, is_surely_open
 from .chain import Attributes
 from .summary import Objects
 
@@ -36,6 +36,9 @@ class OpenNamespaces:
 
     async def admit(self, attributes: Attributes) -> None:
         """Raise unless the object's namespace is open."""
+        found = self._caches.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
+        if found is not None and is_surely_open(found.raw):
+            return
         tree = await namespace_of(self._caches, attributes.namespace)
         check_open(attributes.resource, attributes.shown_name, attributes.namespace, tree)
 

@@ -1,6 +1,6 @@
 """Reading JSON trees: objects whose parts may all be missing."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any
 
@@ -9,6 +9,8 @@ from pybernetes.machinery.resource import Json
 
 def at(tree: Any, path: str) -> Any:
     """Return what is at a dotted path of object members, None if any part is missing."""
+    if "." not in path:
+        return tree.get(path) if isinstance(tree, dict) else None
     for key in _keys(path):
         if not isinstance(tree, dict):
             return None
@@ -46,10 +48,12 @@ def members(tree: Any, path: str) -> Json:
     return found if isinstance(found, dict) else {}
 
 
-def indexed(tree: Any, path: str, base: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield every item of a list with its own path, `spec.ports[0]`."""
-    for index, item in enumerate(items(tree, path)):
-        yield f"{base}{path}[{index}]", item
+def indexed(tree: Any, path: str, base: str = "") -> Sequence[tuple[str, Any]]:
+    """Return every item of a list with its own path, `spec.ports[0]`."""
+    found = at(tree, path)
+    if not isinstance(found, list):
+        return ()
+    return [(f"{base}{path}[{index}]", item) for index, item in enumerate(found)]
 
 
 def ensure(tree: Json, key: str) -> Json:

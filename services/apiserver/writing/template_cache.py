@@ -30,16 +30,18 @@ class TemplateCache:
     def key(
         self, served: ResourceType, namespace: str, sent: Sent, options: Options
     ) -> object_templates.Key | None:
-        """Return by what the object to be is known; None: nothing is ever made like it."""
+        """Return by what the object to be is known; None: it gets no template."""
         resource = served.resource
         if not strategies.of(served).is_templated or sent.repeated:
+            return None
+        text = object_templates.without_name(sent.text, trees.name_of(sent.tree))
+        if text is None or not self._templates.is_repeated(text):
             return None
         asked = creation(sent.tree, resource, namespace, options)
         basis = self._admission.of("create", resource).basis(asked)
         if basis is None:
             return None
-        circumstances = (resource, namespace, options.manager, options.validation, basis)
-        return object_templates.key(circumstances, sent.text, trees.name_of(sent.tree))
+        return (resource, namespace, options.manager, options.validation, basis), text
 
     async def create(
         self,

@@ -1,8 +1,8 @@
 """New objects that are equal but for their names: what was made of the first holds for the rest.
 
 The pods of one workload are made by the hundred from one template. All that the server decides
-about such a pod follows from what it was sent, save its name, its uid and the time. So the finished
-first one is kept as a template with three kinds of gaps, which are filled for the next ones.
+about such a pod follows from what it was sent, save its name, its uid and the time. So a finished
+one is kept as a template with three kinds of gaps, which are filled for the next ones.
 """
 
 import re
@@ -25,10 +25,11 @@ _GAPS: Final = re.compile(rb"\\u0000(name|uid|time)")
 _NAME, _UID, _TIME = "\0name", "\0uid", "\0time"
 
 Key = tuple[Hashable, bytes]
+"""Where an object goes and what admission depends on, and its JSON without its name."""
 
 
-def key(circumstances: Hashable, sent: bytes, name: str) -> Key | None:
-    """Return what an object to be is known by: its JSON without its name, and where it goes.
+def without_name(sent: bytes, name: str) -> bytes | None:
+    """Return the JSON of a new object without its name.
 
     None: it is too large, says its name in more than one place, has one that has to be judged, or
     brings along accounts of its fields, whose times stay as they are.
@@ -42,7 +43,7 @@ def key(circumstances: Hashable, sent: bytes, name: str) -> Key | None:
         if sent.count(quoted) != 1:
             return None
         sent = sent.replace(quoted, b"")
-    return circumstances, sent
+    return sent
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +68,17 @@ class ObjectTemplates:
 
     def __init__(self) -> None:
         self._known: dict[Key, ObjectTemplate] = {}
+        self._seen: dict[int, None] = {}
+
+    def is_repeated(self, sent: bytes) -> bool:
+        """Note what was sent; return whether it was sent recently, and so is worth a template."""
+        digest = hash(sent)
+        if digest in self._seen:
+            return True
+        if len(self._seen) >= TEMPLATES_MAX:
+            del self._seen[next(iter(self._seen))]
+        self._seen[digest] = None
+        return False
 
     def get(self, key: Key) -> ObjectTemplate | None:
         """Return the template of an object to be; None: there was none like it."""

@@ -6,7 +6,12 @@ import orjson
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pybernetes.services.apiserver.core.writing.object_templates import ObjectTemplates, key
+from pybernetes.services.apiserver.core.writing.object_templates import (
+    TEMPLATES_MAX,
+    Key,
+    ObjectTemplates,
+    without_name,
+)
 
 TIME, LATER = "2026-01-01T00:00:00Z", "2026-02-02T00:00:00Z"
 VALUES = st.recursive(
@@ -31,6 +36,11 @@ def made(name: str, uid: str, time: str, spec: Any, **metadata: Any) -> dict[str
 
 def sent(name: str, spec: Any, **metadata: Any) -> bytes:
     return orjson.dumps({"metadata": {"name": name, **metadata}, "spec": spec})
+
+
+def key(circumstances: Any, text: bytes, name: str) -> Key | None:
+    nameless = without_name(text, name)
+    return None if nameless is None else (circumstances, nameless)
 
 
 @given(spec=VALUES, note=st.text(max_size=9))
@@ -78,3 +88,10 @@ def test_nothing_is_cast_for_other_circumstances_or_a_doubtful_name() -> None:
 
 def test_who_brings_accounts_of_its_fields_is_like_no_other() -> None:
     assert key("pods", sent("a", {}, managedFields=[{"time": TIME}]), "a") is None
+
+
+def test_only_what_was_sent_recently_is_worth_a_template() -> None:
+    templates = ObjectTemplates()
+    assert [templates.is_repeated(text) for text in (b"a", b"b", b"a")] == [False, False, True]
+    assert not any(templates.is_repeated(b"%d" % number) for number in range(TEMPLATES_MAX))
+    assert not templates.is_repeated(b"a")
