@@ -15,26 +15,50 @@ from collections.abc import Awaitable, Callable
 from dataclasses import astuple, dataclass
 from functools import partial
 
+import orjson
 import uvloop
 from bench_apiserver import PODS_PATH, WATCHERS, Bench, Result, for_seconds, request, unique_pod
-from control_plane import running
+from control_plane import ControlPlane, running
+from http2_load import grpc_call, repeat, rest_get
 
 from pybernetes.component.tls import client_ssl_context
+from pybernetes.services.apiserver.servicers.descriptors import message_class
 from pybernetes.testing import interpreter
 from pybernetes.testing.apiserver_process import ADMIN
 
 TURN_S = 2.0
-WATCH_EVENTS = 60
-NUMBERS = itertools.count()
+NUMBERS = itertools.count(1)
 
 
-async def creates(bench: Bench, clients: int) -> Result:
-    requests = (request("POST", PODS_PATH, unique_pod(number)) for number in NUMBERS)
+def unique_config_map(number: int) -> bytes:
+    data = {f"key-{number}-{each}": f"{number:0100}" for each in range(10)}
+    return orjson.dumps({"metadata": {"name": f"unique-{number}"}, "data": data})
+
+
+CREATED = {
+    "pods": (PODS_PATH, unique_pod),
+    "ConfigMaps": ("/api/v1/namespaces/default/configmaps", unique_config_map),
+}
+
+
+async def creates(bench: Bench, clients: int, kind: str = "pods") -> Result:
+    path, body = CREATED[kind]
+    requests = (request("POST", path, body(number)) for number in NUMBERS)
     return await bench.run(clients, lambda _: for_seconds(TURN_S, requests))
 
 
 async def watches(bench: Bench) -> Result:
-    return await bench.watch(f"watched-{next(NUMBERS)}", WATCH_EVENTS)
+    return await bench.watch(f"watched-{next(NUMBERS)}")
+
+
+async def gets(bench: Bench, clients: int) -> Result:
+    """Consistent reads of one pod in protobuf: typed gRPC from us, REST from kube-apiserver."""
+    if isinstance(bench.server, ControlPlane) and bench.server.kube_apiserver:
+        read = rest_get(f"{PODS_PATH}/unique-0", "application/vnd.kubernetes.protobuf")
+    else:
+        message = message_class("kube.rpc.v1.GetRequest")(namespace="default", name="unique-0")
+        read = grpc_call("/kube.core.v1.Pods/Get", message.SerializeToString())
+    return await repeat(bench, read, b"registry.example.com/sidecar", clients, TURN_S)
 
 
 @dataclass
@@ -45,11 +69,21 @@ class Case:
     """By field of Result: the least ratio for a rate, the greatest for a cost."""
 
 
+CLIENTS = (16, 64)
 CASES = {
-    "watch": [Case(f"{WATCHERS:,} watchers", watches, {"apiserver_us": 0.7, "p99_ms": 1.0})],
     "create": [
-        Case(f"creates of unique pods, {n} clients", partial(creates, clients=n), {"per_s": 2.0})
-        for n in (16, 64)
+        Case(
+            f"creates of unique {kind}, {n} clients",
+            partial(creates, clients=n, kind=kind),
+            {"per_s": 2.0},
+        )
+        for kind in CREATED
+        for n in CLIENTS
+    ],
+    "watch": [Case(f"{WATCHERS:,} watchers", watches, {"apiserver_us": 0.7, "p99_ms": 1.0})],
+    "get": [
+        Case(f"gRPC Get to protobuf GET, {n} clients", partial(gets, clients=n), {"per_s": 3.0})
+        for n in CLIENTS
     ],
 }
 FIGURES = {"per_s": "per second", "apiserver_us": "CPU per event", "p99_ms": "p99 latency"}
@@ -78,11 +112,12 @@ async def compare(case: Case, ours: Bench, theirs: Bench, rounds: int) -> list[s
     return rows
 
 
-async def measure(cases: list[Case], benches: list[Bench], rounds: int) -> None:
-    for bench in benches:
+async def measure(cases: list[Case], ours: Bench, theirs: Bench, rounds: int) -> None:
+    for bench in (ours, theirs):
         bench.server.add_namespace("default")
+        bench.server.request("POST", PODS_PATH, unique_pod(0))
         await creates(bench, 4)  # warms up both
-    rows = [row for case in cases for row in await compare(case, *benches, rounds)]  # type: ignore[call-arg]
+    rows = [row for case in cases for row in await compare(case, ours, theirs, rounds)]
     print("\nours / kube-apiserver", *rows, sep="\n")
 
 
@@ -90,7 +125,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kube-apiserver", default="kube-apiserver", metavar="FILE")
     parser.add_argument("--only", nargs="+", choices=CASES, default=list(CASES))
-    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--rounds", type=int, default=3)
     arguments = parser.parse_args()
     peer = shutil.which(arguments.kube_apiserver)
     if peer is None:
@@ -105,7 +140,7 @@ def main() -> None:
             Bench(each, client_ssl_context(each.certificates[ADMIN])) for each in (ours, theirs)
         ]
         cases = [case for name in arguments.only for case in CASES[name]]
-        uvloop.run(measure(cases, benches, arguments.rounds))
+        uvloop.run(measure(cases, *benches, rounds=arguments.rounds))
 
 
 if __name__ == "__main__":

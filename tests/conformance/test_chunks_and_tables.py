@@ -97,12 +97,12 @@ def test_tables_and_metadata_lists_carry_all_metadata(api: ApiSession, templates
     items = api.get(templates)["items"]
     metadata = [item["metadata"] for item in items]
     assert all(each["managedFields"] for each in metadata)
-    rows = api.get(templates, headers={"Accept": TABLE})["rows"]
+    rows = api.get(templates, TABLE)["rows"]
     assert [row["object"]["metadata"] for row in rows] == metadata
-    rows = api.get(f"{templates}?includeObject=Object", headers={"Accept": TABLE})["rows"]
+    rows = api.get(f"{templates}?includeObject=Object", TABLE)["rows"]
     assert [row["object"] for row in rows] == items
     partial = TABLE.replace("Table", "PartialObjectMetadataList")
-    listed = api.get(templates, headers={"Accept": partial})["items"]
+    listed = api.get(templates, partial)["items"]
     assert [item["metadata"] for item in listed] == metadata
 
 
