@@ -202,7 +202,8 @@ class Operations:
                 return written
         decoded = complete(sent, served.type, options.validation)
         written = await self._registry.create(served, namespace, decoded.tree, options)
-        written = replace(written, warnings=[*decoded.warnings, *written.warnings])
+        if decoded.warnings:
+            written = replace(written, warnings=[*decoded.warnings, *written.warnings])
         if key is not None:
             self._templates.keep(key, written)
         return written

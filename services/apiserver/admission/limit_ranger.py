@@ -61,8 +61,10 @@ class LimitRanger:
         return (found.tree() for found in self._entries(namespace))
 
     def _entries(self, namespace: str) -> Iterator[Entry]:
-        prefix = paths.collection(RANGES, namespace)
-        return self._caches.of(RANGES).select(prefix, Selection(namespace))
+        cache = self._caches.of(RANGES)
+        if not len(cache):
+            return iter(())
+        return cache.select(paths.collection(RANGES, namespace), Selection(namespace))
 
 
 def _which(attributes: Attributes) -> quota.Which:

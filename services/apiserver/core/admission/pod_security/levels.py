@@ -61,9 +61,9 @@ def policy_of(labels: Mapping[str, str], default: Policy) -> tuple[Policy, list[
 
     What is wrong enforces everything, and neither warns nor audits.
     """
-    found, faults = {mode: getattr(default, mode) for mode in MODES}, list[Cause]()
     if not any(key.startswith(PREFIX) for key in labels):
-        return default, faults
+        return default, []
+    found, faults = {mode: getattr(default, mode) for mode in MODES}, list[Cause]()
     for mode in MODES:
         name, version = (labels.get(f"{PREFIX}{mode}{part}") for part in ("", "-version"))
         if name is not None:
