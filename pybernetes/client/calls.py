@@ -289,6 +289,24 @@ class Calls:
     async def _call(
         self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q, timeout_s: float
     ) -> A:
+        """Call, and again while API Priority and Fairness rejects it: nothing was done then."""
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + timeout_s
+        tries = 0
+        while True:
+            try:
+                return await self._attempt(method, request, timeout_s)
+            except errors.TooManyRequests as error:
+                wait_s = delay_s(tries, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng)
+                timeout_s = deadline - loop.time() - wait_s
+                if error.message != errors.THROTTLED or timeout_s <= 0:
+                    raise
+            tries += 1
+            await asyncio.sleep(wait_s)
+
+    async def _attempt(
+        self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q, timeout_s: float
+    ) -> A:
         began_s = perf_counter()
         try:
             answer = await method(

@@ -24,6 +24,9 @@ from .resource import Json, Resource
 
 _MESSAGE_UNKNOWN = "unknown"
 
+THROTTLED = "Too many requests, please try again later."
+"""The message of a request that API Priority and Fairness rejected."""
+
 
 class ApiError(Exception):
     """An answer other than success: what is wrong, and machine-readable details."""

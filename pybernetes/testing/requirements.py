@@ -19,6 +19,8 @@ from pybernetes.machinery.dataclass import dataclass
 
 SKIP_PREFIX = "missing: "
 PROBE_S = 60.0
+DEBIAN_GOPATH = Path("/usr/share/gocode")
+GRPC_JS = Path(__file__).parents[2] / "examples/grpc/node/node_modules/@grpc/grpc-js"
 ELF_HEADERS_BYTES = 4096
 """A dynamically linked program names its loader within these first bytes."""
 
@@ -54,6 +56,14 @@ def _has_static_busybox() -> bool:
     return path is not None and b"/ld-" not in Path(path).read_bytes()[:ELF_HEADERS_BYTES]
 
 
+def _has_grpc_go() -> bool:
+    programs = ("go", "protoc-gen-go", "protoc-gen-go-grpc")
+    libraries = ("google.golang.org/grpc", "github.com/golang/protobuf/proto/registry.go")
+    return all(map(shutil.which, programs)) and all(
+        (DEBIAN_GOPATH / "src" / each).exists() for each in libraries
+    )
+
+
 CLIENTS = "run `make clients` for kubectl 1.36 and helm 4"
 REQUIREMENTS = {
     "root": Requirement(advice="run as root", check=lambda: os.geteuid() == 0),
@@ -76,6 +86,16 @@ REQUIREMENTS = {
     "docker-registry": Requirement("docker-registry"),
     "etcd": Requirement("etcd-server"),
     "etcdctl": Requirement("etcd-client"),
+    "grpc-go": Requirement(
+        "golang-go golang-google-grpc-dev golang-github-golang-protobuf-1-5-dev protoc-gen-go "
+        "protoc-gen-go-grpc",
+        check=_has_grpc_go,
+    ),
+    "grpc-js": Requirement(
+        advice="run `npm install` in examples/grpc/node",
+        check=lambda: bool(shutil.which("node")) and GRPC_JS.is_dir(),
+    ),
+    "jq": Requirement("jq"),
     "ip": Requirement("iproute2"),
     "iptables": Requirement("iptables"),
     "nft": Requirement("nftables"),
@@ -85,7 +105,8 @@ REQUIREMENTS = {
     "prometheus": Requirement("prometheus"),
     "setpriv": Requirement("util-linux"),
     "victoria-metrics": Requirement("victoria-metrics"),
-    # Debian does not package it, so a CI machine may have no way to get it.
+    # Debian does not package these, so a CI machine may have no way to get them.
+    "grpcurl": Requirement(advice="install grpcurl", required_in_ci=False),
     "kube-scheduler": Requirement(
         advice="set KUBE_SCHEDULER to a kube-scheduler binary",
         check=lambda: bool(shutil.which(os.environ.get("KUBE_SCHEDULER") or "kube-scheduler")),

@@ -1,5 +1,6 @@
 """A flood of one user is answered with 429, while nodes report that they live."""
 
+import asyncio
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -7,7 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from pybernetes.api.core_v1 import ConfigMap
+from pybernetes.client import ObjectsClient
 from pybernetes.cluster import pki
+from pybernetes.component.rpc_channel import dial
 from pybernetes.testing.apiserver_process import ApiServerProcess
 
 NODE, FLOODER = "system:node:node-1", "flooder"
@@ -123,3 +127,20 @@ def test_a_flood_does_not_stop_a_heartbeat(server: ApiServerProcess) -> None:
         'apiserver_flowcontrol_rejected_requests_total{flow_schema="tight",priority_level="tight",'
         'reason="concurrency-limit"}'
     ) in metrics
+
+
+async def test_the_python_client_retries_rejected_calls(server: ApiServerProcess) -> None:
+    def rejected() -> float:
+        lines = server.request("GET", "/metrics")[1].splitlines()
+        counted = 'apiserver_flowcontrol_rejected_requests_total{flow_schema="tight"'
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(counted))
+
+    server.kubectl("apply", "-f", "-", stdin={"kind": "List", "apiVersion": "v1", "items": TIGHT})
+    server.kubectl("create", "clusterrolebinding", "b", "--clusterrole=edit", f"--user={FLOODER}")
+    before, made = rejected(), []
+    async with dial(f"127.0.0.1:{server.port}", server.certificates[FLOODER]) as channel:
+        client = ObjectsClient(channel, field_manager="test", timeout_s=50)
+        tree = {"metadata": {"namespace": "default", "generateName": "retried-"}}
+        while rejected() == before:
+            made += await asyncio.gather(*(client.create(ConfigMap, tree) for _ in range(20)))
+    assert len({each.metadata.name for each in made}) == len(made) >= 20

@@ -5,6 +5,7 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonat
 
 import json
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Final
 from urllib.parse import unquote
 
@@ -19,6 +20,7 @@ from .authz import Authorizers, denied
 
 _PREFIX, _EXTRA = b"impersonate-", "impersonate-extra-"
 
+ACCOUNTS_MAX: Final = 256
 REMEMBERED_MAX: Final = 10_000
 _worked: dict[str, str] = {}
 """Which way has worked last for a user: it is tried first, and saves asking for the others."""
@@ -70,10 +72,18 @@ async def as_service_account(
     header, name = pairs[0]
     if len(pairs) > 1 or header != "impersonate-user" or (account := account_of(name)) is None:
         return None
-    home, called = account
-    access = Access(verb="impersonate", resource="serviceaccounts", namespace=home, name=called)
+    access, account_user = _account(name, *account)
     verdict = await authorizers.judge(user, access)
-    return User(name, service_account_groups(home)) if verdict.allowed else None
+    return account_user if verdict.allowed else None
+
+
+@lru_cache(maxsize=ACCOUNTS_MAX)
+def _account(name: str, namespace: str, account: str) -> tuple[Access, User]:
+    """Return the permission to impersonate a service account, and its user."""
+    access = Access(
+        verb="impersonate", resource="serviceaccounts", namespace=namespace, name=account
+    )
+    return access, User(name, service_account_groups(namespace))
 
 
 async def _refused(user: User, mode: Mode, authorizers: Authorizers) -> Forbidden | None:

@@ -9,7 +9,7 @@ from typing import Final
 
 from pybernetes.component.metrics import Histogram
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import TooManyRequests
+from pybernetes.machinery.errors import THROTTLED, TooManyRequests
 from pybernetes.machinery.resource import Json
 
 from ..auth.authn import User
@@ -153,6 +153,4 @@ class FlowControl:
 
     def _refused(self, flow: Flow, why: str) -> TooManyRequests:
         flow.rejected[why] = flow.rejected.get(why, 0) + 1
-        return TooManyRequests(
-            "Too many requests, please try again later.", details={"retryAfterSeconds": 1}
-        )
+        return TooManyRequests(THROTTLED, details={"retryAfterSeconds": 1})

@@ -4,6 +4,7 @@ A call is authorized for the fields as given, so a field that the operation woul
 refused. Otherwise a RoleBinding in any namespace would grant access to cluster-scoped resources.
 """
 
+from functools import lru_cache
 from urllib.parse import parse_qsl, quote, unquote
 
 from pybernetes.machinery.errors import BadRequest, MethodNotAllowed, NotFound
@@ -13,15 +14,19 @@ from pybernetes.transport.http.query import Query
 
 from ..core.auth.accesses import SELECTING, access_to
 from ..core.auth.grants import Access
-from ..http.paths import parse, verb_of
+from ..http.paths import REMEMBERED_CHARS_MAX, parse, verb_of
 from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT
+
+ACCESSES_MAX = 4_000
+_cached_access = lru_cache(maxsize=ACCESSES_MAX)(access_to)
+"""API Priority and Fairness recognises a repeated request by the identity of its attributes."""
 
 
 def access_of(ref: pb.ResourceRef, verb: str) -> Access:
     """Return the attributes that a call is authorized and audited with."""
-    return access_to(
-        verb, ref.group, ref.version, ref.resource, ref.namespace, ref.name, ref.subresource
-    )
+    place = (ref.group, ref.version, ref.resource, ref.namespace, ref.name, ref.subresource)
+    is_short = ref.ByteSize() <= REMEMBERED_CHARS_MAX
+    return (_cached_access if is_short else access_to)(verb, *place)
 
 
 def access_of_path(target: str) -> tuple[Access, str, str]:
