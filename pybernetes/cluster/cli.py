@@ -17,6 +17,7 @@ from pybernetes.machinery.errors import ApiError
 
 from . import control, leftovers, places, plan, renewal, status
 from .spec import CLUSTERS, CONTAINERD, ClusterError, ClusterSpec, load
+from .table import table
 from .up import bring_up, prepare, stop, supervise
 
 UP_TIMEOUT_S = 120
@@ -30,7 +31,7 @@ SHAPE = (
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command; 0 done, 1 failed with a message, 2 wrong usage."""
     given = sys.argv[1:] if argv is None else argv
-    arguments = _parser().parse_args(given or ["--help"])
+    arguments = build_parser().parse_args(given or ["--help"])
     try:
         command: Callable[[argparse.Namespace], int] = arguments.command
         code = command(arguments)
@@ -51,8 +52,11 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 130
 
 
-def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="pybernetes", description=__doc__)
+def build_parser() -> argparse.ArgumentParser:
+    """Return the parser of all subcommands; docs/cli.md is generated from it."""
+    parser = argparse.ArgumentParser(
+        prog="pybernetes", description="Run Kubernetes clusters on this machine."
+    )
     parser.add_argument("--version", action="version", version=f"pybernetes {__version__}")
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
 
@@ -64,103 +68,100 @@ def _parser() -> argparse.ArgumentParser:
     def of_one(name: str, run: Callable[[argparse.Namespace], int], help: str) -> Any:
         sub = command(name, run, help)
         which = sub.add_mutually_exclusive_group()
-        which.add_argument("--name", help="which cluster, where there are several")
-        which.add_argument("--data-dir", help=f"where it lives (default {places.home()})")
+        which.add_argument("--name", help='cluster name (default "default")')
+        which.add_argument(
+            "--data-dir",
+            metavar="DIR",
+            help="cluster data directory (default $PYBERNETES_DATA_DIR or ~/.pybernetes)",
+        )
         return sub
 
-    up = of_one("up", _up, "Bring a cluster up, or find it up, and wait until it is ready.")
+    up = of_one("up", _up, "Create or start a cluster and wait until it is ready.")
     _add_shape(up)
-    down = of_one("down", _down, "Stop a cluster and its pods; the objects are kept.")
-    down.add_argument("--purge", action="store_true", help="remove the data directory too")
-    loading = of_one(
-        "load", _load, "Bring images that were built here to the nodes: no registry is needed."
-    )
+    down = of_one("down", _down, "Stop a cluster and its pods. Its data is kept.")
+    down.add_argument("--purge", action="store_true", help="also delete the data directory")
+    loading = of_one("load", _load, "Load local images into the nodes, without a registry.")
     loading.add_argument(
         "sources",
         nargs="+",
         metavar="IMAGE|ARCHIVE",
-        help="one of Docker's or podman's, or what they save; an OCI layout, as directory or file",
+        help="Docker or Podman image, `docker save` archive, or OCI layout (directory or tar file)",
     )
-    loading.add_argument("--as", dest="tag", default="", help="its name, if the archive has none")
-    of_one("images", _images, "Show the images that nodes without Docker have.")
-    showing = of_one("status", _status, "Show the processes of a cluster.")
+    loading.add_argument(
+        "--as", dest="tag", default="", metavar="NAME", help="name for an untagged image"
+    )
+    of_one("images", _images, "List the images of a cluster that uses the process runtime.")
+    showing = of_one("status", _status, "Show the state of a cluster's processes.")
     showing.add_argument(
-        "-v", "--verbose", action="store_true", help="also the controllers and the proxy's routes"
+        "-v", "--verbose", action="store_true", help="also show controllers and proxy routes"
     )
-    why = of_one("why", _why, "Say why a pod is on its node, or on none.")
-    why.add_argument("pod", metavar="pod/NAME")
-    why.add_argument("-n", "--namespace", default="default")
-    why.add_argument("--node", default="", help="say only what there is about this one")
+    why = of_one("why", _why, "Explain why a pod was scheduled to its node, or is unschedulable.")
+    why.add_argument("pod", metavar="pod/NAME", help="the pod to explain")
+    why.add_argument("-n", "--namespace", default="default", help='namespace (default "default")')
+    why.add_argument("--node", default="", help="show only the result for this node")
     _add_chaos(of_one("chaos", _chaos, "Kill and freeze a cluster's processes; report the impact."))
-    listing = command("list", _list, "Show all clusters.")
+    listing = command("list", _list, "List all clusters.")
     for sub in (showing, listing):
-        sub.add_argument("--json", action="store_true", help="for programs")
-    of_one("kubeconfig", _kubeconfig, "Print the administrator's kubeconfig.")
-    of_one("token", _token, "Print a kubeconfig with which another node joins within a day.")
-    env = of_one("env", _env, 'Print the environment in which test suites find it: eval "$(…)".')
-    env.add_argument("--store", action="store_true", help="for etcdctl and backups instead")
+        sub.add_argument("--json", action="store_true", help="print JSON")
+    of_one("kubeconfig", _kubeconfig, "Print the admin kubeconfig.")
+    of_one("token", _token, "Print a bootstrap kubeconfig for joining a node, valid for 24 hours.")
+    env = of_one("env", _env, "Print shell exports for kubectl, envtest and gRPC clients.")
+    env.add_argument("--store", action="store_true", help="print those for etcdctl and backups")
     protos = command("protos", _protos, "Write the .proto files of the gRPC APIs to a directory.")
-    protos.add_argument("directory", metavar="DIR", type=Path, help="give it to protoc as -I DIR")
-    of_one("supervise", _supervise, "Run a cluster in the foreground; `up` does it for you.")
+    protos.add_argument("directory", metavar="DIR", type=Path, help="output, for protoc -I DIR")
+    of_one("supervise", _supervise, "Run an existing cluster in the foreground.")
     return parser
 
 
 def _add_shape(up: argparse.ArgumentParser) -> None:
-    """Add what `up` lets one choose about a cluster."""
-    up.add_argument("--stores", type=int, help="store members: 1, 3 or 5 (default 1)")
-    up.add_argument("--nodes", type=int, help="node agents (default 1)")
-    up.add_argument(
-        "--simulated-nodes", type=int, help="nodes without machines, to try what large clusters do"
-    )
-    up.add_argument(
-        "--simulated-config",
-        type=_whole_path,
-        metavar="FILE",
-        help="how these are, and what their pods do (YAML)",
-    )
-    up.add_argument("--runtime", help="auto, process, docker or cri (default auto)")
-    up.add_argument("--cri-socket", help=f"of --runtime cri (default {CONTAINERD})")
-    up.add_argument(
+    """Add the flags of `up`."""
+
+    def flag(name: str, metavar: str, help: str, type: Callable[[str], Any] = str) -> None:
+        up.add_argument(name, metavar=metavar, help=help, type=type)
+
+    flag("--stores", "N", "number of store (etcd) members: 1, 3 or 5 (default 1)", int)
+    flag("--nodes", "N", "number of nodes; can change while the cluster runs (default 1)", int)
+    flag("--simulated-nodes", "N", "number of simulated nodes, which run no containers", int)
+    flag("--simulated-config", "FILE", "YAML settings for simulated nodes and pods", _whole_path)
+    flag("--runtime", "NAME", "container runtime: auto, process, docker or cri (default auto)")
+    flag("--cri-socket", "URL", f"CRI endpoint for --runtime cri (default {CONTAINERD})")
+    flag(
         "--images",
-        help="without Docker: always, never (containers run on this machine's own files), or auto"
-        " (an image that is here, or whose command is not; default)",
+        "MODE",
+        "whether the process runtime uses images: always, never (run the host's programs), or"
+        " auto (if the image is loaded or the host lacks the command; default)",
     )
-    up.add_argument(
-        "--api-address", help="address of this machine for the API, so that others can join"
-    )
-    up.add_argument("--api-port", type=int, help="port of the Kubernetes API (default 6443)")
-    up.add_argument("--pod-cidr", help="addresses of pods, a /16 (default: a free one)")
-    up.add_argument("--service-cidr", help="addresses of Services, a /16 (default: a free one)")
-    up.add_argument(
-        "--scheduler-config",
-        type=_whole_path,
-        help="file with a KubeSchedulerConfiguration; '' for none again",
-    )
-    up.add_argument(
+    flag("--api-address", "IP", "API server address; set it so other hosts can join the cluster")
+    flag("--api-port", "PORT", "API server port (default 6443, or a free port)", int)
+    flag("--pod-cidr", "CIDR", "pod IP range, a /16 (default: a free range)")
+    flag("--service-cidr", "CIDR", "Service cluster IP range, a /16 (default: a free range)")
+    flag("--scheduler-config", "FILE", "KubeSchedulerConfiguration; '' unsets it", _whole_path)
+    flag(
         "--certificate-lifetime",
-        metavar="DURATION",
-        help="how long certificates are valid, as 24h or 5m; they are renewed (default 8760h)",
+        "DURATION",
+        "certificate validity, such as 24h or 5m; renewal is automatic (default 8760h)",
     )
-    up.add_argument(
-        "--transport", help="gRPC implementation: h2 (ours, faster; default) or grpcio (grpc.aio)"
-    )
+    flag("--transport", "NAME", "gRPC implementation: h2 (built in, faster; default) or grpcio")
     up.add_argument(
         "--timeout",
         type=float,
         default=UP_TIMEOUT_S,
-        help=f"seconds to wait (default {UP_TIMEOUT_S})",
+        metavar="SECONDS",
+        help=f"how long to wait until the cluster is ready (default {UP_TIMEOUT_S})",
     )
-    up.add_argument("--owner", type=int, help="pid of a process with which the cluster ends")
+    flag("--owner", "PID", "stop the cluster when this process exits", int)
 
 
 def _add_chaos(chaos: argparse.ArgumentParser) -> None:
-    chaos.add_argument("--seed", type=int, help="selects the schedule of faults (default: random)")
+    chaos.add_argument("--seed", type=int, help="seed of the fault schedule (default: random)")
     chaos.add_argument("--seconds", type=float, default=60, help="duration (default 60)")
     chaos.add_argument(
         "--faults", default="kill,freeze", help="any of kill, freeze, disk (default kill,freeze)"
     )
-    chaos.add_argument("--targets", default="", help="processes, as proxy,node-1 (default: all)")
-    chaos.add_argument("--url", default="", help="of your application: failed GETs are counted")
+    chaos.add_argument(
+        "--targets", default="", help="processes to disrupt, such as proxy,node-1 (default: all)"
+    )
+    chaos.add_argument("--url", default="", help="application URL to poll; failed GETs are counted")
 
 
 def _whole_path(text: str) -> str:
@@ -253,10 +254,7 @@ def _images(arguments: argparse.Namespace) -> int:
         for each in images_of(_existing(arguments))
         for name in [name for name in each.names if "@" not in name] or each.names or ("-",)
     ]
-    width = max((len(name) for name, *_ in rows), default=len("NAME")) + 2
-    print(f"{'NAME':<{width}}{'ID':<14}SIZE")
-    for name, id, size in sorted(rows):
-        print(f"{name:<{width}}{id:<14}{size}")
+    print(*table(("NAME", "ID", "SIZE"), sorted(rows)), sep="\n")
     return 0
 
 
@@ -318,13 +316,12 @@ def _list(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print(orjson.dumps(rows).decode())
         return 0
-    print(f"{'NAME':<14}{'STATE':<14}{'NODES':<7}{'API':<17}DATA DIRECTORY")
+    lines = []
     for row in rows:
         nodes = "+".join(str(each) for each in (row["nodes"], row["simulated_nodes"]) if each)
-        print(
-            f"{row['name'] or '-':<14}{row['state']:<14}{nodes or 0:<7}{row['api'] or '-':<17}"
-            f"{row['data_dir']}"
-        )
+        cells = (row["name"], row["state"], nodes or "0", row["api"], row["data_dir"])
+        lines.append([str(cell or "-") for cell in cells])
+    print(*table(("NAME", "STATE", "NODES", "API", "DATA DIRECTORY"), lines), sep="\n")
     return 0
 
 
