@@ -1,6 +1,7 @@
 """A grpc.aio server that behaves as ours does: the same errors, and callers behind a front."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
 import grpc
@@ -91,12 +92,13 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
         return guarded
 
     def _guard_stream(self, method: str, behaviour: Any) -> Any:
-        async def guarded(request: Any, context: Any) -> AsyncIterator[Any]:
+        async def guarded(request: Any, context: Any) -> None:
             try:
                 answers = behaviour(request, await self._identified(context, method))
                 if hasattr(answers, "__aiter__"):
-                    async for answer in answers:
-                        yield answer
+                    async with aclosing(answers):  # in this task, also if it is cancelled
+                        async for answer in answers:
+                            await context.write(answer)
                 else:
                     await answers
             except (grpc.RpcError, grpc.aio.AbortError):

@@ -314,7 +314,8 @@ def _rpc_server(
     )
     objects = ObjectsServicer(operations, gate, streams.extension)
     objects_pb_grpc.add_ObjectsServicer_to_server(objects, rpc.server)
-    typed = TypedServices(schemes.load(), objects, streams, nodes)
+    strict = ObjectsServicer(operations, gate, streams.extension, requires_namespace=True)
+    typed = TypedServices(schemes.load(), strict, streams, nodes)
     rpc.server.add_generic_rpc_handlers([typed])
     for name in (objects_pb.DESCRIPTOR.services_by_name["Objects"].full_name, *typed.names):
         rpc.add(name)

@@ -384,3 +384,9 @@ def test_loopback_endpoints_are_refused_over_both(world: World) -> None:
 
     results = world.compare([creating("127.0.0.1"), creating("10.0.0.1")])
     assert [code for code, _ in results.values()] == [422, 200]
+
+
+def test_admission_sees_the_namespace_that_only_the_object_names(world: World) -> None:
+    body = json.dumps({"metadata": {"name": "a", "namespace": HOME}}).encode()
+    _, code, (review,) = world.send("grpc", Call(EVERYWHERE, "create", "v1", "secrets", body=body))
+    assert (code, json.loads(review)[-3]) == (200, HOME)

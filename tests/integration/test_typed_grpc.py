@@ -16,7 +16,12 @@ from pybernetes.schema.normalise import normalise
 from pybernetes.schema.typed_services import methods_of, service_name
 from pybernetes.testing import custom_resources
 from pybernetes.testing.api_session import MERGE, ApiSession
-from pybernetes.testing.apiserver_process import ADMIN, BOB_TOKEN, ApiServerProcess
+from pybernetes.testing.apiserver_process import (
+    ADMIN,
+    BOB_TOKEN,
+    ApiServerProcess,
+    running_apiserver,
+)
 from pybernetes.testing.identity_provider import IdentityProvider, identity_provider
 from pybernetes.testing.kube_messages import message_of
 from pybernetes.testing.sample_kinds import SampleKind, sample_kinds
@@ -30,6 +35,7 @@ KINDS = sample_kinds(Path(__file__).parents[1] / "conformance" / "kinds.yaml")
 MAPS, DEPLOYMENTS = "core.v1.ConfigMaps", "apps.v1.Deployments"
 CUSTOM = "rpc.v1.CustomResources"
 HERE = {"namespace": "default"}
+ANY_MAPS = {"version": "v1", "resource": "configmaps"}
 POLICY = {
     "kind": "Policy",
     "apiVersion": "audit.k8s.io/v1",
@@ -248,6 +254,9 @@ def test_custom_resources_are_json_with_exact_integers(world: World) -> None:
         (f"{MAPS}/Create", {"metadata": HERE}, {"dry_run": "true"}, 'supported values: "All"'),
         (f"{MAPS}/Create", {"metadata": HERE}, {"force": "true"}, "non-apply patch"),
         (f"{MAPS}/Apply", {"metadata": {**HERE, "name": "a"}}, {}, '"field-manager"'),
+        (f"{CUSTOM}/DeleteCollection", {"resource": ANY_MAPS}, {}, "namespace is required"),
+        (f"{CUSTOM}/Create", {"resource": ANY_MAPS, "json": "{}"}, {}, "namespace is required"),
+        (f"{MAPS}/List", {"labelSelector": "a" * 70_000}, {}, "may have 65536 bytes"),
         (f"{CUSTOM}/List", {}, {}, "resource.version and resource.resource are required"),
     ],
 )
@@ -267,6 +276,9 @@ def test_size_limits(world: World) -> None:
     assert len(made.data["a"]) == (1 << 20) - 1
     assert refusal(world.admin, f"{MAPS}/Create", sized(2 << 20))[0] == "INVALID_ARGUMENT"
     assert refusal(world.admin, f"{MAPS}/Create", sized(3 << 20))[0] == "RESOURCE_EXHAUSTED"
+    unknown = json.dumps({f"{number}": 1 for number in range(1_000)})
+    world.admin(f"{MAPS}/Patch", {**HERE, "name": made.metadata.name, "patch": unknown})
+    assert 20 < len(world.admin.headers) < 100  # all warnings would not fit into headers
     labels = {f"ü {number}": "ü" for number in range(500)}
     with pytest.raises(grpc.RpcError) as refused:  # all 1,500 causes would not fit into trailers
         world.admin(f"{MAPS}/Create", {"metadata": {**HERE, "name": "a", "labels": labels}})
@@ -282,6 +294,17 @@ def test_nothing_is_served_without_credentials(world: World) -> None:
         call = world.plain.channel.unary_unary(f"/{path}")
         assert refusal(call, b"", 60)[0] == "UNAUTHENTICATED"
         assert isinstance(call(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")]), bytes)
+
+
+def test_a_token_that_cannot_be_checked_does_not_stop_the_server(tmp_path: Path) -> None:
+    with running_apiserver(tmp_path, "pybernetes") as server:
+        where = (f"127.0.0.1:{server.port}", server.certificates[ADMIN])
+        server.kill("store")
+        with secure_channel(*where, with_certificate=False) as channel:
+            check = channel.unary_unary("/grpc.health.v1.Health/Check")
+            bootstrap = [("authorization", "Bearer abcdef.0123456789abcdef")]
+            assert refusal(check, b"", 60, bootstrap)[0] == "UNAVAILABLE"
+            assert check(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")])
 
 
 def token_of(world: World, namespace: str, role: str) -> str:
@@ -365,6 +388,7 @@ def audited(world: World, ids: list[str]) -> list[Any]:
         assert time.monotonic() < deadline
         time.sleep(0.05)
     keys = ("stage", "verb", "user", "impersonatedUser", "objectRef", "annotations")
+    keys += ("requestURI",)
     return [(events[each]["responseStatus"]["code"], *map(events[each].get, keys)) for each in ids]
 
 

@@ -38,6 +38,7 @@ CATCH_ALL_ALLOWED = {
     "services/nodeagent/runtime/process/shim/server.py": "a forked process's outermost frame",
     "services/nodeagent/images/unpack.py": "a process's outermost frame: who started it is told",
     "services/apiserver/http/server.py": "the HTTP boundary",
+    "pybernetes/transport/http/authenticated.py": "one call's authentication",
     "pybernetes/transport/http/eager.py": "hands on to a coroutine what its task is told",
     "pybernetes/transport/http/http1.py": "one request, and one connection, of HTTP/1.1",
     "pybernetes/transport/http/http2.py": "one request of HTTP/2",

@@ -4,10 +4,12 @@ Until then the stream's data stays unacknowledged, so HTTP/2 flow control bounds
 without credentials can make the server hold.
 """
 
+import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
 from ..http2 import GONE, Accept, ServerStream, StreamHandler
+from ..log import get_logger
 from ..peer import Check
 from ..status import NO_CREDENTIALS
 
@@ -17,6 +19,13 @@ _UNAUTHENTICATED: Final = (
     (b"grpc-status", b"16"),
     (b"grpc-message", NO_CREDENTIALS.encode()),
 )
+_UNAVAILABLE: Final = (
+    *_UNAUTHENTICATED[:2],
+    (b"grpc-status", b"14"),
+    (b"grpc-message", b"the credentials cannot be checked now"),
+)
+
+log = get_logger("grpc")
 
 
 def refuse(stream: ServerStream) -> StreamHandler:
@@ -28,7 +37,7 @@ def refuse(stream: ServerStream) -> StreamHandler:
 def authenticated(
     grpc: Accept,
     check: Check,
-    run: Callable[[Coroutine[Any, Any, None]], object],
+    run: Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None] | None"],
 ) -> Accept:
     """Wrap `grpc` so that it gets only streams with a client certificate or other credentials.
 
@@ -36,17 +45,20 @@ def authenticated(
     """
 
     async def decide(stream: ServerStream, held: _Held) -> None:
-        is_known = False
         try:
             is_known = await check(stream.peer, stream.path.decode("latin-1"), stream.headers)
-        finally:
+            held.task = None
             held.release(grpc(stream) if is_known and stream.is_open else refuse(stream))
+        except Exception as error:
+            log.warning("cannot authenticate a call", error=repr(error))
+            stream.respond(_UNAVAILABLE, end=True)
+            held.release(GONE)
 
     def accept(stream: ServerStream) -> StreamHandler:
         if stream.peer.certificate is not None:
             return grpc(stream)
         held = _Held()
-        run(decide(stream, held))
+        held.task = run(decide(stream, held))
         return held
 
     return accept
@@ -59,6 +71,8 @@ class _Held:
         self._handler: StreamHandler | None = None
         self._pieces: list[bytes] = []
         self._has_ended = False
+        self.task: asyncio.Task[None] | None = None
+        """The check, while it waits."""
 
     def release(self, handler: StreamHandler) -> None:
         self._handler = handler
@@ -85,5 +99,7 @@ class _Held:
 
     def closed(self, error_code: int | None) -> None:
         self._pieces.clear()
+        if self.task is not None:
+            self.task.cancel()
         if self._handler is not None:
             self._handler.closed(error_code)

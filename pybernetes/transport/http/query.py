@@ -28,6 +28,10 @@ class Query:
         """Return every value."""
         return self._values.get(name, [])
 
+    def pairs(self) -> list[tuple[str, str]]:
+        """Return every name with each of its values."""
+        return [(name, value) for name, values in self._values.items() for value in values]
+
     def flag(self, name: str) -> bool:
         """Return whether a parameter is set; a bare `?watch` is."""
         return bool(self.optional_flag(name))

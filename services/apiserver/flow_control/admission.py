@@ -24,6 +24,7 @@ OBJECTS_OF_A_SEAT: Final = 100
 WIDTH_MAX: Final = 10
 REMEMBERED_MAX: Final = 10_000
 """Of which flow a user's request is, for so many of them."""
+REMEMBERED_CHARS_MAX: Final = 1_000
 WAITS_S: Final = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0)
 
 Waiting = asyncio.Future[None]
@@ -94,7 +95,9 @@ class FlowControl:
         flow = self.flows[found.name if found is not None else "catch-all"]
         if len(self._known) >= REMEMBERED_MAX:
             self._known.clear()
-        self._known[key] = _Known(user, access, flow)
+        names = (access.path, access.group, access.version, access.resource, access.subresource)
+        if sum(map(len, (*names, access.namespace, access.name))) <= REMEMBERED_CHARS_MAX:
+            self._known[key] = _Known(user, access, flow)
         return flow
 
     def width(self, access: Access) -> int:

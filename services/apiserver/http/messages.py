@@ -102,16 +102,16 @@ WARNINGS_CHARS_MAX = 4 << 10
 """Of all warnings together: clients bound the headers that they read."""
 
 
-def limited_warnings(texts: Iterable[str]) -> Iterator[str]:
+def limited_warnings(texts: Iterable[str], overhead: int = 0) -> Iterator[str]:
     """Yield the warnings that fit into a response's headers; long ones are truncated.
 
     Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/warning.go.
     """
     room = WARNINGS_CHARS_MAX
     for whole in texts:
-        text = whole if len(whole) <= room else whole[:WARNING_CHARS_MAX]
-        if len(text) <= room:
-            room -= len(text)
+        text = whole if len(whole) + overhead <= room else whole[:WARNING_CHARS_MAX]
+        if len(text) + overhead <= room:
+            room -= len(text) + overhead
             yield text
 
 

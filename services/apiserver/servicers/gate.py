@@ -32,6 +32,9 @@ from ..served_resources import STREAMED
 if TYPE_CHECKING:
     from ..audit.auditor import Auditor
 
+WARNING_OVERHEAD_BYTES = 39
+"""What HTTP/2 counts for a header besides its value. Clients accept 8 KiB of headers."""
+
 
 class Call:
     """An authorized call."""
@@ -77,8 +80,9 @@ class Call:
         if self._has_responded or not (always or warnings or self.headers):
             return
         self._has_responded = True
-        escaped = (("warning", _printable(text)) for text in limited_warnings(warnings))
-        await self._context.send_initial_metadata((*self.headers, *escaped))
+        fitting = limited_warnings(map(_printable, warnings), overhead=WARNING_OVERHEAD_BYTES)
+        pairs = (*self.headers, *(("warning", text) for text in fitting))
+        await self._context.send_initial_metadata(pairs)
 
 
 class Gate:
@@ -109,12 +113,6 @@ class Gate:
             return False
         return True
 
-    async def identify(self, context: Context, access: Access) -> User:
-        """Authenticate a call that every user may make. Raises Unauthorized, Forbidden."""
-        peer, headers = _credentials(context)
-        user = await self._authenticate(peer, headers, access, lambda: access.path)
-        return await self._impersonated(user, headers, access)
-
     @asynccontextmanager
     async def call(
         self,
@@ -122,10 +120,13 @@ class Gate:
         access: Access,
         uri: Callable[[], str],
         selection: pb.Selection | None = None,
+        *,
+        is_open_to_all: bool = False,
     ) -> AsyncIterator[Call]:
         """Authorize a call and follow it to its end. Raises ApiError.
 
-        `uri` returns the equivalent REST path, for the audit log.
+        `uri` returns the equivalent REST URI, for the audit log. A call that `is_open_to_all`
+        needs authentication only.
         """
         peer, headers = _credentials(context)
         user = await self._authenticate(peer, headers, access, uri)
@@ -140,10 +141,8 @@ class Gate:
                 call.release_seats = await self._take_seats(user, access)
             if selection is not None:
                 access = selecting(access, selection.label_selector, selection.field_selector)
-            if auditor is None:
-                await self._authorizers.check(user, access)
-            else:
-                await auditor.check(self._authorizers, user, access)
+            if not is_open_to_all:
+                await self._authorize(user, access)
             yield call
             await call.send_headers()
         except ApiError as error:
@@ -182,6 +181,12 @@ class Gate:
         if self._auditor is not None:
             self._auditor.impersonated(user, constraint)
         return user
+
+    async def _authorize(self, user: User, access: Access) -> None:
+        if self._auditor is None:
+            await self._authorizers.check(user, access)
+        else:
+            await self._auditor.check(self._authorizers, user, access)
 
     async def _take_seats(self, user: User, access: Access) -> Callable[[], None]:
         control = self._flow_control

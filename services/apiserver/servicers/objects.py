@@ -14,8 +14,10 @@ from pybernetes.machinery.errors import BadRequest, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
+from pybernetes.transport.http.query import NO_QUERY, Query
 
 from ..auth.authn import User
+from ..core import trees
 from ..core.auth.grants import Access
 from ..core.custom.kind import CustomResource
 from ..core.watching.list_rules import NOT_OLDER_THAN
@@ -24,18 +26,27 @@ from ..reading.reader import ListOptions
 from ..reading.watching import WatchOptions, type_of
 from ..served_resources import NOT_FOUND_TEXT, deprecation_warning
 from ..wire import protobuf
-from ..wire.decode import field_validation
+from ..wire.decode import field_validation, read
 from ..writing.ownership import UNKNOWN, check_manager
 from ..writing.patches import PatchRequest, PatchType, patch_type
 from ..writing.registry import Options, Written
 from .gate import Call, Gate
 from .payloads import Payload, payload_of
-from .refs import access_of, access_of_path, check_scope, check_segments, rest_path
+from .refs import (
+    access_of,
+    access_of_path,
+    check_scope,
+    check_segments,
+    check_size,
+    rest_path,
+    rest_uri,
+)
 
 if TYPE_CHECKING:
     from ..http.extensions import Extension
 
 _DISCOVERY = Access(verb="get", path="/apis")
+_DRY_RUN = Query([("dryRun", "All")])
 _PATCH_TYPES = {
     pb.PATCH_TYPE_MERGE: PatchType.MERGE,
     pb.PATCH_TYPE_JSON: PatchType.JSON,
@@ -52,8 +63,15 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         operations: Operations,
         gate: Gate,
         extension: Callable[[str, str, User], Awaitable["Extension | None"]],
+        *,
+        requires_namespace: bool = False,
     ) -> None:
-        """`extension` finds the aggregated API server of a group."""
+        """`extension` finds the aggregated API server of a group.
+
+        Without `requires_namespace`, Create takes the object's namespace if the ref has none, and
+        DeleteCollection then deletes in all namespaces.
+        """
+        self._requires_namespace = requires_namespace
         self._operations = operations
         self._gate = gate
         self._extension = extension
@@ -119,8 +137,12 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
     async def Create(self, request: pb.CreateRequest, context: Context) -> pb.ObjectReply:
         """Create an object, or a subresource such as a binding."""
         body = request.object
-        async with self.authorized(request.ref, "create", context, body=body) as (call, target):
+        async with self._write(request, "create", context, body) as (call, target):
             payload, options = payload_of(request.payload, target), _options(request.options)
+            if target.served.resource.namespaced and not target.namespace:  # admission needs it
+                sent = read(body, payload.media_type, target.served.type, options.validation)
+                namespace = trees.at(sent.tree, "metadata.namespace")
+                target = replace(target, namespace=namespace if isinstance(namespace, str) else "")
             written = await self._operations.create(
                 target, body, options, call.user, payload.media_type
             )
@@ -129,7 +151,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
     async def Update(self, request: pb.UpdateRequest, context: Context) -> pb.ObjectReply:
         """Replace an object."""
         body = request.object
-        async with self.authorized(request.ref, "update", context, body=body) as (call, target):
+        async with self._write(request, "update", context, body) as (call, target):
             payload, options = payload_of(request.payload, target), _options(request.options)
             written = await self._operations.update(target, body, options, payload.media_type)
             return _reply(call, written, payload)
@@ -137,7 +159,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
     async def Patch(self, request: pb.PatchRequest, context: Context) -> pb.ObjectReply:
         """Patch an object."""
         body = request.patch
-        async with self.authorized(request.ref, "patch", context, body=body) as (call, target):
+        async with self._write(request, "patch", context, body) as (call, target):
             kind = _PATCH_TYPES.get(request.type) or patch_type(str(request.type))
             patch_type(kind.value, is_strategic=not isinstance(target.served, CustomResource))
             options = replace(_options(request.options), force=request.force)
@@ -181,12 +203,13 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         self, request: pb.RequestProgressRequest, context: Context
     ) -> pb.RequestProgressReply:
         """Send a bookmark to every watch."""
-        await self._gate.identify(context, _DISCOVERY)
-        revision = await self._operations.request_progress()
+        async with self._discovery(context):
+            revision = await self._operations.request_progress()
         return pb.RequestProgressReply(resource_version=str(revision))
 
     async def Ask(self, request: pb.AskRequest, context: Context) -> pb.ObjectReply:
         """Forward a GET to an aggregated API server."""
+        check_size(request)
         access, group, version = access_of_path(request.path)
         async with self._gate.call(context, access, lambda: request.path) as call:
             extension = await self._extension(group, version, call.user) if group else None
@@ -198,7 +221,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
 
     async def Discover(self, request: pb.DiscoverRequest, context: Context) -> pb.DiscoverReply:
         """Return every resource that is served."""
-        await self._gate.identify(context, _DISCOVERY)
+        async with self._discovery(context):
+            resources = self._operations.resources.all()
         return pb.DiscoverReply(
             resources=[
                 pb.ApiResource(
@@ -209,7 +233,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                     namespaced=served.resource.namespaced,
                     verbs=served.verbs,
                 )
-                for served in self._operations.resources.all()
+                for served in resources
             ]
         )
 
@@ -221,20 +245,48 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         context: Context,
         selection: pb.Selection | None = None,
         body: bytes = b"",
+        query: Query = NO_QUERY,
     ) -> AsyncIterator[tuple[Call, Target]]:
         """Pass a call through the gate and resolve its target. Raises ApiError."""
-        async with self._call(ref, verb, context, selection) as call:
+        async with self._call(ref, verb, context, selection, query) as call:
             yield call, await self._target(call, ref, verb, body)
 
+    def _write(
+        self,
+        request: pb.CreateRequest | pb.UpdateRequest | pb.PatchRequest,
+        verb: str,
+        context: Context,
+        body: bytes,
+    ) -> AbstractAsyncContextManager[tuple[Call, Target]]:
+        query = _DRY_RUN if request.options.dry_run else NO_QUERY
+        return self.authorized(request.ref, verb, context, body=body, query=query)
+
     def _call(
-        self, ref: pb.ResourceRef, verb: str, context: Context, selection: pb.Selection | None
+        self,
+        ref: pb.ResourceRef,
+        verb: str,
+        context: Context,
+        selection: pb.Selection | None,
+        query: Query = NO_QUERY,
     ) -> AbstractAsyncContextManager[Call]:
-        return self._gate.call(context, access_of(ref, verb), partial(rest_path, ref), selection)
+        check_size(ref, selection)
+        uri = partial(rest_uri, ref, selection, query)
+        return self._gate.call(context, access_of(ref, verb), uri, selection)
+
+    @asynccontextmanager
+    async def _discovery(self, context: Context) -> AsyncIterator[None]:
+        gate = self._gate
+        async with gate.call(context, _DISCOVERY, lambda: "/apis", is_open_to_all=True) as call:
+            yield
+            call.responded(200)
 
     async def _target(self, call: Call, ref: pb.ResourceRef, verb: str, body: bytes) -> Target:
         check_segments(ref)
         served = await self._operations.find(ref.group, ref.version, ref.resource)
         check_scope(ref, verb, served)
+        is_homeless = served.resource.namespaced and not ref.namespace
+        if is_homeless and self._requires_namespace and verb not in ("list", "watch"):
+            raise BadRequest(f"{ref.resource} are namespaced: namespace is required")
         call.received(body, is_patch=verb == "patch")
         if warning := deprecation_warning(served):
             call.remarks.warnings.append(warning)

@@ -65,7 +65,7 @@ class PodStreams:
             raise BadRequest("namespace and name are required")
         ref = pb.ResourceRef(version="v1", resource="pods", subresource=self._subresource)
         ref.namespace, ref.name = named.namespace, named.name
-        async with self._objects.authorized(ref, verb, context) as (call, target):
+        async with self._objects.authorized(ref, verb, context, query=query) as (call, target):
             try:
                 yield call, await self._streams.pod(target, query)
             except Disconnected as error:
@@ -73,7 +73,8 @@ class PodStreams:
 
     async def _logs(self, raw: bytes, context: Context) -> None:
         request = self._parse(raw)
-        query = Query([(field.name, str(value)) for field, value in request.ListFields()])
+        given = ((field.name, str(value)) for field, value in request.ListFields())
+        query = Query([pair for pair in given if pair[0] not in ("namespace", "name", "binary")])
         async with self._pod(request, "get", query, context) as (call, pod):
             log = await logs.open_log(pod, query, self._nodes)
             if log is None:

@@ -5,11 +5,14 @@ refused. Otherwise a RoleBinding in any namespace would grant access to cluster-
 """
 
 from functools import lru_cache
-from urllib.parse import parse_qsl, quote, unquote
+from urllib.parse import parse_qsl, quote, unquote, urlencode
+
+from google.protobuf.message import Message
 
 from pybernetes.machinery.errors import BadRequest, MethodNotAllowed, NotFound
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.schema.scheme import ResourceType
+from pybernetes.transport.http.limits import HttpLimits
 from pybernetes.transport.http.query import Query
 
 from ..core.auth.accesses import SELECTING, access_to
@@ -17,6 +20,7 @@ from ..core.auth.grants import Access
 from ..http.paths import REMEMBERED_CHARS_MAX, parse, verb_of
 from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT
 
+TARGET_BYTES_MAX = HttpLimits().target_bytes_max
 ACCESSES_MAX = 4_000
 _cached_access = lru_cache(maxsize=ACCESSES_MAX)(access_to)
 """API Priority and Fairness recognises a repeated request by the identity of its attributes."""
@@ -68,6 +72,24 @@ def check_scope(ref: pb.ResourceRef, verb: str, served: ResourceType) -> None:
     needs_name = verb != "create" or bool(ref.subresource)
     if bool(ref.name) != needs_name:
         raise MethodNotAllowed(NOT_ALLOWED_TEXT)
+
+
+def check_size(*parts: Message | None) -> None:
+    """Refuse names and selectors that would not fit into a REST request's URL."""
+    if sum(part.ByteSize() for part in parts if part is not None) > TARGET_BYTES_MAX:
+        raise BadRequest(f"names and selectors may have {TARGET_BYTES_MAX} bytes together")
+
+
+def rest_uri(ref: pb.ResourceRef, selection: pb.Selection | None, query: Query) -> str:
+    """Return the REST path and query of the same request."""
+    pairs = query.pairs()
+    if selection is not None:
+        pairs += [
+            ("labelSelector", selection.label_selector),
+            ("fieldSelector", selection.field_selector),
+        ]
+    text = urlencode([(name, value) for name, value in pairs if value])
+    return f"{rest_path(ref)}?{text}" if text else rest_path(ref)
 
 
 def rest_path(ref: pb.ResourceRef) -> str:
