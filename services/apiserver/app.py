@@ -44,7 +44,7 @@ from .core.allocators import NodePorts
 from .custom.conversions import Conversions
 from .custom.definitions import Definitions
 from .default_roles import DefaultRoles
-from .essentials import Essentials
+from .housekeeping import restarted_on_error
 from .http.documents import VERSION, Documents
 from .http.handler import Handler
 from .http.health import Health
@@ -66,7 +66,6 @@ from .servicers.failures import failure
 from .servicers.gate import Gate
 from .servicers.objects import ObjectsServicer
 from .servicers.routing import TypedServices, reflected_files
-from .settling import restarted_on_error
 from .storage import paths
 from .storage.allocation import Allocation
 from .storage.cache import Caches
@@ -74,6 +73,7 @@ from .storage.compaction import compact_regularly
 from .storage.etcd import Etcd
 from .storage.etcd_timings import Timings
 from .storage.expiry import Leases
+from .system_objects import SystemObjects
 from .webhooks.client import Webhooks
 from .writing.eviction import Evictions
 from .writing.registry import Registry
@@ -290,7 +290,7 @@ async def _fill(
         making.create_task(roles.make())
         making.create_task(others.run())
     _housekeep(tasks, "default-roles", roles.mend)
-    _housekeep(tasks, "essentials", Essentials(served, caches, others).run)
+    _housekeep(tasks, "essentials", SystemObjects(served, caches, others).run)
 
 
 def _openid(config: Config, identity: Identity) -> OpenId:

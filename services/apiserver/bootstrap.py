@@ -17,8 +17,8 @@ from .auth.token_uses import TRACKING
 from .core import trees
 from .core.resources.priorityclasses import SYSTEM_PRIORITIES
 from .core.watching.selection import Selection
+from .housekeeping import skipped_on_error
 from .served_resources import ServedResources
-from .settling import skipped_on_error
 from .storage import paths
 from .storage.cache import Caches
 from .wire.decode import FieldValidation, normalised

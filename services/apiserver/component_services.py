@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 
 from .bootstrap import Bootstrap
 from .core.components import PORTS, Endpoint
-from .settling import keep_settled
+from .housekeeping import reconcile_on_wake
 
 NAMESPACE: Final = "kube-system"
 LABEL: Final = "app.kubernetes.io/name"
@@ -23,7 +23,7 @@ async def publish(components: Mapping[str, Endpoint], bootstrap: Bootstrap) -> N
     """Tell where components listen, as soon as the store takes it."""
     is_due = asyncio.Event()
     is_due.set()
-    await keep_settled("component-services", is_due, partial(_publish, components, bootstrap))
+    await reconcile_on_wake("component-services", is_due, partial(_publish, components, bootstrap))
 
 
 async def _publish(components: Mapping[str, Endpoint], bootstrap: Bootstrap) -> None:

@@ -15,7 +15,7 @@ from pybernetes.schema.scheme import ResourceType
 from .bootstrap import whole
 from .core import trees
 from .core.auth import default_roles
-from .core.auth.default_roles import GROUP, Wanted
+from .core.auth.default_roles import GROUP, DefaultObject
 from .core.watching.entry import Entry
 from .core.writing import meta
 from .served_resources import ServedResources
@@ -90,7 +90,7 @@ class DefaultRoles:
             else:
                 log.info("put right", name=name)
 
-    def _new(self, wanted: Wanted) -> tuple[Resource, Json]:
+    def _new(self, wanted: DefaultObject) -> tuple[Resource, Json]:
         """Return an object as it is stored; all are whole and canonical as they are written."""
         served, namespace, _ = self._place(wanted)
         resource = served.resource
@@ -103,18 +103,18 @@ class DefaultRoles:
         settle(tree, self._entries[fields])
         return resource, tree
 
-    def _is_missing(self, wanted: Wanted) -> bool:
+    def _is_missing(self, wanted: DefaultObject) -> bool:
         served, namespace, name = self._place(wanted)
         key = paths.key(served.resource, namespace, name)
         return self._found(wanted) is None and key not in self._caches.unreadable.of(
             served.resource
         )
 
-    def _found(self, wanted: Wanted) -> Entry | None:
+    def _found(self, wanted: DefaultObject) -> Entry | None:
         served, namespace, name = self._place(wanted)
         resource = served.resource
         return self._caches.of(resource).get(paths.key(resource, namespace, name))
 
-    def _place(self, wanted: Wanted) -> tuple[ResourceType, str, str]:
+    def _place(self, wanted: DefaultObject) -> tuple[ResourceType, str, str]:
         served = self._resources.find(GROUP, "v1", wanted.plural)
         return served, trees.namespace_of(wanted.tree), trees.name_of(wanted.tree)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from pybernetes.component.metrics import labelled, labelled_histogram
 from pybernetes.machinery.resource import Resource
 
-from .admission.webhook_figures import WebhookFigures
+from .admission.webhook_metrics import WebhookMetrics
 from .aggregation.local_services import API_SERVICES
 from .core.aggregation.conditions import is_available
 from .core.watching.selection import Selection
@@ -38,7 +38,7 @@ class ApiServerMetrics:
         caches: Caches,
         timings: Timings,
         version: Mapping[str, str],
-        webhooks: WebhookFigures,
+        webhooks: WebhookMetrics,
         flow_control: FlowControl,
     ) -> None:
         self._recorder = recorder

@@ -31,7 +31,7 @@ from .served_resources import ServedResources, check_verb
 from .wire.decode import (
     JSON_TYPE,
     Decoded,
-    Sent,
+    RequestBody,
     complete,
     decode,
     normalised,
@@ -193,7 +193,7 @@ class Operations:
         return await self._create(served, target.namespace, sent, options)
 
     async def _create(
-        self, served: ResourceType, namespace: str, sent: Sent, options: Options
+        self, served: ResourceType, namespace: str, sent: RequestBody, options: Options
     ) -> Written:
         key = self._templates.key(served, namespace, sent, options)
         if key is not None:

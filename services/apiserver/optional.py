@@ -10,30 +10,30 @@ from pybernetes.component.ids import Ids
 from .config import Config
 from .core.flow_control.defaults import plain
 from .flow_control.admission import FlowControl
-from .flow_control.keeper import Keeper
+from .flow_control.config_controller import ConfigController
+from .housekeeping import restarted_on_error
 from .reading.watching import Watches
 from .served_resources import ServedResources
-from .settling import restarted_on_error
 from .storage import paths
 from .storage.cache import Caches
 from .writing.registry import Registry
 
 if TYPE_CHECKING:
     from .audit.auditor import Auditor
-    from .storage.encryption.vault import Vault
+    from .storage.encryption.transformer import Transformer
 
 
 def vault(
     config: Config, layout: paths.Layout, clock: Clock, ids: Ids, tasks: asyncio.TaskGroup
-) -> "Vault | None":
+) -> "Transformer | None":
     """Return what encrypts values, if anything is to be. Raises ValueError."""
     file = config.encryption_provider_config
     if file is None:
         return None
     from .storage.encryption import settings
-    from .storage.encryption.vault import Vault
+    from .storage.encryption.transformer import Transformer
 
-    made = Vault(settings.read(file), layout.owner, clock, ids)
+    made = Transformer(settings.read(file), layout.owner, clock, ids)
     if config.encryption_provider_config_automatic_reload:
         tasks.create_task(settings.follow(file, made), name="encryption")
     return made
@@ -64,6 +64,6 @@ def flow_control(
     if not config.enable_priority_and_fairness:
         control.use(*plain(config.max_requests_inflight, config.max_mutating_requests_inflight))
         return control
-    keeper = Keeper(control, served, registry, caches, watches, clock)
+    keeper = ConfigController(control, served, registry, caches, watches, clock)
     tasks.create_task(restarted_on_error("flow-control", keeper.run), name="flow-control")
     return control

@@ -14,8 +14,8 @@ from pybernetes.machinery.resource import Json
 from .core import trees
 from .core.resources import services
 from .core.watching.selection import Selection
+from .housekeeping import skipped_on_error
 from .served_resources import ServedResources
-from .settling import skipped_on_error
 from .storage import paths
 from .storage.allocation import (
     IP_ADDRESSES,

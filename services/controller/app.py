@@ -20,10 +20,10 @@ from pybernetes.component.tls import tls_files
 from .caches import Caches
 from .config import Config
 from .core.accounts import user_of
+from .discovery import DiscoveredResources
 from .loops.catalogue import LOOPS
 from .loops.parts import Parts
 from .metrics import ControllerMetrics
-from .offered import Offered
 from .servicer import serve_controllers
 
 LEASE = "kube-controller-manager"
@@ -50,7 +50,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     admit = Callers(client, clock).admit
     status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
     await status.start()
-    parts = Parts(client, caches, clock, SystemIds(), tasks, Offered(client, caches.of_resource))
+    parts = Parts(
+        client, caches, clock, SystemIds(), tasks, DiscoveredResources(client, caches.of_resource)
+    )
     loops = [
         make(parts.acting_as(user_of(name)), config)
         for name, make in LOOPS.items()

@@ -24,7 +24,7 @@ from .core.actions import (
     Object,
     Patch,
     RecheckAt,
-    Said,
+    WriteEvents,
 )
 from .core.namespaces.namespace import FINALIZER
 from .core.ownership import adopted
@@ -219,12 +219,12 @@ class Performer:
         note(namespace, True)
         self._log.info("namespace finalized", name=name)
 
-    def _succeeded(self, said: Said | None, name: str) -> None:
+    def _succeeded(self, said: WriteEvents | None, name: str) -> None:
         if said is not None and said.reason:
             text = said.message.replace("{name}", name)
             self._events.event(said.about, "Normal", said.reason, text)
 
-    def _failed(self, said: Said | None, error: errors.ApiError) -> None:
+    def _failed(self, said: WriteEvents | None, error: errors.ApiError) -> None:
         if said is not None and said.reason_failed:
             text = said.message_failed.replace("{error}", error.message)
             self._events.event(said.about, "Warning", said.reason_failed, text)

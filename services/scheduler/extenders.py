@@ -25,7 +25,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Internal
 
 from .core import extenders as core
-from .core.extenders import Judged
+from .core.extenders import ExtenderResult
 from .core.framework import Change, NodeInfo, PodInfo, Rejection
 from .core.preemption import Preemption
 from .core.settings.extenders import Extender, TlsConfig
@@ -80,7 +80,9 @@ class Extenders:
         """Whether any has a say in whom a pod drives out."""
         return any(each.settings.preempt_verb for each in self._of(pod))
 
-    async def judge(self, pod: Pod, nodes: Sequence[NodeInfo], totals: Mapping[str, int]) -> Judged:
+    async def judge(
+        self, pod: Pod, nodes: Sequence[NodeInfo], totals: Mapping[str, int]
+    ) -> ExtenderResult:
         """Return what is left of the nodes that could run a pod, with scores added.
 
         Raises ExtenderError.
@@ -101,7 +103,7 @@ class Extenders:
             for name, score in task.result().items():
                 if name in left:
                     left[name] += score
-        return Judged(left, refused)
+        return ExtenderResult(left, refused)
 
     async def preempt(
         self, pod: Pod, found: Sequence[Preemption], pods: Mapping[str, Mapping[str, PodInfo]]

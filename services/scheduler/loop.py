@@ -22,7 +22,7 @@ from .bind.pods import Outcome
 from .core.backoff import BACKOFF, Backoff
 from .core.cluster import Cluster
 from .core.decide import best_left, decide, refused_everywhere
-from .core.extenders import Judged
+from .core.extenders import ExtenderResult
 from .core.framework import Change, PluginError, PodInfo, Profile, hints_of, scheduler_of
 from .core.nominations import Nominations
 from .core.preemption import Preempting
@@ -202,7 +202,7 @@ class Scheduler:
             await work
 
     def _resume(
-        self, pod: PodInfo, judged: Judged, profile: Profile
+        self, pod: PodInfo, judged: ExtenderResult, profile: Profile
     ) -> Coroutine[Any, Any, None] | None:
         """Decide with what extenders said, in the cluster as it is by now. Raises PluginError."""
         self._binding.discard(pod.uid)

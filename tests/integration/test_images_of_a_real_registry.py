@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.nodeagent.core.images.logins import Login
 from pybernetes.services.nodeagent.core.images.manifests import ImageError
+from pybernetes.services.nodeagent.core.images.pull_credentials import Login
 from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.images.pull import Puller
 from pybernetes.services.nodeagent.images.store import Store

@@ -13,8 +13,8 @@ from threading import Event
 
 import pytest
 
-from pybernetes.services.nodeagent.core.images.logins import Login
 from pybernetes.services.nodeagent.core.images.manifests import ImageError
+from pybernetes.services.nodeagent.core.images.pull_credentials import Login
 from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.images import registry
 from pybernetes.services.nodeagent.images.pull import Puller

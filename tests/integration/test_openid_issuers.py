@@ -15,8 +15,8 @@ from pybernetes.cluster import pki
 from pybernetes.component.clock import FakeClock, SystemClock
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.services.apiserver.auth.authn import Authenticators
+from pybernetes.services.apiserver.auth.external_authenticators import others
 from pybernetes.services.apiserver.auth.options import AuthenticationOptions
-from pybernetes.services.apiserver.auth.others import others
 from pybernetes.testing.identity_provider import IdentityProvider, identity_provider
 
 US = "https://kubernetes.default.svc"

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.services.nodeagent.core.images.logins import Login
+from pybernetes.services.nodeagent.core.images.pull_credentials import Login
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, StartError
 from pybernetes.testing.image_layers import Entry, busybox, folder, image, layer
 from pybernetes.testing.image_registry import ImageRegistry

@@ -15,13 +15,13 @@ from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.autoscaling import horizontal
 from pybernetes.services.controller.core.autoscaling.behavior import History
 from pybernetes.services.controller.core.autoscaling.measures import Reading
-from pybernetes.services.controller.core.autoscaling.replicas import Patience, Sample
+from pybernetes.services.controller.core.autoscaling.replicas import ReadinessDelays, Sample
 from pybernetes.services.controller.core.autoscaling.targets import scaled
 from pybernetes.services.controller.core.workloads import deployment, replicaset
 from pybernetes.testing.controller_world import Faults, Loop, View, World
 
 TARGET_MILLI = 1_000
-RULES = horizontal.Rules(15, 0, 0.1, Patience(0, 0))
+RULES = horizontal.Rules(15, 0, 0.1, ReadinessDelays(0, 0))
 FAULTS = st.builds(
     Faults,
     st.lists(st.integers(0, 4), max_size=30),

@@ -18,7 +18,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.autoscaling import vertical
-from pybernetes.services.controller.core.autoscaling.checkpoints import Kept
+from pybernetes.services.controller.core.autoscaling.checkpoints import StoredCheckpoints
 from pybernetes.services.controller.core.autoscaling.recommender import Usage
 from pybernetes.services.controller.core.workloads import replicaset
 from pybernetes.testing.controller_world import ROUNDS_MAX, Faults, Loop, View, World
@@ -58,7 +58,7 @@ def scale(view: View, vpa: VerticalPodAutoscaler) -> Iterator[Action]:
             pods=found,
             replicas=view.one(ReplicaSet, "web").spec.replicas,
             usage={"c": Usage(idle.cpu, idle.memory, idle.first, idle.last, 30 * 24 * 60)},
-            kept=Kept(kept, timedelta(days=1)),
+            kept=StoredCheckpoints(kept, timedelta(days=1)),
             ranges=(),
             period_s=60,
             now=view.now,

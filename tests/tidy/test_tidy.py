@@ -28,7 +28,7 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/testing/interruptions.py": "what a coroutine waits for, or a process ends with",
     "pybernetes/testing/disk.py": "work in a thread: the error goes to whoever waits",
     "pybernetes/testing/simulated_store/run.py": "a failed run: it is told with its seed and story",
-    "services/apiserver/settling.py": "housekeeping: a damaged object must not stop the server",
+    "services/apiserver/housekeeping.py": "housekeeping: a damaged object must not stop the server",
     "services/controller/shell.py": "one key's sync",
     "services/nodeagent/http/local_calls.py": "one call's handler: the error becomes its status",
     "services/nodeagent/node/evictions.py": "one look at the node",

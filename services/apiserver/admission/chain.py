@@ -11,7 +11,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
-from ..core.resource import Asker
+from ..core.resource import Requester
 from ..writing.charge import Charge
 from .reinvocation import Rounds
 
@@ -20,7 +20,7 @@ from .reinvocation import Rounds
 class Attributes:
     """What a plugin may know of a write."""
 
-    user: Asker | None
+    user: Requester | None
     """Who asks; None: the server itself."""
     verb: str
     """create, update, delete or connect."""

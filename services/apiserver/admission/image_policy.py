@@ -15,7 +15,7 @@ from pybernetes.component.remote import RemoteError
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
-from .. import remarks
+from .. import request_notes
 from ..auth.kubeconfig import webhook
 from ..core import trees
 from .chain import Attributes
@@ -66,10 +66,10 @@ class ImagePolicyWebhook:
             log.warning("image policy webhook does not answer", why=str(error))
             if not self._is_open:
                 raise _refusal(attributes, str(error)) from None
-            remarks.annotate(f"{_NOTES}failed-open", "true")
+            request_notes.annotate(f"{_NOTES}failed-open", "true")
             return
         for key, text in trees.members(status, "auditAnnotations").items():
-            remarks.annotate(f"{_NOTES}{key}", str(text))
+            request_notes.annotate(f"{_NOTES}{key}", str(text))
         if status.get("allowed") is not True:
             reason = trees.text(status, "reason")
             why = f"image policy webhook backend denied one or more images: {reason}"

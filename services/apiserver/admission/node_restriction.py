@@ -8,8 +8,8 @@ from ..auth.nodes import name_of
 from ..core import trees
 from ..core.auth import node_restriction
 from ..core.auth.grants import Access
-from ..core.auth.node_restriction import RULES, Wanted
-from ..core.resource import Asker
+from ..core.auth.node_restriction import RULES, NodeWrite
+from ..core.resource import Requester
 from ..storage import paths
 from ..storage.cache import Caches
 from .chain import Attributes
@@ -40,7 +40,7 @@ class NodeRestriction:
         resource, subresource = attributes.resource, attributes.subresource
         if not node:
             raise _refused(attributes, f'could not determine node from user "{user.name}"')
-        wanted = Wanted(
+        wanted = NodeWrite(
             node,
             attributes.verb,
             attributes.name,
@@ -78,7 +78,7 @@ class NodeRestriction:
             found = cache.get(key)
         return found.tree() if found is not None else None
 
-    async def _audience_fault(self, user: Asker, wanted: Wanted) -> str | None:
+    async def _audience_fault(self, user: Requester, wanted: NodeWrite) -> str | None:
         try:
             audience = node_restriction.foreign_audience(wanted)
         except ValueError as error:

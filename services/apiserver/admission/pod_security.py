@@ -7,7 +7,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
-from .. import remarks
+from .. import request_notes
 from ..core import trees
 from ..core.admission.pod_security import levels, templates
 from ..core.admission.pod_security.levels import PREFIX, Policy
@@ -78,15 +78,15 @@ class PodSecurity:
         if pod is None:
             return
         if trees.text(pod, "spec.runtimeClassName") in self._classes:
-            remarks.annotate(f"{PREFIX}exempt", "runtimeClass")
+            request_notes.annotate(f"{PREFIX}exempt", "runtimeClass")
             return
         verdict = judge.judge(pod, policy, faults, is_pod=is_pod)
         for key, text in verdict.annotations.items():
-            remarks.annotate(f"{PREFIX}{key}", text)
+            request_notes.annotate(f"{PREFIX}{key}", text)
         if verdict.refusal:
             raise errors.forbidden(attributes.resource, attributes.shown_name, verdict.refusal)
         if verdict.warning:
-            remarks.warn(verdict.warning)
+            request_notes.warn(verdict.warning)
 
     def basis(self, attributes: Attributes) -> str | None:
         """Where nothing is minded, it never is; elsewhere callers want to hear of it each time.
@@ -112,7 +112,7 @@ class PodSecurity:
             why = "user"
         else:
             return False
-        remarks.annotate(f"{PREFIX}exempt", why)
+        request_notes.annotate(f"{PREFIX}exempt", why)
         return True
 
     async def _validate_namespace(self, attributes: Attributes) -> None:
@@ -129,7 +129,7 @@ class PodSecurity:
             return
         if name in self._namespaces:
             if said := levels.said_of_exempt(name, policy, self._default, labels):
-                remarks.warn(said)
+                request_notes.warn(said)
         elif attributes.old is not None:
             await self._warn_of_pods(name, policy)
 
@@ -155,10 +155,10 @@ class PodSecurity:
                 if self._clock.monotonic_s() > until_s:
                     break
         for text in existing.warnings(seen, len(pods)):
-            remarks.warn(text)
+            request_notes.warn(text)
 
 
 def _note_freedom(attributes: Attributes) -> None:
     """Tell the audit log that a pod may do everything."""
     if attributes.resource.plural == "pods":
-        remarks.annotate(f"{PREFIX}enforce-policy", str(levels.Level()))
+        request_notes.annotate(f"{PREFIX}enforce-policy", str(levels.Level()))

@@ -17,7 +17,7 @@ from .summary import Summary
 
 if TYPE_CHECKING:
     from .policy_changes import Changes
-    from .policy_judgements import Judgements
+    from .policy_evaluator import PolicyEvaluator
 
 _GROUP: Final = "admissionregistration.k8s.io"
 
@@ -63,10 +63,10 @@ class ValidatingAdmissionPolicy:
         """Policies may say something else each time."""
 
     @cached_property
-    def _judgements(self) -> "Judgements":
-        from .policy_judgements import Judgements
+    def _judgements(self) -> "PolicyEvaluator":
+        from .policy_evaluator import PolicyEvaluator
 
-        return Judgements(self._settings, self._policies, self._bindings)
+        return PolicyEvaluator(self._settings, self._policies, self._bindings)
 
 
 class MutatingAdmissionPolicy:

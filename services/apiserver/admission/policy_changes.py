@@ -14,11 +14,11 @@ from pybernetes.schema.types import Type
 from ..core import strategies, trees
 from ..core.admission.expressions import Fault
 from ..core.admission.policies.mutating import MutatingPolicy
-from ..unhurried import decided
+from ..decision_runner import run_decision
 from ..wire.decode import FieldValidation, normalised
 from .chain import Attributes
-from .policy_cases import Case, Cases, refusal, unconfigured
-from .policy_questions import Questions
+from .policy_authorizer import AuthorizerChecks
+from .policy_matching import Case, Cases, refusal, unconfigured
 
 
 class Changes(Cases[MutatingPolicy]):
@@ -28,7 +28,7 @@ class Changes(Cases[MutatingPolicy]):
 
     async def make(self, asked: Attributes) -> None:
         """Let every policy change an object. Raises the refusal of those that cannot."""
-        rounds, questions = asked.rounds, Questions(self.settings.authorizers(), asked)
+        rounds, questions = asked.rounds, AuthorizerChecks(self.settings.authorizers(), asked)
         part = rounds.of("MutatingAdmissionPolicy")
         part.begin(asked.new, is_second=rounds.is_second)
         common: Json | None = None
@@ -61,13 +61,17 @@ class Changes(Cases[MutatingPolicy]):
             raise refusal(asked, "", said, "Invalid", 403, whole=said[0])
 
     async def _change(
-        self, case: Case[MutatingPolicy], asked: Attributes, common: Json, questions: Questions
+        self,
+        case: Case[MutatingPolicy],
+        asked: Attributes,
+        common: Json,
+        questions: AuthorizerChecks,
     ) -> list[str]:
         """Apply the mutations of a policy one after the other; return what went wrong."""
         policy, faults = case.hook.policy, []
         values = await self.variables(case, asked, common)
         try:
-            if not await decided(partial(policy.is_meant, values)):
+            if not await run_decision(partial(policy.is_meant, values)):
                 return []
         except Fault as error:
             return [str(error)]
@@ -76,7 +80,7 @@ class Changes(Cases[MutatingPolicy]):
             values = await self.variables(case, asked, common)
             try:
                 change = partial(policy.changed, mutation, values, type_)
-                changed = await decided(change)
+                changed = await run_decision(change)
                 if changed is not values["object"]:
                     await self._put(changed, type_, case.resource, asked)
             except Fault as error:
@@ -91,7 +95,7 @@ class Changes(Cases[MutatingPolicy]):
         except ApiError as error:
             raise Fault(error.message) from None
         back = (tree, asked.subresource, resource, asked.resource)
-        found = await decided(partial(self.views.converted, *back))
+        found = await run_decision(partial(self.views.converted, *back))
         assert found is not None
         assert asked.new is not None
         if asked.subresource != "scale":

@@ -14,7 +14,7 @@ from ..auth.rbac import GROUP, KINDS, Rbac
 from ..core import trees
 from ..core.auth import escalation, grants
 from ..core.auth.grants import ALL, Access, Grant, PathGrant, ResourceGrant
-from ..core.resource import Asker
+from ..core.resource import Requester
 from .chain import Attributes
 
 _EVERYTHING = (ResourceGrant((ALL,), (ALL,), (ALL,)), PathGrant((ALL,), (ALL,)))
@@ -58,7 +58,7 @@ class RoleEscalation:
         return
 
     def _refusal(
-        self, user: Asker, attributes: Attributes, new: Json, old: Json | None
+        self, user: Requester, attributes: Attributes, new: Json, old: Json | None
     ) -> ApiError | None:
         policy = self._rbac.policy
         if reference := new.get("roleRef"):

@@ -12,15 +12,15 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.errors import ApiError, BadRequest, Internal
 from pybernetes.machinery.resource import Json, Resource
 
-from .. import remarks
+from .. import request_notes
 from ..core import trees
 from ..core.admission.matching import NAMESPACES as OF_NAMESPACES
 from ..core.admission.matching import Place, in_namespace, namespace_labels
 from ..core.webhooks import reviews
 from ..core.webhooks.hooks import Hook, Invocation
 from ..core.webhooks.reviews import Verdict
+from ..decision_runner import run_decision
 from ..storage import paths
-from ..unhurried import decided
 from ..writing.namespaces import NAMESPACES
 from .chain import Attributes
 from .views import Views
@@ -109,7 +109,7 @@ class WebhookCalls:
             kind = "mutation" if self._stage == ADMIT else "validating"
             round_ = int(asked.rounds.is_second)
             key = f"failed-open.{kind}.webhook.admission.k8s.io/round_{round_}_index_{index}"
-            remarks.annotate(key, hook.name)
+            request_notes.annotate(key, hook.name)
             return None
         finally:
             seconds = clock.monotonic_s() - begun_s
@@ -135,16 +135,18 @@ class WebhookCalls:
         except ValueError as error:
             raise _Failure(f"received invalid webhook response: {error}") from None
         for key, value in said.annotations.items():
-            remarks.annotate(f"{hook.name}/{key}", value)
+            request_notes.annotate(f"{hook.name}/{key}", value)
         for text in said.warnings:
-            remarks.warn(text)
+            request_notes.warn(text)
         return said
 
     async def shown(
         self, obj: Json | None, asked: Attributes, source: Resource, wanted: Resource
     ) -> Json | None:
         """Return an object of a request in another version; others may have to convert it."""
-        return await decided(partial(self.views.converted, obj, asked.subresource, source, wanted))
+        return await run_decision(
+            partial(self.views.converted, obj, asked.subresource, source, wanted)
+        )
 
     async def _request(self, invocation: Invocation, asked: Attributes) -> Json:
         """Return what a webhook is told."""

@@ -12,9 +12,9 @@ from pybernetes.machinery.resource import Json
 from ..auth.authz import Authorizers
 from ..core import trees
 from ..core.admission.expressions import CONDITIONS_BUDGET, Compiler, Fault, Run, is_met
-from ..unhurried import decided
+from ..decision_runner import run_decision
 from .chain import Attributes
-from .policy_questions import Questions
+from .policy_authorizer import AuthorizerChecks
 
 
 class Conditions:
@@ -33,7 +33,7 @@ class Conditions:
 
         Raises Forbidden if one has no value and the webhook must not be passed by.
         """
-        questions = Questions(authorizers, asked)
+        questions = AuthorizerChecks(authorizers, asked)
         values = {
             "object": request["object"],
             "oldObject": request["oldObject"],
@@ -42,7 +42,7 @@ class Conditions:
             **questions.variables,
         }
         try:
-            return await decided(partial(self._are_met, values))
+            return await run_decision(partial(self._are_met, values))
         except Fault as error:
             raise errors.forbidden(asked.resource, asked.shown_name, str(error)) from None
 

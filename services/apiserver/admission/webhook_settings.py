@@ -11,7 +11,7 @@ from ..auth.authz import Authorizers
 from ..served_resources import ServedResources
 from ..webhooks.client import Webhooks
 from .summary import Objects
-from .webhook_figures import WebhookFigures
+from .webhook_metrics import WebhookMetrics
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,4 +25,4 @@ class WebhookSettings:
     ids: Ids
     authorizers: Callable[[], Authorizers]
     """Whom match conditions ask; they are there once the server serves."""
-    figures: WebhookFigures = field(default_factory=WebhookFigures)
+    figures: WebhookMetrics = field(default_factory=WebhookMetrics)

@@ -15,7 +15,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.patch import apply_json_patch
 from pybernetes.machinery.resource import Json, Resource
 
-from .. import remarks
+from .. import request_notes
 from ..core.admission.matching import Place
 from ..wire.decode import FieldValidation, normalised
 from .chain import Attributes
@@ -104,7 +104,7 @@ class MutatingWebhooks(_Webhooks):
                 "mutated": has_changed,
             }
             key = f"{_ANNOTATION}round_{int(rounds.is_second)}_index_{hook.index}"
-            remarks.annotate(key, orjson.dumps(note).decode())
+            request_notes.annotate(key, orjson.dumps(note).decode())
         part.end(attributes.new)
 
     async def _patched(self, invocation: "Invocation", asked: Attributes, said: "Verdict") -> bool:

@@ -14,8 +14,8 @@ from ..core import trees
 from ..core.aggregation import registration
 from ..core.watching.selection import Selection
 from ..core.writing import meta
+from ..housekeeping import reconcile_on_wake
 from ..served_resources import ServedResources
-from ..settling import keep_settled
 from ..storage import paths
 from ..storage.cache import Caches
 from ..writing.registry import Options, Registry
@@ -56,7 +56,7 @@ class LocalServices:
 
     async def run(self) -> None:
         """Keep them until cancelled."""
-        await keep_settled("apiservices", self._woken, self.settle)
+        await reconcile_on_wake("apiservices", self._woken, self.settle)
 
     async def settle(self) -> None:
         """Make, mark and remove what has to be. Raises ApiError, as a Conflict."""

@@ -14,12 +14,12 @@ from pybernetes.schema import wire
 
 from ..auth.authn import User
 from ..auth.authz import Authorizers, denied
-from ..core.audit.event import REQUEST, RESPONSE, Asked, Event
+from ..core.audit.event import REQUEST, RESPONSE, Event, RequestInfo
 from ..core.audit.policy import COMPLETE, RECEIVED, STARTED, Policy
 from ..core.auth.grants import Access
 from ..http.messages import Answer, Request, Response, Upgrade
 from ..http.negotiate import body_type
-from ..remarks import Remarks
+from ..request_notes import RequestNotes
 from ..wire import protobuf, yaml_bodies
 from .current import CURRENT
 
@@ -50,7 +50,7 @@ class Auditor:
         if event is not None and request.method in _WRITING:
             request.read = _overheard(request, event)
 
-    def follow(self, asked: Asked, user: User, access: Access, version: str) -> Event | None:
+    def follow(self, asked: RequestInfo, user: User, access: Access, version: str) -> Event | None:
         """Return the event of what a user asks, None if the policy wants none."""
         event = self._event(asked, user, access, version)
         if event is not None:
@@ -95,14 +95,14 @@ class Auditor:
         """Write down that nobody was known by what a request shows."""
         self.unauthenticated(_asked(request), access, version, _tried(request))
 
-    def unauthenticated(self, asked: Asked, access: Access, version: str, why: str) -> None:
+    def unauthenticated(self, asked: RequestInfo, access: Access, version: str, why: str) -> None:
         """Record a request that failed authentication."""
         event = self._event(asked, None, access, version)
         if event is not None:
             event.answered(401, why=why)
             self._write(event, STARTED)
 
-    def answered(self, answer: Answer, remarks: Remarks | None) -> None:
+    def answered(self, answer: Answer, remarks: RequestNotes | None) -> None:
         """Note the answer to the request that is being served, and what was said beside it."""
         event = CURRENT.get()
         if event is None:
@@ -131,7 +131,9 @@ class Auditor:
         if event is not None:
             self._write(event, STARTED)
 
-    def _event(self, asked: Asked, user: User | None, access: Access, version: str) -> Event | None:
+    def _event(
+        self, asked: RequestInfo, user: User | None, access: Access, version: str
+    ) -> Event | None:
         detail = self._policy.detail(user or NOBODY, access)
         if not detail.level:
             return None
@@ -144,9 +146,9 @@ class Auditor:
                 backend.write([written])
 
 
-def _asked(request: Request) -> Asked:
+def _asked(request: Request) -> RequestInfo:
     agent = request.header("user-agent")
-    return Asked(request.target, request.audit_id, agent, _sources(request))
+    return RequestInfo(request.target, request.audit_id, agent, _sources(request))
 
 
 def _overheard(request: Request, event: Event) -> Callable[[], Awaitable[bytes]]:

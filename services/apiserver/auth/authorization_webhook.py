@@ -15,8 +15,8 @@ from pybernetes.machinery.resource import Json
 from ..core import trees
 from ..core.auth.authorization_settings import Webhook
 from ..core.auth.grants import Access, Verdict
-from ..core.resource import Asker
-from .authz import Held
+from ..core.resource import Requester
+from .authz import Permissions
 from .webhook_reviews import ask
 
 REMEMBERED_MAX: Final = 8_192
@@ -46,7 +46,7 @@ class AuthorizationWebhook:
         self._clock = clock
         self._known: OrderedDict[tuple[str, Access], tuple[Verdict, float]] = OrderedDict()
 
-    async def judge(self, user: Asker, access: Access) -> Verdict:
+    async def judge(self, user: Requester, access: Access) -> Verdict:
         """Return what the webhook says; it is not asked about what does not concern it."""
         spec = spec_of(user, access)
         try:
@@ -77,9 +77,9 @@ class AuthorizationWebhook:
                 self._known.popitem(last=False)
         return verdict
 
-    def held(self, user: Asker, namespace: str) -> Held:
+    def held(self, user: Requester, namespace: str) -> Permissions:
         """Return that it cannot be listed."""
-        return Held(gap="webhook authorizer does not support user rule resolution")
+        return Permissions(gap="webhook authorizer does not support user rule resolution")
 
     def _failed(self) -> Verdict:
         return Verdict(False, denied=self._settings.denies_on_failure)
@@ -108,7 +108,7 @@ class AuthorizationWebhook:
         return await ask(self._remote, self._url, review)
 
 
-def spec_of(user: Asker, access: Access) -> Json:
+def spec_of(user: Requester, access: Access) -> Json:
     """Return a question as the spec of a SubjectAccessReview."""
     extra = {key: list(values) for key, values in user.extra}
     asker = {"user": user.name, "groups": list(user.groups), "uid": user.uid, "extra": extra}
@@ -148,5 +148,5 @@ def _as(version: str, spec: Json) -> Json:
     return {("group" if key == "groups" else key): value for key, value in spec.items()}
 
 
-def _shown(user: Asker) -> str:
+def _shown(user: Requester) -> str:
     return repr((user.name, tuple(user.groups), user.uid, tuple(user.extra)))

@@ -9,7 +9,7 @@ from pybernetes.machinery.errors import ApiError, Forbidden
 from pybernetes.machinery.resource import Resource
 
 from ..core.auth.grants import Access, Grant, Verdict
-from ..core.resource import Asker
+from ..core.resource import Requester
 from ..storage.cache import Caches
 from .authn import MASTERS
 
@@ -20,7 +20,7 @@ _MASTER = Verdict(True)
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
+class Permissions:
     """What somebody may do."""
 
     grants: Sequence[Grant] = ()
@@ -31,11 +31,11 @@ class Held:
 class Authorizer(Protocol):
     """One way to say who may do what, such as roles or nodes."""
 
-    async def judge(self, user: Asker, access: Access) -> Verdict:
+    async def judge(self, user: Requester, access: Access) -> Verdict:
         """Return whether a user may do something, or that others should say."""
         ...
 
-    def held(self, user: Asker, namespace: str) -> Held:
+    def held(self, user: Requester, namespace: str) -> Permissions:
         """Return what a user may do in a namespace, as far as it can be listed."""
         ...
 
@@ -46,7 +46,7 @@ class Authorizers:
     def __init__(self, chain: Sequence[Authorizer]) -> None:
         self._chain = chain
 
-    async def judge(self, user: Asker, access: Access) -> Verdict:
+    async def judge(self, user: Requester, access: Access) -> Verdict:
         """Return the first opinion; without any, the access is not allowed."""
         if MASTERS in user.groups:
             return _MASTER
@@ -59,7 +59,7 @@ class Authorizers:
                 reasons.append(verdict.reason)
         return Verdict(False, "\n".join(reasons))
 
-    async def check(self, user: Asker, access: Access) -> None:
+    async def check(self, user: Requester, access: Access) -> None:
         """Raise Forbidden unless a user may do something."""
         if MASTERS in user.groups:
             return
@@ -67,11 +67,11 @@ class Authorizers:
         if not verdict.allowed:
             raise denied(user, access, verdict.reason)
 
-    def held(self, user: Asker, namespace: str) -> Held:
+    def held(self, user: Requester, namespace: str) -> Permissions:
         """Return what a user may do in a namespace, each once."""
         found = [authorizer.held(user, namespace) for authorizer in self._chain]
         gaps = [each.gap for each in found if each.gap]
-        return Held(
+        return Permissions(
             tuple(dict.fromkeys(grant for each in found for grant in each.grants)),
             f"[{', '.join(gaps)}]" if len(gaps) > 1 else "".join(gaps),
         )
@@ -86,7 +86,7 @@ async def refreshed(caches: Caches) -> bool:
         return False
 
 
-def denied(user: Asker, access: Access, why: str = "") -> Forbidden:
+def denied(user: Requester, access: Access, why: str = "") -> Forbidden:
     """Return the refusal, in Kubernetes' words."""
     reason = f": {why}" if why else ""
     if access.path:

@@ -60,7 +60,7 @@ def identity_of(
         known.append(BootstrapTokens(Objects(resources, reader), clock, (issuer,)))
     anonymous = None
     if config.knows_others:
-        from .others import others  # most servers know their own users only
+        from .external_authenticators import others  # most servers know their own users only
 
         found, anonymous = others(config, clock, issuer, closing)
         known += found

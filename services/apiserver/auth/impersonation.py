@@ -14,7 +14,7 @@ from pybernetes.machinery.service_accounts import account_of
 from pybernetes.transport.http.request import Headers
 
 from ..core.auth.grants import Access
-from ..core.auth.impersonation import Mode, Need, Wanted, modes
+from ..core.auth.impersonation import ImpersonatedUser, Mode, Need, modes
 from .authn import ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, User, service_account_groups
 from .authz import Authorizers, denied
 
@@ -106,7 +106,7 @@ async def _unmet(user: User, need: Need, authorizers: Authorizers) -> Forbidden 
     return None
 
 
-def _wanted(pairs: Sequence[tuple[str, str]]) -> Wanted:
+def _wanted(pairs: Sequence[tuple[str, str]]) -> ImpersonatedUser:
     name, uid = "", ""
     groups: list[str] = []
     extra: dict[str, list[str]] = {}
@@ -124,10 +124,12 @@ def _wanted(pairs: Sequence[tuple[str, str]]) -> Wanted:
         raise BadRequest(
             f'requested &user.DefaultInfo{{Name:"", {facts}}} without impersonating a user name'
         )
-    return Wanted(name, uid, groups, [(key, tuple(values)) for key, values in extra.items()])
+    return ImpersonatedUser(
+        name, uid, groups, [(key, tuple(values)) for key, values in extra.items()]
+    )
 
 
-def _completed(wanted: Wanted, mode: Mode) -> User:
+def _completed(wanted: ImpersonatedUser, mode: Mode) -> User:
     """Return somebody with the groups that everybody of that kind is in."""
     groups = tuple(mode.groups)
     implied = UNAUTHENTICATED if wanted.name == ANONYMOUS.name else AUTHENTICATED

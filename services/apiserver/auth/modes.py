@@ -12,10 +12,10 @@ from pybernetes.machinery import durations
 from ..core.auth import authorization_settings
 from ..core.auth.authorization_settings import MODES, REVIEWS, WEBHOOK, Mode, Webhook
 from ..core.auth.grants import ALL, Access, PathGrant, ResourceGrant, Verdict
-from ..core.resource import Asker
+from ..core.resource import Requester
 from ..storage.cache import Caches
 from .authorization_options import DEFAULT_MODES, AuthorizationOptions
-from .authz import Authorizer, Authorizers, Held
+from .authz import Authorizer, Authorizers, Permissions
 from .nodes import Nodes
 from .rbac import Rbac
 from .reloaded_authorizers import ReloadedAuthorizers
@@ -28,13 +28,13 @@ class Always:
 
     def __init__(self, *, allows: bool) -> None:
         self._verdict = Verdict(allows, "" if allows else "Everything is forbidden.")
-        self._held = Held(_EVERYTHING if allows else ())
+        self._held = Permissions(_EVERYTHING if allows else ())
 
-    async def judge(self, user: Asker, access: Access) -> Verdict:
+    async def judge(self, user: Requester, access: Access) -> Verdict:
         """Return the same for everybody."""
         return self._verdict
 
-    def held(self, user: Asker, namespace: str) -> Held:
+    def held(self, user: Requester, namespace: str) -> Permissions:
         """Return everything, or nothing."""
         return self._held
 

@@ -7,14 +7,14 @@ from functools import partial
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
-from ..core.auth import grants, node_rights
+from ..core.auth import grants, node_authorizer
 from ..core.auth.default_roles import node_rules
 from ..core.auth.grants import Access, Verdict
 from ..core.auth.node_graph import NodeGraph
-from ..core.resource import Asker
+from ..core.resource import Requester
 from ..storage.cache import Caches
-from ..storage.feed import Feed, News
-from .authz import Held, refreshed
+from ..storage.feed import Feed, ObjectChange
+from .authz import Permissions, refreshed
 
 GROUP, PREFIX = "system:nodes", "system:node:"
 _PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
@@ -30,7 +30,7 @@ NEWS_S = 0.1
 _NONE = Verdict(False)
 
 
-def name_of(user: Asker) -> str | None:
+def name_of(user: Requester) -> str | None:
     """Return which node a user is; "" if it does not say, None for others."""
     if GROUP not in user.groups:
         return None
@@ -45,7 +45,7 @@ class Nodes:
         self._graph = NodeGraph()
         self._rules = tuple(grants.of_rules(node_rules()))
         self._has_news = True
-        takers: Mapping[Resource, Callable[[News], None]] = {
+        takers: Mapping[Resource, Callable[[ObjectChange], None]] = {
             _PODS: self._take_pod,
             _VOLUMES: self._take_volume,
             _ATTACHMENTS: partial(self._take_owned, _ATTACHMENTS.plural),
@@ -53,22 +53,22 @@ class Nodes:
         }
         self._feeds = [(Feed(caches, kind, self._wake), take) for kind, take in takers.items()]
 
-    async def judge(self, user: Asker, access: Access) -> Verdict:
+    async def judge(self, user: Requester, access: Access) -> Verdict:
         """Return whether a node may do something."""
         node = name_of(user)
         if node is None:
             return _NONE
         if not node:
             return Verdict(False, f'unknown node for user "{user.name}"')
-        verdict = node_rights.judge(node, access, self._current(), self._rules)
+        verdict = node_authorizer.judge(node, access, self._current(), self._rules)
         if not verdict.allowed and await refreshed(self._caches):
-            verdict = node_rights.judge(node, access, self._current(), self._rules)
+            verdict = node_authorizer.judge(node, access, self._current(), self._rules)
         return verdict
 
-    def held(self, user: Asker, namespace: str) -> Held:
+    def held(self, user: Requester, namespace: str) -> Permissions:
         """Return nothing: what nodes may do changes with their pods."""
         gap = "node authorizer does not support user rule resolution"
-        return Held(gap="" if name_of(user) is None else gap)
+        return Permissions(gap="" if name_of(user) is None else gap)
 
     def _current(self) -> NodeGraph:
         if self._has_news:
@@ -92,7 +92,7 @@ class Nodes:
         if not any(feed.begins_anew for feed, _ in self._feeds):
             self._current()
 
-    def _take_pod(self, news: News) -> None:
+    def _take_pod(self, news: ObjectChange) -> None:
         entry = news.entry
         if not news.is_gone:
             is_known = bool(self._graph.node_of(entry.namespace, entry.name))
@@ -102,13 +102,13 @@ class Nodes:
                 return
         self._graph.set_pod(entry.namespace, entry.name, _tree(news))
 
-    def _take_volume(self, news: News) -> None:
+    def _take_volume(self, news: ObjectChange) -> None:
         self._graph.set_volume(news.entry.name, _tree(news))
 
-    def _take_owned(self, plural: str, news: News) -> None:
+    def _take_owned(self, plural: str, news: ObjectChange) -> None:
         node = trees.text(_tree(news), "spec.nodeName")
         self._graph.set_owned(plural, news.entry.name, node)
 
 
-def _tree(news: News) -> Json | None:
+def _tree(news: ObjectChange) -> Json | None:
     return None if news.is_gone else news.entry.tree()

@@ -4,10 +4,10 @@ from pybernetes.machinery.resource import Resource
 
 from ..core.auth.grants import Access, Verdict
 from ..core.auth.rbac import Policy
-from ..core.resource import Asker
+from ..core.resource import Requester
 from ..storage.cache import Caches
 from ..storage.feed import Feed
-from .authz import Held, refreshed
+from .authz import Permissions, refreshed
 
 GROUP = "rbac.authorization.k8s.io"
 KINDS = {
@@ -30,7 +30,7 @@ class Rbac:
         self._feeds = {plural: Feed(caches, kind, self._wake) for plural, kind in KINDS.items()}
         self._has_news = True
 
-    async def judge(self, user: Asker, access: Access) -> Verdict:
+    async def judge(self, user: Requester, access: Access) -> Verdict:
         """Return whether a role lets a user do something.
 
         Before it says no, it makes sure of having seen every role and binding.
@@ -50,9 +50,9 @@ class Rbac:
         """Make sure of having seen every role and binding."""
         await refreshed(self._caches)
 
-    def held(self, user: Asker, namespace: str) -> Held:
+    def held(self, user: Requester, namespace: str) -> Permissions:
         """Return what a user may do in a namespace."""
-        return Held(tuple(self.policy.grants(user, namespace)))
+        return Permissions(tuple(self.policy.grants(user, namespace)))
 
     @property
     def policy(self) -> Policy:

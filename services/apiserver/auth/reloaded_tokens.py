@@ -5,7 +5,7 @@ from pathlib import Path
 
 from pybernetes.component.clock import Clock
 
-from ..followed_settings import FollowedSettings
+from ..reloaded_settings import ReloadedSettings
 from .authn import Identified
 from .openid_tokens import OpenIdTokens
 
@@ -22,7 +22,7 @@ class ReloadedTokens:
             self._all.append(read())
             return self._all[-1]
 
-        self._settings = FollowedSettings("authentication", file, read_and_keep, clock)
+        self._settings = ReloadedSettings("authentication", file, read_and_keep, clock)
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         """Return whose token this is. Raises Unauthorized for one that is not good."""

@@ -34,7 +34,7 @@ from .tables.columns import Column
 _ENVELOPE = ("apiVersion", "kind", "metadata")
 
 
-class Asker(Protocol):
+class Requester(Protocol):
     """Who asks."""
 
     @property
@@ -65,7 +65,7 @@ class Context:
     now: datetime
     subresource: str = ""
     """`status`, `ephemeralcontainers`, `finalize` …; empty: the object itself."""
-    user: Asker | None = None
+    user: Requester | None = None
     """None: the server itself."""
 
 

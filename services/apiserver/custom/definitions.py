@@ -17,7 +17,7 @@ from pybernetes.machinery.errors import ApiError, Conflict, NotFound
 from pybernetes.machinery.resource import Json
 
 from ..core import trees
-from ..core.custom import ending, naming
+from ..core.custom import crd_finalizer, naming
 from ..core.custom.definition import DEFINITIONS, FINALIZER, Definition, Names
 from ..core.custom.kind import stored_by
 from ..core.watching.entry import Entry
@@ -154,15 +154,17 @@ class Definitions:
         """Delete the objects of a definition; once they are gone, let it go."""
         stored = stored_by(definition)
         if self._resources.is_built_in(definition.group, definition.names.plural):
-            return await self._release(definition, ending.OVERLAPS)
+            return await self._release(definition, crd_finalizer.OVERLAPS)
         if not definition.is_true("Established"):
-            return await self._release(definition, ending.NEVER)
+            return await self._release(definition, crd_finalizer.NEVER)
         await self._caches.fresh()
         objects = self._caches.of(stored.resource)
         unreadable = self._caches.unreadable.of(stored.resource)
         if not len(objects) and not unreadable:
-            return await self._release(definition, ending.DONE)
-        await self._say(definition, ending.blocked(unreadable) if unreadable else ending.BEGUN)
+            return await self._release(definition, crd_finalizer.DONE)
+        await self._say(
+            definition, crd_finalizer.blocked(unreadable) if unreadable else crd_finalizer.BEGUN
+        )
         self._caches.listen(
             stored.resource, _Emptying(objects, partial(self._queue.add, definition.name))
         )
@@ -171,15 +173,15 @@ class Definitions:
                 await self._registry.delete_if_there(stored, entry.namespace, entry.name, {})
         self._caches.unreadable.check(stored.resource, "")  # retried until they are repaired
 
-    async def _say(self, definition: Definition, said: ending.Said) -> None:
+    async def _say(self, definition: Definition, said: crd_finalizer.ConditionText) -> None:
         tree = definition.tree()
-        status = ending.say(tree["status"], said, self._clock.now())
+        status = crd_finalizer.say(tree["status"], said, self._clock.now())
         if status != tree["status"]:
             await self._write({**tree, "status": status})
 
-    async def _release(self, definition: Definition, said: ending.Said) -> None:
-        tree = ending.released(definition.tree())
-        tree["status"] = ending.say(tree["status"], said, self._clock.now())
+    async def _release(self, definition: Definition, said: crd_finalizer.ConditionText) -> None:
+        tree = crd_finalizer.released(definition.tree())
+        tree["status"] = crd_finalizer.say(tree["status"], said, self._clock.now())
         await self._update(tree)
 
     async def _write(self, tree: Json) -> None:

@@ -81,7 +81,7 @@ class _Route:
 
 
 @dataclass(frozen=True, slots=True)
-class _Wishes:
+class _ResponseOptions:
     """What headers say about the answer."""
 
     impersonates: bool
@@ -89,9 +89,11 @@ class _Wishes:
     """Their user reads it with no program between."""
 
 
-def _wishes(headers: Headers) -> _Wishes:
+def _wishes(headers: Headers) -> _ResponseOptions:
     agent = headers.get("user-agent", "")
-    return _Wishes(impersonation.is_wanted(headers.fields), agent.startswith(_PEOPLES_TOOLS))
+    return _ResponseOptions(
+        impersonation.is_wanted(headers.fields), agent.startswith(_PEOPLES_TOOLS)
+    )
 
 
 def _wanted_form(headers: Headers) -> Form:

@@ -10,7 +10,7 @@ from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.query import Query
 from pybernetes.transport.peer import Peer
 
-from ..reading.watching import Told, Watch
+from ..reading.watching import Watch, WatchItem
 from .body import ListBody
 
 JSON_TYPE = "application/json"
@@ -65,10 +65,10 @@ class Stream:
     status: int = 200
 
 
-class Teller(Protocol):
+class WatchEncoder(Protocol):
     """Turns what a watch tells into bytes."""
 
-    def event(self, told: Told) -> bytes:
+    def event(self, told: WatchItem) -> bytes:
         """Return one event as it goes over the wire."""
         ...
 
@@ -78,7 +78,7 @@ class Events:
     """An answer that is a watch: each event is sent as it happens."""
 
     watch: Watch
-    teller: Teller
+    teller: WatchEncoder
     content_type: str = JSON_TYPE
     headers: Sequence[tuple[str, str]] = ()
 

@@ -22,7 +22,7 @@ from ..core.watching.watch_cache import Delivery
 from ..core.writing import versions
 from ..reading import watching
 from ..reading.reader import Listed
-from ..reading.watching import Bookmark, Told
+from ..reading.watching import Bookmark, WatchItem
 from ..wire import decode, protobuf
 from ..wire.encoding import json_of, protobuf_of
 from .body import ListBody
@@ -132,7 +132,7 @@ class Renderer:
         is_protobuf = self._form.media_type == PROTOBUF_TYPE
         return protobuf.WATCH_TYPE if is_protobuf else JSON_TYPE
 
-    def event(self, told: Told) -> bytes:
+    def event(self, told: WatchItem) -> bytes:
         """Return one event of a watch: a line, or a frame of protobuf."""
         if self._streams_stored_json and isinstance(told, Delivery):
             return told.frame
@@ -160,7 +160,7 @@ class Renderer:
         """Return a watch that ends as it begins, with the reason."""
         return Response(200, self._event("ERROR", error.to_status()), self.stream_type)
 
-    def _shown(self, told: Told) -> Json:
+    def _shown(self, told: WatchItem) -> Json:
         if isinstance(told, Bookmark):
             shown = told.tree(self._served.resource)
         else:

@@ -19,7 +19,7 @@ from pybernetes.transport.http.reply import Disconnected, Reply
 from pybernetes.transport.http.request import HttpError
 from pybernetes.transport.peer import Check
 
-from .. import remarks
+from .. import request_notes
 from ..core.watching import deflate
 from .broadcast import Broadcast, FanOut
 from .encodings import accepts_gzip
@@ -105,7 +105,7 @@ class HttpServer:
         """Answer one request, and count it."""
         recording = self._recorder.begin(request)
         notes = [(AUDIT_ID, self._audit_id(request))]
-        said = remarks.begin() if request.method != "GET" else None
+        said = request_notes.begin() if request.method != "GET" else None
         try:
             answer = await self._answer(request, notes)
             if said is not None and said.warnings:

@@ -10,10 +10,10 @@ from pybernetes.streaming import sockets
 from pybernetes.transport.http.opening import Opening, Socket
 
 from ..reading.watching import Watch
-from .messages import JSON_TYPE, Request, Response, Teller, Upgrade
+from .messages import JSON_TYPE, Request, Response, Upgrade, WatchEncoder
 
 
-def answer(request: Request, watch: Watch, teller: Teller, content_type: str) -> Upgrade:
+def answer(request: Request, watch: Watch, teller: WatchEncoder, content_type: str) -> Upgrade:
     """Return the conversation that is a watch; it ends with it, or when the client leaves."""
     protocols = sockets.protocols(request)  # any name will do: events look the same
 
@@ -41,7 +41,7 @@ def refusal(request: Request, event: Response) -> Upgrade:
     return Upgrade(run)
 
 
-async def _tell(socket: Socket, watch: Watch, teller: Teller, *, is_text: bool) -> None:
+async def _tell(socket: Socket, watch: Watch, teller: WatchEncoder, *, is_text: bool) -> None:
     async with aclosing(watch.batches()) as batches:
         async for batch in batches:
             for told in batch:

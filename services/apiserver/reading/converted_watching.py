@@ -13,7 +13,7 @@ from ..core.writing import versions
 from ..custom.conversions import at_hand
 from ..storage.cache import Caches
 from .converted_fields import split
-from .watching import Tally, Told, Watch, WatchOptions
+from .watching import Tally, Watch, WatchItem, WatchOptions
 
 log = get_logger("watching")
 
@@ -22,7 +22,7 @@ class ConvertedWatch(Watch):
     """A watch that tells only what is converted, in order."""
 
     _served: ResourceType
-    _pending: list[Told]
+    _pending: list[WatchItem]
     _is_asking = False
     _is_broken = False
 
@@ -64,12 +64,12 @@ class ConvertedWatch(Watch):
         if self._fields is not None:
             self._initial = [entry for entry in self._initial if self._fields.match(entry)]
 
-    def take(self) -> Sequence[Told]:
+    def take(self) -> Sequence[WatchItem]:
         """Return what happened since the last time, as far as it is converted."""
         self._pending += super().take()
         return self._converted()
 
-    def bookmark(self) -> Sequence[Told]:
+    def bookmark(self) -> Sequence[WatchItem]:
         """Return what is left to say before a pause; how far that is comes behind all of it."""
         self._pending += [*super().take(), *self._progress()]
         return self._converted()
@@ -79,11 +79,11 @@ class ConvertedWatch(Watch):
         """Whether it fell behind too far, or cannot go on: its client will read everything anew."""
         return self._is_broken or super().is_cut
 
-    def _converted(self) -> Sequence[Told]:
-        ready: list[Told] = []
+    def _converted(self) -> Sequence[WatchItem]:
+        ready: list[WatchItem] = []
         count = 0
         for told in self._pending:
-            seen: Told | None = told
+            seen: WatchItem | None = told
             if isinstance(told, Delivery):
                 try:
                     versions.json_of(told.entry, self._served)

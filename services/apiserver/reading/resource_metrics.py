@@ -116,5 +116,5 @@ def _by_name(names: Sequence[str], reply: pb.UsageReply) -> Iterable[tuple[str, 
     return reply.nodes.items() or ((names[0], reply.node),)
 
 
-def _taken(usage: pb.Usage) -> metrics.Taken:
-    return metrics.Taken(usage.cpu_nanocores, usage.memory_bytes)
+def _taken(usage: pb.Usage) -> metrics.ResourceUsage:
+    return metrics.ResourceUsage(usage.cpu_nanocores, usage.memory_bytes)

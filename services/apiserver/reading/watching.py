@@ -58,8 +58,8 @@ class Bookmark:
         return {"kind": resource.kind, "apiVersion": resource.api_version, "metadata": metadata}
 
 
-Told = Delivery | Bookmark
-Batch = list[Told]
+WatchItem = Delivery | Bookmark
+Batch = list[WatchItem]
 
 
 class Tally:
@@ -123,7 +123,7 @@ class Watch:
         self._watcher.wake = wake
         wake()
 
-    def take(self) -> Sequence[Told]:
+    def take(self) -> Sequence[WatchItem]:
         """Return what happened since the last time."""
         told = self._watcher.take()
         self._tally.count += len(told)
@@ -138,11 +138,11 @@ class Watch:
         """Whether it fell behind too far, and must end."""
         return self._watcher.is_cut
 
-    def bookmark(self) -> Sequence[Told]:
+    def bookmark(self) -> Sequence[WatchItem]:
         """Return what is left to say before a pause: what happened, and how far that is."""
         return [*self.take(), *self._progress()]
 
-    def _progress(self) -> Sequence[Told]:
+    def _progress(self) -> Sequence[WatchItem]:
         if not self.options.bookmarks or self.is_cut:
             return ()
         self._known = self._caches.revision
@@ -153,7 +153,7 @@ class Watch:
         self._watcher.wake = _nobody
         self._cache.unwatch(self._watcher)
 
-    async def batches(self) -> AsyncGenerator[Sequence[Told], None]:
+    async def batches(self) -> AsyncGenerator[Sequence[WatchItem], None]:
         """Yield everything batch by batch, to one who waits after each; close at the end."""
         loop = asyncio.get_running_loop()
         woken = asyncio.Event()
@@ -250,19 +250,19 @@ class Watches:
         return revision, False
 
 
-def raw_of(told: Told, served: ResourceType) -> bytes:
+def raw_of(told: WatchItem, served: ResourceType) -> bytes:
     """Return the JSON of what is told, as a resource serves it."""
     if isinstance(told, Bookmark):
         return orjson.dumps(told.tree(served.resource))
     return versions.json_of(told.entry, served)
 
 
-def type_of(told: Told) -> str:
+def type_of(told: WatchItem) -> str:
     """Return ADDED, MODIFIED, DELETED or BOOKMARK."""
     return "BOOKMARK" if isinstance(told, Bookmark) else told.type
 
 
-def frame_of(told: Told, served: ResourceType) -> bytes:
+def frame_of(told: WatchItem, served: ResourceType) -> bytes:
     """Return the line of a JSON watch stream; that of an event is shared by all its watchers."""
     if not isinstance(told, Delivery):
         return _frame(told, raw_of(told, served))
@@ -270,5 +270,5 @@ def frame_of(told: Told, served: ResourceType) -> bytes:
     return told.frame if raw is told.entry.raw else _frame(told, raw)
 
 
-def _frame(told: Told, raw: bytes) -> bytes:
+def _frame(told: WatchItem, raw: bytes) -> bytes:
     return b'{"type":"%b","object":%b}\n' % (type_of(told).encode(), raw)

@@ -17,12 +17,12 @@ from pybernetes.transport.http.request import Headers
 from pybernetes.transport.metadata import to_headers
 from pybernetes.transport.peer import Peer
 
-from .. import remarks
+from .. import request_notes
 from ..auth import impersonation
 from ..auth.authn import User
 from ..auth.authz import Authorizers
 from ..auth.callers import Callers
-from ..core.audit.event import Asked, Event
+from ..core.audit.event import Event, RequestInfo
 from ..core.auth.accesses import selecting
 from ..core.auth.grants import Access
 from ..flow_control.admission import FlowControl
@@ -43,7 +43,7 @@ class Call:
         self.user: User
         self.event: Event | None = None
         """Its audit event, if the policy wants one."""
-        self.remarks = remarks.begin()
+        self.remarks = request_notes.begin()
         self.headers: list[tuple[str, str]] = []
         self.release_seats: Callable[[], None] | None = None
         self._context = context
@@ -194,10 +194,12 @@ class Gate:
         await control.begin(flow, user, access, width)
         return partial(control.end, flow, width)
 
-    def _asked(self, peer: Peer, headers: Headers, uri: str) -> Asked:
+    def _asked(self, peer: Peer, headers: Headers, uri: str) -> RequestInfo:
         address = peer.address.rpartition(":")[0].strip("[]")
         audit_id = headers.get("audit-id") or self._ids.uid()
-        return Asked(uri, audit_id, headers.get("user-agent", ""), (address,) if address else ())
+        return RequestInfo(
+            uri, audit_id, headers.get("user-agent", ""), (address,) if address else ()
+        )
 
 
 def _credentials(context: Context) -> tuple[Peer, Headers]:

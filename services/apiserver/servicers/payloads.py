@@ -12,7 +12,7 @@ from pybernetes.schema.scheme import ResourceType
 
 from ..core.watching.entry import Entry
 from ..operations import Target
-from ..reading.watching import Bookmark, Told, raw_of
+from ..reading.watching import Bookmark, WatchItem, raw_of
 from ..wire import protobuf
 from ..wire.decode import JSON_TYPE
 from ..wire.encoding import json_of, protobuf_of
@@ -31,7 +31,7 @@ class Payload(Protocol):
         """Return an object as caches hold it, in the version of a resource."""
         ...
 
-    def of_told(self, told: Told, served: ResourceType) -> bytes:
+    def of_told(self, told: WatchItem, served: ResourceType) -> bytes:
         """Return the object of an event."""
         ...
 
@@ -45,7 +45,7 @@ class _Json:
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
         return json_of(served).of(entry)
 
-    def of_told(self, told: Told, served: ResourceType) -> bytes:
+    def of_told(self, told: WatchItem, served: ResourceType) -> bytes:
         return raw_of(told, served)
 
 
@@ -61,7 +61,7 @@ class _Metadata(_Json):
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
         return msgspec.json.encode(self._decoder.decode(super().of_entry(entry, served)))
 
-    def of_told(self, told: Told, served: ResourceType) -> bytes:
+    def of_told(self, told: WatchItem, served: ResourceType) -> bytes:
         return msgspec.json.encode(self._decoder.decode(super().of_told(told, served)))
 
 
@@ -76,7 +76,7 @@ class _Protobuf:
     def of_entry(self, entry: Entry, served: ResourceType) -> bytes:
         return protobuf_of(served).body(entry)
 
-    def of_told(self, told: Told, served: ResourceType) -> bytes:
+    def of_told(self, told: WatchItem, served: ResourceType) -> bytes:
         if isinstance(told, Bookmark):
             return self.of_json(raw_of(told, served))
         return self.of_entry(told.entry, served)

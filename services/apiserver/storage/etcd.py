@@ -27,7 +27,7 @@ from . import etcd_txn
 from .etcd_timings import Timings, operation_of
 
 if TYPE_CHECKING:
-    from .encryption.vault import Vault
+    from .encryption.transformer import Transformer
 
 CALL_S = 10.0
 """A call's deadline over all its attempts: longer than an election of the store."""
@@ -163,7 +163,7 @@ class Etcd:
         *,
         rng: random.Random | None = None,
         timings: Timings | None = None,
-        vault: "Vault | None" = None,
+        vault: "Transformer | None" = None,
     ) -> None:
         """With a vault, the store sees what that makes of values."""
         self.timings = timings or Timings()

@@ -15,7 +15,7 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from .etcd import CompactedError, Etcd, key_text, prefix_end, translated
 
 if TYPE_CHECKING:
-    from .encryption.vault import Vault
+    from .encryption.transformer import Transformer
 
 MARKER = "progress"
 """The key below the prefix that is written where progress cannot be asked for."""
@@ -122,7 +122,7 @@ class EtcdWatch:
             self._call.cancel()
 
 
-async def _opened(batch: Batch, vault: "Vault") -> Batch:
+async def _opened(batch: Batch, vault: "Transformer") -> Batch:
     """Return a batch with values as they were before they were encrypted."""
     changes = []
     for each in batch.changes:

@@ -17,7 +17,7 @@ from .cache import Caches
 
 
 @dataclass(frozen=True, slots=True)
-class News:
+class ObjectChange:
     """A change of one object."""
 
     entry: Entry
@@ -45,13 +45,13 @@ class Feed:
             self._cache.unwatch(self._watcher)
             self._watcher = None
 
-    def take(self) -> Iterator[News]:
+    def take(self) -> Iterator[ObjectChange]:
         """Yield what is new."""
         if not self.begins_anew:
             assert self._watcher is not None
             for told in self._watcher.take():
-                yield News(told.entry, told.type == "DELETED")
+                yield ObjectChange(told.entry, told.type == "DELETED")
             return
         self.begin_anew()
         self._watcher = self._cache.watch(Selection(), self._cache.revision, self._wake)
-        yield from map(News, self._cache.select(self._prefix, Selection()))
+        yield from map(ObjectChange, self._cache.select(self._prefix, Selection()))

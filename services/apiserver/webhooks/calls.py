@@ -23,12 +23,12 @@ from pybernetes.transport.http.reply import Disconnected
 from ..core import trees
 from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import WatchCache
-from ..core.webhooks.places import HTTPS, Place, place_of
+from ..core.webhooks.client_config import HTTPS, Place, place_of
 from ..nodes.agents import Nodes
 from ..nodes.backends import Upstream, behind, port_named
 from ..storage import paths
-from . import answers
-from .connections import Answer, Call, Connections, Line
+from . import responses
+from .connections import Call, ConnectionKey, Connections, WebhookResponse
 from .failures import reason
 from .identity import Identity
 
@@ -71,11 +71,11 @@ class Calls:
         ]
         call = Call("POST", place.target(math.ceil(timeout_s)), fields, sent)
         answer = await self._ask(place, client_config, call, timeout_s, identity or Identity())
-        return answers.read(answer.status, answer.content_type, answer.body)
+        return responses.read(answer.status, answer.content_type, answer.body)
 
     async def get(
         self, client_config: Json, target: str, accept: str, timeout_s: float, identity: Identity
-    ) -> Answer:
+    ) -> WebhookResponse:
         """Return what is at a path, whatever the status. Raises Unavailable."""
         call = Call("GET", target, [("Accept", accept)])
         return await self._ask(_place(client_config), client_config, call, timeout_s, identity)
@@ -86,7 +86,7 @@ class Calls:
 
     async def _ask(
         self, place: Place, client_config: Json, call: Call, timeout_s: float, identity: Identity
-    ) -> Answer:
+    ) -> WebhookResponse:
         """Return the answer. Raises Unavailable, which says why there is none."""
         fields = [("Host", place.authority), ("User-Agent", AGENT), *call.fields, *identity.headers]
         address = place.authority
@@ -100,7 +100,7 @@ class Calls:
             text = f'{call.method.title()} "{url}": {reason(error, address)}'
             raise Unavailable(text) from None
 
-    def _line(self, place: Place, bundle: str, identity: Identity) -> Line:
+    def _line(self, place: Place, bundle: str, identity: Identity) -> ConnectionKey:
         """Return whom to ask. Raises ApiError, OSError."""
         upstream, is_external = Upstream(place.scheme, place.host, place.port), True
         if place.service:
@@ -110,7 +110,7 @@ class Calls:
             else:
                 upstream, is_external = self._behind(service, place), False
         context = _context(identity, bundle) if place.scheme == HTTPS else None
-        return Line(upstream, is_external, place.host, context)
+        return ConnectionKey(upstream, is_external, place.host, context)
 
     def _service(self, place: Place) -> Json:
         key = paths.key(SERVICES, place.namespace, place.service)

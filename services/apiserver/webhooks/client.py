@@ -12,7 +12,7 @@ from ..nodes.agents import Nodes
 
 if TYPE_CHECKING:
     from .calls import Calls
-    from .connections import Answer
+    from .connections import WebhookResponse
     from .identity import Identity
 
 
@@ -49,7 +49,7 @@ class Webhooks:
 
     async def get(
         self, client_config: Json, target: str, accept: str, timeout_s: float, identity: "Identity"
-    ) -> "Answer":
+    ) -> "WebhookResponse":
         """Return what is at a path of another server, whatever its status. Raises Unavailable."""
         return await self._loaded().get(client_config, target, accept, timeout_s, identity)
 

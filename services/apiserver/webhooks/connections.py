@@ -26,7 +26,7 @@ IDLE_S = 90.0
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class ConnectionKey:
     """Whom a connection leads to."""
 
     upstream: Upstream
@@ -38,7 +38,7 @@ class Line:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class WebhookResponse:
     """What came back."""
 
     status: int
@@ -59,7 +59,7 @@ class Call:
 class Open:
     """One connection."""
 
-    def __init__(self, line: Line, pipe: Connection, stack: AsyncExitStack) -> None:
+    def __init__(self, line: ConnectionKey, pipe: Connection, stack: AsyncExitStack) -> None:
         self.line = line
         self.is_used = False
         self.idle_since_s = 0.0
@@ -69,7 +69,7 @@ class Open:
         self._pipe = pipe
         self._stack = stack
 
-    async def ask(self, call: Call) -> Answer:
+    async def ask(self, call: Call) -> WebhookResponse:
         """Send a request and return the answer. Raises Unavailable, Disconnected."""
         self.is_sound = self.is_answered = False
         exchange = Exchange(self._pipe, call.method)
@@ -86,7 +86,7 @@ class Open:
             self.is_answered = exchange.is_answered
         self.is_sound = exchange.is_kept
         kinds = [value for name, value in head.fields if name.lower() == "content-type"]
-        return Answer(head.status, "".join(kinds[:1]), b"".join(pieces))
+        return WebhookResponse(head.status, "".join(kinds[:1]), b"".join(pieces))
 
     async def close(self) -> None:
         """End it."""
@@ -101,7 +101,7 @@ class Connections:
         self._clock = clock
         self._idle: OrderedDict[int, Open] = OrderedDict()
 
-    async def ask(self, line: Line, call: Call) -> Answer:
+    async def ask(self, line: ConnectionKey, call: Call) -> WebhookResponse:
         """Ask on any connection. Raises OSError, Disconnected, ApiError."""
         while True:
             found = self._take(line) or await self._opened(line)
@@ -118,14 +118,14 @@ class Connections:
         while self._idle:
             await self._idle.popitem()[1].close()
 
-    def _take(self, line: Line) -> Open | None:
+    def _take(self, line: ConnectionKey) -> Open | None:
         """Return the connection that was used last."""
         for key in reversed(self._idle):
             if self._idle[key].line == line:
                 return self._idle.pop(key)
         return None
 
-    async def _opened(self, line: Line) -> Open:
+    async def _opened(self, line: ConnectionKey) -> Open:
         upstream = line.upstream
         async with AsyncExitStack() as stack:
             if line.is_external:

@@ -61,7 +61,7 @@ def field_validation(text: str) -> FieldValidation:
 
 
 @dataclass(frozen=True, slots=True)
-class Sent:
+class RequestBody:
     """What a body holds, as yet unjudged."""
 
     tree: Json
@@ -87,7 +87,7 @@ def decode(body: bytes, media_type: str, type_: Type, validation: FieldValidatio
     return complete(read(body, media_type, type_, validation), type_, validation)
 
 
-def complete(sent: Sent, type_: Type, validation: FieldValidation) -> Decoded:
+def complete(sent: RequestBody, type_: Type, validation: FieldValidation) -> Decoded:
     """Return what was sent, ready for its strategy. Raises BadRequest."""
     return normalised(tree_of(sent.tree, type_), type_, validation, sent.repeated)
 
@@ -243,7 +243,7 @@ def _strict_errors(problems: Iterable[Problem], said: Sequence[str]) -> list[str
     return list(dict.fromkeys((*found, *unknown)))
 
 
-def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation) -> Sent:
+def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation) -> RequestBody:
     """Return the object in a body. Raises BadRequest, UnsupportedMediaType."""
     try:
         match media_type:
@@ -258,7 +258,7 @@ def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation)
                 text = json_bodies.check(value, len(body))
             case _:
                 raise unsupported(READABLE)
-        return Sent(_object(value), text, repeated)
+        return RequestBody(_object(value), text, repeated)
     except (JsonError, YamlError, WireError) as error:
         raise BadRequest(
             f"the object provided is unrecognized (must be of type {type_.short_name}): "

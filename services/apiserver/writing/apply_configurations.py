@@ -13,7 +13,7 @@ from pybernetes.schema.types import Type
 
 from ..core import trees
 from ..core.writing import meta
-from ..core.writing.patch_faults import converted
+from ..core.writing.patch_errors import converted
 from ..wire import json_bodies, protobuf, yaml_bodies
 from ..wire.decode import Decoded, FieldValidation, read
 from ..wire.json_bodies import JsonError

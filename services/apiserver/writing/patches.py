@@ -17,8 +17,8 @@ from pybernetes.schema.merge import MalformedPatchError, strategic_merge
 from pybernetes.schema.merge_lists import ListsOfListsError
 from pybernetes.schema.types import Type
 
-from ..core.writing.patch_faults import converted
-from ..core.writing.patch_faults import refusal as refused
+from ..core.writing.patch_errors import converted
+from ..core.writing.patch_errors import refusal as refused
 from ..wire import json_bodies
 from ..wire.decode import Decoded, FieldValidation, normalised, tree_of
 from ..wire.json_bodies import JsonError

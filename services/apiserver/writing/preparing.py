@@ -20,7 +20,7 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.validate import validate, validate_update
 
 from ..core import strategies, trees
-from ..core.resource import Asker, Context, Strategy
+from ..core.resource import Context, Requester, Strategy
 from ..core.writing import deletion, meta
 from ..core.writing.validated_specs import ValidatedSpecs
 from ..core.writing.validation import check_create, check_update
@@ -35,7 +35,7 @@ class Options:
 
     dry_run: bool = False
     validation: FieldValidation = FieldValidation.WARN
-    user: Asker | None = None
+    user: Requester | None = None
     """Who asks; None: the server itself."""
     manager: str = "kube-apiserver"
     """Who will own what is written."""

@@ -22,10 +22,10 @@ from ..admission.chain import Attributes, Chain, Stages
 from ..core import trees
 from ..core.custom import finalizers
 from ..core.custom.kind import CustomResource
-from ..core.resource import Asker
+from ..core.resource import Requester
 from ..core.warnings import object_warnings
 from ..core.writing import deletion, meta, scale, versions
-from ..unhurried import decided
+from ..decision_runner import run_decision
 from ..wire.decode import FieldValidation, normalised
 from .apply_configurations import check_made, inconvertible
 from .patches import Patch, PatchRequest
@@ -106,7 +106,9 @@ class Registry:
         for attempt in range(GENERATED_TRIES if generates else 1):
             if attempt:
                 trees.ensure(new, "metadata").pop("name")
-            await decided(partial(self._preparer.new, new, served, namespace, options, entries))
+            await run_decision(
+                partial(self._preparer.new, new, served, namespace, options, entries)
+            )
             try:
                 outcome = await self._store_new(new, served, stages, asked, version)
             except AlreadyExists:
@@ -142,7 +144,7 @@ class Registry:
             await stages.validate(asked)
             if version:
                 raise BadRequest(meta.VERSION_OF_NEW)
-            stored = await decided(partial(versions.to_storage, new, served))
+            stored = await run_decision(partial(versions.to_storage, new, served))
             return await self._transactor.write(
                 versions.stored_as(served),
                 trees.namespace_of(new),
@@ -321,7 +323,7 @@ class Registry:
         delete_options: Json,
         *,
         dry_run: bool = False,
-        user: Asker | None = None,
+        user: Requester | None = None,
     ) -> Written:
         """Delete an object, or begin to; answer with a Status once it is gone."""
         resource = served.resource
@@ -357,7 +359,7 @@ class Registry:
         delete_options: Json,
         *,
         dry_run: bool = False,
-        user: Asker | None = None,
+        user: Requester | None = None,
     ) -> None:
         """Delete one of many: others may have been quicker."""
         try:
@@ -389,13 +391,13 @@ class Registry:
         review = Review(self._admission, asked, served)
         advised: list[str] = []
 
-        decided: dict[str, Json] = {}
+        run_decision: dict[str, Json] = {}
         """What has been decided on a version of the object, until a webhook has converted it."""
 
         def translated(old: Json | None) -> Decision:
             version = trees.text(old, "metadata.resourceVersion")
-            if version in decided:
-                return Store(versions.to_storage(decided[version], served))
+            if version in run_decision:
+                return Store(versions.to_storage(run_decision[version], served))
             seen = None if old is None else versions.from_storage(old, served)
             decision = change.decide(seen, review.wanted(seen, change.want))
             if isinstance(decision, Leave) and seen and versions.needs_migration(old, served):
@@ -405,9 +407,9 @@ class Registry:
                     review.see(change.shown(seen), change.shown(tree))
                     if not subresource:
                         advised[:] = _warnings(served, tree, seen)
-                    decided[version] = tree
+                    run_decision[version] = tree
                     stored = versions.to_storage(tree, served)
-                    del decided[version]
+                    del run_decision[version]
                     return Store(stored)
                 case Remove(last):
                     review.see(change.shown(seen), change.shown(last))
@@ -481,7 +483,7 @@ def if_absent(resource: Resource, name: str, new: Store) -> Callable[[Json | Non
 
 async def _written(outcome: Outcome, served: ResourceType) -> bytes:
     """Return what was stored as the caller's version has it."""
-    return await decided(partial(versions.written, outcome.raw, served))
+    return await run_decision(partial(versions.written, outcome.raw, served))
 
 
 def _copy(tree: Json) -> Json:

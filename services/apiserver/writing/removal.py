@@ -16,12 +16,12 @@ from pybernetes.schema.scheme import ResourceType
 from ..auth.authz import Authorizers
 from ..core import strategies
 from ..core.auth.accesses import access_to
-from ..core.resource import Asker
+from ..core.resource import Requester
 from ..core.writing import deletion, versions
+from ..decision_runner import run_decision
 from ..storage import paths
 from ..storage.cache import Caches
 from ..storage.etcd import Committed, Etcd, KeyValue, Transaction
-from ..unhurried import decided
 from .reviewing import Review
 from .transact import Decide, Decision, Leave, Remove, Store
 
@@ -61,7 +61,7 @@ class UnsafeDeletions:
         self._authorizers = authorizers
 
     async def delete(
-        self, served: ResourceType, namespace: str, name: str, user: Asker | None
+        self, served: ResourceType, namespace: str, name: str, user: Requester | None
     ) -> Json:
         """Delete an object and return a Status. Raises Forbidden, Invalid if it is readable."""
         resource = served.resource
@@ -84,7 +84,7 @@ class UnsafeDeletions:
     async def _is_readable(self, served: ResourceType, item: KeyValue) -> bool:
         try:
             entry = self._caches.entry_of(item, versions.stored_as(served))
-            await decided(partial(versions.json_of, entry, served))
+            await run_decision(partial(versions.json_of, entry, served))
         except (StorageReadError, Unexplained):  # the latter: the conversion webhook failed
             return False
         return True

@@ -14,7 +14,7 @@ from pybernetes.schema.scheme import ResourceType
 from ..admission.chain import Attributes, Chain, Stages
 from ..core import strategies
 from ..core.writing import versions
-from ..unhurried import decided
+from ..decision_runner import run_decision
 
 Want = Callable[[Json | None], Json]
 """From what is there to what the caller wants it to be."""
@@ -44,7 +44,7 @@ class Review:
             self._admitted = None
             old = None
             if stored is not None:
-                old = await decided(partial(versions.from_storage, stored, self._served))
+                old = await run_decision(partial(versions.from_storage, stored, self._served))
             stages, asked = self._of(old)
             if stages.mutating:
                 new = want(old)

@@ -11,7 +11,7 @@ from pybernetes.schema.scheme import ResourceType
 from ..admission.chain import Chain
 from ..core import strategies, trees
 from ..core.writing import object_templates
-from ..wire.decode import Sent
+from ..wire.decode import RequestBody
 from .preparing import Options
 from .registry import Written, creation, if_absent
 from .transact import Store, Transactor
@@ -28,7 +28,7 @@ class TemplateCache:
         self._templates = object_templates.ObjectTemplates()
 
     def key(
-        self, served: ResourceType, namespace: str, sent: Sent, options: Options
+        self, served: ResourceType, namespace: str, sent: RequestBody, options: Options
     ) -> object_templates.Key | None:
         """Return by what the object to be is known; None: it gets no template."""
         resource = served.resource
@@ -48,7 +48,7 @@ class TemplateCache:
         key: object_templates.Key,
         served: ResourceType,
         namespace: str,
-        sent: Sent,
+        sent: RequestBody,
         options: Options,
     ) -> Written | None:
         """Store a new object; None: it has to be made step by step. Raises AlreadyExists."""

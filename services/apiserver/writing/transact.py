@@ -21,12 +21,12 @@ from pybernetes.machinery.resource import Json, Resource
 from ..core import trees
 from ..core.watching.entry import Entry, value_of, with_version
 from ..core.watching.unreadable import decoding_fault
+from ..decision_runner import run_decision
 from ..storage import paths
 from ..storage.allocation import IP_ADDRESSES, Allocation
 from ..storage.cache import Caches
 from ..storage.etcd import Committed, Etcd, KeyValue, LeaseLostError, Refused, Transaction
 from ..storage.expiry import Leases
-from ..unhurried import decided
 from .charge import Charge
 from .namespaces import NAMESPACES, check_open, is_surely_open
 
@@ -131,7 +131,7 @@ class Transactor:
             try:
                 if prepare is not None:
                     await prepare(seen.found.tree() if seen.found else None)
-                decision = await decided(partial(_decided, decide, seen.found))
+                decision = await run_decision(partial(_decided, decide, seen.found))
                 if review is not None:
                     await review()
                 unchanged = seen.found if isinstance(decision, Leave) else None

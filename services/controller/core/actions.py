@@ -29,7 +29,7 @@ class Object(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
+class WriteEvents:
     """What to tell humans about `about` once a write succeeded, or failed.
 
     `{name}` in a text stands for the name of the written object, `{error}` for what went wrong.
@@ -49,7 +49,7 @@ class Create:
 
     kind: type[Object]
     tree: Json
-    said: Said | None = None
+    said: WriteEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class Delete:
     grace_period_s: int | None = None
     is_versioned: bool = False
     """Whether the object must also be unchanged."""
-    said: Said | None = None
+    said: WriteEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ class Patch:
     subresource: str = ""
     is_versioned: bool = True
     """Whether the object must also be unchanged; not needed for what only we write."""
-    said: Said | None = None
+    said: WriteEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from ..core.actions import Object
 from ..core.garbage import garbage
 from ..core.garbage.garbage import Owner
 from ..core.garbage.graph import Graph, Uid
-from ..offered import Offer, Which
+from ..discovery import Offer, Which
 from .parts import Parts
 
 ABSENT_MAX = 10_000

@@ -15,7 +15,7 @@ from pybernetes.machinery.dataclass import dataclass
 from ..caches import Caches
 from ..config import Config
 from ..core.actions import Action
-from ..offered import Offered
+from ..discovery import DiscoveredResources
 from ..perform import Performer
 from ..shell import Controller
 
@@ -41,7 +41,7 @@ class Parts:
     ids: Ids
     tasks: asyncio.TaskGroup
     """For what runs whether we lead or not."""
-    offered: Offered
+    offered: DiscoveredResources
     removal_handlers: list[Callable[[str], None]] = field(default_factory=list)
     """Called with the namespace of each object that vanishes, whatever its kind."""
 

@@ -25,7 +25,7 @@ from ..core.resources.files import (
     usage_v2,
 )
 from ..core.resources.groups import Values
-from ..core.resources.stalls import KINDS, Stalls, stalls_of
+from ..core.resources.psi import KINDS, Stalls, stalls_of
 
 TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
 CONTROLLERS: Final = ("cpu", "cpuacct", "memory", "pids", "hugetlb")

@@ -35,7 +35,7 @@ from ..core.resources.groups import (
     pod_values,
     shares_of,
 )
-from ..core.resources.stalls import Stalls
+from ..core.resources.psi import Stalls
 from ..uninterrupted import in_thread
 from . import leftovers
 from .hierarchy import Hierarchy, Unavailable, find

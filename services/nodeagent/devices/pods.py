@@ -23,9 +23,9 @@ from ..core.devices import cdi
 from ..core.devices.requests import requests
 from ..core.pods.environment import ConfigError
 from ..uninterrupted import in_thread
-from . import notes
+from . import checkpoint
+from .checkpoint import Prepared
 from .drivers import Drivers
-from .notes import Prepared
 from .slices import PublishedSlices
 
 CDI: Final = (Path("/etc/cdi"), Path("/var/run/cdi"))
@@ -47,7 +47,7 @@ class PodDevices:
         """Told the uid of a pod whose devices can be had now."""
         self._waiting: dict[str, set[str]] = {}
         """Pods that want a driver which is not there, by its name."""
-        self._notes = notes.read(self._folder)
+        self._notes = checkpoint.read(self._folder)
         self._devices: dict[str, Sequence[pb.Device]] = {}
         """By uid of the claim, what drivers said of it since we began."""
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -151,7 +151,7 @@ class PodDevices:
         return self._devices[meta.uid]
 
     async def _note(self, note: Prepared) -> None:
-        await in_thread(notes.write, self._folder, note)
+        await in_thread(checkpoint.write, self._folder, note)
         self._notes[note.uid] = note
         if not note.pods:
             del self._notes[note.uid]

@@ -23,10 +23,10 @@ from ..core.http.summary import cpu_and_memory
 from ..runtime.protocol import ContainerRuntime
 from ..servicers.node import PodLookup, container_names
 from . import files
-from .answers import JSON_TYPE, Answer, Refused, json_answer, text_answer
 from .claims import Claims
-from .figures import Measuring
+from .responses import JSON_TYPE, Refused, Response, json_answer, text_answer
 from .server import NOT_FOUND, Route
+from .stats import Measuring
 from .streams import Streams
 
 if TYPE_CHECKING:
@@ -97,12 +97,12 @@ class KubeletApi:
             "debug": self._debug,
         }
 
-    async def _healthz(self, request: Request, reply: Reply, words: list[str]) -> Answer | None:
+    async def _healthz(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
         found = self._health.answer("healthz", words, Query(request.query))
         return NOT_FOUND if found is None else text_answer(found[1], found[0])
 
     def _listed(self, read: Callable[[], Awaitable[list[Json]]]) -> Route:
-        async def answer(request: Request, reply: Reply, words: list[str]) -> Answer | None:
+        async def answer(request: Request, reply: Reply, words: list[str]) -> Response | None:
             return json_answer(pod_list(await read()))
 
         return _only(answer, READ, (0,))
@@ -115,16 +115,16 @@ class KubeletApi:
         seen = [as_running(pod, await self._runtime.inspect(pod.metadata.uid)) for pod in pods]
         return [each for each in seen if each is not None]
 
-    async def _stats(self, request: Request, reply: Reply, words: list[str]) -> Answer | None:
+    async def _stats(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
         if words != ["summary"]:
             return NOT_FOUND
         is_short = Query(request.query).flag("only_cpu_and_memory")
         found = await self._measuring.summary(with_storage=not is_short)
         if is_short:
             found = cpu_and_memory(found)
-        return Answer(msgspec.json.encode(found), JSON_TYPE)
+        return Response(msgspec.json.encode(found), JSON_TYPE)
 
-    async def _measured(self, request: Request, reply: Reply, words: list[str]) -> Answer | None:
+    async def _measured(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
         match words:
             case []:
                 found = self._own.text() + await self._claims.metrics()
@@ -139,17 +139,19 @@ class KubeletApi:
                 found = exposition(self._health.metrics())
             case _:
                 return NOT_FOUND
-        return Answer(found, CONTENT_TYPE)
+        return Response(found, CONTENT_TYPE)
 
-    async def _configz(self, request: Request, reply: Reply, words: list[str]) -> Answer | None:
+    async def _configz(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
         return json_answer({"kubeletconfig": self._configuration})
 
-    async def _logs(self, request: Request, reply: Reply, words: list[str]) -> Answer | None:
+    async def _logs(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
         if request.method not in READ:
             return NOT_ALLOWED
         return await files.serve(reply, request.path.removeprefix("/logs").removeprefix("/"))
 
-    async def _checkpoint(self, request: Request, reply: Reply, words: list[str]) -> Answer | None:
+    async def _checkpoint(
+        self, request: Request, reply: Reply, words: list[str]
+    ) -> Response | None:
         namespace, name, container = words
         pod = self._pods.find(namespace, name, "")
         if pod is None:
@@ -158,7 +160,7 @@ class KubeletApi:
             raise Refused(404, f"container {container} does not exist")
         raise Refused(500, f"checkpointing of {'/'.join(words)} failed ({NO_CHECKPOINTS})")
 
-    async def _debug(self, request: Request, reply: Reply, words: list[str]) -> Answer | None:
+    async def _debug(self, request: Request, reply: Reply, words: list[str]) -> Response | None:
         match words:
             case ["pprof", *_]:
                 raise Refused(405, PROFILING)
@@ -170,7 +172,7 @@ class KubeletApi:
 def _only(route: Route, methods: Sequence[str], depths: Sequence[int]) -> Route:
     """Return a route that answers these methods only, and so many words after the first."""
 
-    async def answer(request: Request, reply: Reply, words: list[str]) -> Answer | None:
+    async def answer(request: Request, reply: Reply, words: list[str]) -> Response | None:
         if len(words) not in depths or not all(words):
             return NOT_FOUND
         if request.method not in methods:

@@ -8,7 +8,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import volumes
 
 from ..core.http.families import text_of
-from ..core.http.volume_metrics import Room, volume_metrics
+from ..core.http.volume_metrics import VolumeCapacity, volume_metrics
 from ..core.pods.observed import Observed
 from ..runtime.protocol import ContainerRuntime
 from ..uninterrupted import in_thread
@@ -49,12 +49,12 @@ def _mounted(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
             yield mount.name, f"/proc/{run.pid}/root{mount.mount_path}"
 
 
-def _rooms(places: dict[Claim, str]) -> dict[Claim, Room]:
+def _rooms(places: dict[Claim, str]) -> dict[Claim, VolumeCapacity]:
     found = {}
     for claim, path in places.items():
         with suppress(OSError):  # the container has just ended
             seen = os.statvfs(path)
-            found[claim] = Room(
+            found[claim] = VolumeCapacity(
                 capacity_bytes=seen.f_blocks * seen.f_frsize,
                 available_bytes=seen.f_bavail * seen.f_frsize,
                 used_bytes=(seen.f_blocks - seen.f_bfree) * seen.f_frsize,

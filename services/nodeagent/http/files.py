@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 from pybernetes.transport.http.reply import Reply
 
-from .answers import TEXT_TYPE, Answer, text_answer
+from .responses import TEXT_TYPE, Response, text_answer
 
 LOGS: Final = Path("/var/log")
 PIECE_BYTES: Final = 256 << 10
@@ -24,7 +24,7 @@ HTML_TYPE: Final = "text/html; charset=utf-8"
 NOT_FOUND: Final = text_answer("404 page not found\n", 404)
 
 
-async def serve(reply: Reply, path: str, root: Path = LOGS) -> Answer | None:
+async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
     """Answer with a file, or with the names in a folder. `path` is relative; None: it is out."""
     try:
         file = await asyncio.to_thread(_open, root, path)
@@ -34,8 +34,8 @@ async def serve(reply: Reply, path: str, root: Path = LOGS) -> Answer | None:
         stat = os.fstat(file)
         if S_ISDIR(stat.st_mode):
             if path and not path.endswith("/"):
-                return Answer(b"", status=301, headers=[("Location", f"{path.split('/')[-1]}/")])
-            return Answer(await asyncio.to_thread(_listing, file), HTML_TYPE)
+                return Response(b"", status=301, headers=[("Location", f"{path.split('/')[-1]}/")])
+            return Response(await asyncio.to_thread(_listing, file), HTML_TYPE)
         if not S_ISREG(stat.st_mode):
             return NOT_FOUND
         changed = format_datetime(datetime.fromtimestamp(stat.st_mtime, UTC), usegmt=True)

@@ -22,10 +22,10 @@ from ..pods.manager import PodManager
 from ..servicers.node import NodeAgent
 from .api import KubeletApi
 from .claims import Claims
-from .figures import Measuring
 from .own_metrics import OwnMetrics
 from .requests import Requests
 from .server import KubeletServer
+from .stats import Measuring
 from .streams import Streams
 
 Drain = Callable[[float], Awaitable[None]]

@@ -19,11 +19,11 @@ from pybernetes.transport.http.front import Front, certified
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
 
-from ..core.http.rights import VERBS, subresources
-from .answers import Answer, Refused, text_answer
+from ..core.http.authorization import VERBS, subresources
 from .requests import Requests
+from .responses import Refused, Response, text_answer
 
-Route = Callable[[Request, Reply, list[str]], Awaitable[Answer | None]]
+Route = Callable[[Request, Reply, list[str]], Awaitable[Response | None]]
 """Answers a request, whose path has these words after the first. None: the answer is out."""
 
 NOT_FOUND: Final = text_answer("404: Page Not Found", 404)
@@ -81,7 +81,7 @@ class KubeletServer:
         finally:
             self._requests.end(request, perf_counter() - began_s)
 
-    async def _answer(self, request: Request, reply: Reply) -> Answer | None:
+    async def _answer(self, request: Request, reply: Reply) -> Response | None:
         """Return the answer, or None if it is out."""
         try:
             await self._admit(request)

@@ -22,8 +22,8 @@ from pybernetes.transport.http.reply import Disconnected, Reply
 from pybernetes.transport.http.request import Request
 
 from ..servicers.node import NodeAgent, PodLookup, container_names, has_terminal
-from .answers import JSON_TYPE, TEXT_TYPE, Answer, Refused
 from .local_calls import local_agent
+from .responses import JSON_TYPE, TEXT_TYPE, Refused, Response
 
 MESSAGE_BYTES_MAX: Final = 4 << 20
 RUN_S: Final = 4 * 3600.0
@@ -87,7 +87,7 @@ class Streams:
         async with _opening(request, reply) as opening:
             await PortForward(start, ports, protocols).run(self._calls, opening)
 
-    async def run(self, request: Request, reply: Reply, words: list[str]) -> Answer:
+    async def run(self, request: Request, reply: Reply, words: list[str]) -> Response:
         """Run a command to its end; return what it said."""
         pod = self._pod(*words[:-1])
         command = Query(request.query).text("cmd").split(" ")
@@ -109,7 +109,7 @@ class Streams:
         if end.code:
             text = said["stderr"].decode(errors="replace")
             raise Refused(500, f"command '{' '.join(command)}' exited with {end.code}: {text}")
-        return Answer(said["stdout"] + said["stderr"], JSON_TYPE)
+        return Response(said["stdout"] + said["stderr"], JSON_TYPE)
 
     async def _converse(
         self, request: Request, reply: Reply, words: list[str], command: list[str]

@@ -14,8 +14,8 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..config import Config
 from ..core.images.configuration import STANDARD_PATH, arguments, own_volumes
-from ..core.images.logins import matching, may_use
 from ..core.images.manifests import ImageError
+from ..core.images.pull_credentials import matching, may_use
 from ..core.images.references import Reference, parse
 from ..core.images.sources import NEVER, mirrors, wants_image
 from ..core.pods.observed import Image

@@ -6,8 +6,8 @@ from dataclasses import replace
 from pybernetes.component.logs import get_logger
 
 from ..core.images import manifests
-from ..core.images.logins import Login, key_of
 from ..core.images.manifests import ImageError, Manifest
+from ..core.images.pull_credentials import Login, key_of
 from ..core.images.references import Reference
 from .keep import keep
 from .registry import Refused, Registry, is_loopback, registry_of

@@ -23,8 +23,8 @@ from pybernetes.component.http_proxy import proxy_middleware
 from pybernetes.component.logs import get_logger
 from pybernetes.component.trust import client_context
 
-from ..core.images.logins import Login
 from ..core.images.manifests import ACCEPTED, Blob, ImageError, digest_of
+from ..core.images.pull_credentials import Login
 from ..core.images.references import HUB, Reference
 
 HUB_HOST = f"registry-1.{HUB}"

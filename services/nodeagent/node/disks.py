@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterable
 from pathlib import Path
 
-from ..core.resources.storage import Disk, Kept
+from ..core.resources.storage import Disk, DiskUsage
 from ..volumes.usage import of_directory
 
 
@@ -21,21 +21,21 @@ def disk_of(path: Path) -> Disk:
     )
 
 
-def kept_below(directory: Path) -> Kept:
+def kept_below(directory: Path) -> DiskUsage:
     """Return what a directory takes; nothing if it is not there, or not ours to see."""
     try:
         found = of_directory(directory)
     except (FileNotFoundError, PermissionError):
-        return Kept()
-    return Kept(found.bytes, found.inodes)
+        return DiskUsage()
+    return DiskUsage(found.bytes, found.inodes)
 
 
-def kept_in(files: Iterable[Path]) -> Kept:
+def kept_in(files: Iterable[Path]) -> DiskUsage:
     """Return what files take; one that has just gone takes nothing."""
-    total = Kept()
+    total = DiskUsage()
     for file in files:
         try:
-            total = total.plus(Kept(file.stat().st_size, 1))
+            total = total.plus(DiskUsage(file.stat().st_size, 1))
         except FileNotFoundError:
             continue
     return total

@@ -19,10 +19,10 @@ from ..config import Config
 from ..core.node.report import room_of
 from ..core.node.settings import Settings
 from ..core.pods.admission import Host, is_over
-from ..core.pods.plan import Ending
+from ..core.pods.plan import PodFailure
 from ..core.resources import eviction, pressure
 from ..core.resources.eviction import Eviction
-from ..core.resources.pressure import Left, Pressure
+from ..core.resources.pressure import Availability, Pressure
 from ..pods.worker import PodWorker
 from .image_garbage import ImageGarbage
 from .machine import measure
@@ -116,7 +116,7 @@ class Evictions:
         self._evicted_until_s = self._clock.monotonic_s() + ENDING_S
         return self._evicted
 
-    async def _look(self) -> Mapping[str, Left]:
+    async def _look(self) -> Mapping[str, Availability]:
         """Learn how the node is, and tell who wants to know."""
         left = pressure.observe(await self._statistics.node())
         before, now_s = self._pressure, self._clock.monotonic_s()
@@ -146,7 +146,7 @@ class Evictions:
         return [each for each in found if each is not None]
 
     async def _under_pressure(
-        self, left: Mapping[str, Left], workers: Mapping[str, PodWorker]
+        self, left: Mapping[str, Availability], workers: Mapping[str, PodWorker]
     ) -> Sequence[Eviction]:
         """Return the pod that has to go because the node is short of something, if any."""
         due = self._pressure.due
@@ -175,7 +175,7 @@ class Evictions:
         meta = why.pod.metadata
         log.warning("pod evicted", pod=meta.name, namespace=meta.namespace, why=why.message)
         self._recorder.event(why.pod, "Warning", eviction.REASON, why.message)
-        worker.fail(Ending(eviction.REASON, why.message, why.grace_s, why.is_disruption))
+        worker.fail(PodFailure(eviction.REASON, why.message, why.grace_s, why.is_disruption))
 
     async def _until_ended(self, workers: Iterable[PodWorker]) -> None:
         """Wait until what pods held is free again, or until the next look is due."""

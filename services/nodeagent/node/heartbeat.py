@@ -50,7 +50,7 @@ log = get_logger("heartbeat")
 
 
 @dataclass(slots=True)
-class _Said:
+class _LastReport:
     """What the API server has last been told."""
 
     reported_at: datetime | None = None
@@ -97,7 +97,7 @@ class Heartbeat:
         self._poked = asyncio.Event()
         self._news = 0
         client.progress.add(self)
-        self._said = _Said()
+        self._said = _LastReport()
         self._images = _Images()
         self.itself = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
         """Whom events are about; kubectl looks for a node's under its name in place of a uid."""

@@ -30,8 +30,8 @@ from pybernetes.machinery.signers import PREVIOUS_CERTIFICATE
 from ..config import Config
 from ..core.node.certificates import CLIENT, SERVING, Purpose, renewed_at, request_tree
 from ..uninterrupted import in_thread
-from .asking import Asker, ByToken
 from .credentials import Credentials
+from .csr_client import ByToken, CsrClient
 from .key_files import KeyFiles, write
 
 RETRY_MIN_S: Final = 1.0
@@ -104,7 +104,7 @@ async def _renew(
     config: Config,
     clock: Clock,
     files: KeyFiles,
-    asker: Asker,
+    asker: CsrClient,
     use: Callable[[], None],
 ) -> None:
     rng = random.Random()
@@ -119,7 +119,7 @@ async def _renew(
 
 
 async def _until_signed(
-    purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, asker: Asker
+    purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, asker: CsrClient
 ) -> None:
     """Ask until there is a certificate, and take it into use."""
     delay_s = RETRY_MIN_S
@@ -139,7 +139,7 @@ async def _until_signed(
 
 
 async def _request(
-    purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, asker: Asker
+    purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, asker: CsrClient
 ) -> None:
     hosts = _hosts(config) if purpose is SERVING else ()
     key = await in_thread(files.pending_key)

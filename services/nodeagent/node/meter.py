@@ -30,7 +30,7 @@ Known = Callable[[str], Observed | None]
 
 
 @dataclass(frozen=True, slots=True)
-class Taken:
+class MeasuredUsage:
     """What something takes of the machine."""
 
     cpu_nanocores: int
@@ -45,8 +45,8 @@ class Measured:
     """What a node and some of its pods took over a while that has just ended."""
 
     window_s: float
-    node: Taken
-    runs: Mapping[Run, Taken]
+    node: MeasuredUsage
+    runs: Mapping[Run, MeasuredUsage]
     pids: Mapping[Run, int]
     """The first process of each."""
     usage: Mapping[Run, Usage]
@@ -93,7 +93,7 @@ class Meter:
                 await asyncio.sleep(young_s)
             seen = await self._read()
         now = seen.reading
-        node = Taken(
+        node = MeasuredUsage(
             usage.nanocores(now, then),
             usage.node_memory_bytes((PROC / "meminfo").read_text()),
             now.node_cpu_s,
@@ -102,7 +102,9 @@ class Meter:
         counted = {run: found for run, found in seen.counted.items() if run.uid in uids}
         counted |= await asyncio.to_thread(_usage_of, wanted, now.cpu_s)
         runs = {
-            run: Taken(usage.nanocores(now, then, run), found.working_set_bytes, now.cpu_s[run])
+            run: MeasuredUsage(
+                usage.nanocores(now, then, run), found.working_set_bytes, now.cpu_s[run]
+            )
             for run, found in counted.items()
         }
         pids = {run: seen.runs[run].pid for run in counted}

@@ -19,8 +19,8 @@ from ..config import Config
 from ..core.node.stats import NetworkStats, NodeStats, PodStats, Summary
 from ..core.node.usage import NANOS, Run
 from ..core.resources.files import numbers
-from ..core.resources.stalls import KINDS, stalls_of
-from ..core.resources.storage import Disk, Kept, Storage
+from ..core.resources.psi import KINDS, stalls_of
+from ..core.resources.storage import Disk, DiskUsage, Storage
 from ..core.resources.summary import Container, Measures, Node, node_stats, pod_stats
 from ..core.resources.traffic import network_of
 from ..runtime.protocol import ContainerRuntime
@@ -130,7 +130,7 @@ class Statistics:
         pid = next(iter(measured.pids[run] for run in runs.values()))
         root = files.root_of(self._config.data_dir, uid)
         held = usage.of_pod(root, pod) if kept is not None else {}
-        volumes = {name: Kept(each.bytes, each.inodes) for name, each in held.items()}
+        volumes = {name: DiskUsage(each.bytes, each.inodes) for name, each in held.items()}
         in_memory = (each for each in pod.spec.volumes if each.empty_dir and each.empty_dir.medium)
         has_network = not (pod.spec.host_network or self._runtime.shares_network)
         seen = Measures(

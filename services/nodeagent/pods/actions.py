@@ -13,9 +13,8 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..cgroups.pods import PodGroups
 from ..config import Config
-from ..core.images.logins import logins_of
+from ..core.images.pull_credentials import logins_of
 from ..core.pods import environment as env
-from ..core.pods.ending import own_grace_s
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
 from ..core.pods.identity import identity_of, is_strict
 from ..core.pods.plan import ResizeContainer, StartContainer, StopContainer
@@ -23,6 +22,7 @@ from ..core.pods.resize import held, limits_of, too_small
 from ..core.pods.resolver import resolver_of
 from ..core.pods.restarts import Backoff
 from ..core.pods.security import security_of
+from ..core.pods.stop_order import own_grace_s
 from ..core.resources.oom import oom_score
 from ..core.volumes.ephemeral import every, target_of
 from ..devices.pods import PodDevices

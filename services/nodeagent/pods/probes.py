@@ -8,9 +8,9 @@ from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.client.events import EventRecorder
 from pybernetes.machinery.dataclass import dataclass
 
-from ..core.pods.ending import is_sidecar
 from ..core.pods.observed import ContainerRun, Observed
 from ..core.pods.probes import Health, Kind, Verdict, health, initial, of
+from ..core.pods.stop_order import is_sidecar
 from .prober import Prober, probe_for_ever
 from .startup import wait_until_started
 

@@ -21,15 +21,14 @@ from pybernetes.machinery.errors import ApiError, Conflict
 
 from ..core.pods.admission import Refusal, is_over, is_refused, refused
 from ..core.pods.decide import decide
-from ..core.pods.ending import own_grace_s
 from ..core.pods.events import events_of
 from ..core.pods.mirrors import is_static
 from ..core.pods.observed import Observed
 from ..core.pods.plan import (
     CreateSandbox,
-    Ending,
     Inputs,
     Plan,
+    PodFailure,
     ReleaseNetwork,
     RemoveSandbox,
     ResizeContainer,
@@ -38,6 +37,7 @@ from ..core.pods.plan import (
     StopContainer,
 )
 from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, failed
+from ..core.pods.stop_order import own_grace_s
 from ..core.volumes.ephemeral import every
 from ..runtime.protocol import StartError
 from .actions import PodActions
@@ -94,7 +94,7 @@ class PodWorker:
         self._reporter = (MirrorReporter if is_static(pod) else Reporter)(actions, client)
         self._backoffs: dict[str, Backoff] = {}
         self._failures: dict[str, Failure] = {}
-        self._ending: Ending | None = None
+        self._ending: PodFailure | None = None
         self._starting: StartContainer | None = None
         self._errors = 0
         self._counts = actions.prober.counts
@@ -153,7 +153,7 @@ class PodWorker:
         )
         self.update(msgspec.structs.replace(self._pod, metadata=meta))
 
-    def fail(self, why: Ending) -> None:
+    def fail(self, why: PodFailure) -> None:
         """Let the pod fail, whatever its containers do: the node cannot keep it."""
         self._ending = why
         self._poked.set()

@@ -16,7 +16,7 @@ from typing import Protocol
 
 from pybernetes.machinery.dataclass import dataclass
 
-from ..core.images.logins import Login
+from ..core.images.pull_credentials import Login
 from ..core.pods.observed import Handler, Image, Limits, Observed
 from ..core.pods.security import Security
 from ..core.resources.storage import Storage

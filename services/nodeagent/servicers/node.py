@@ -19,7 +19,7 @@ from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 
 from ..core.pods.logs import Piece, Selection
 from ..core.pods.observed import ContainerRun, Phase
-from ..node.meter import Meter, Taken
+from ..node.meter import MeasuredUsage, Meter
 from ..runtime import localhost
 from ..runtime.protocol import ContainerRuntime, ExecSession, LogLine, StartError
 from . import forward
@@ -234,7 +234,7 @@ async def _selected(
                 return
 
 
-def _usage(taken: Taken) -> pb.Usage:
+def _usage(taken: MeasuredUsage) -> pb.Usage:
     return pb.Usage(cpu_nanocores=taken.cpu_nanocores, memory_bytes=taken.memory_bytes)
 
 

@@ -12,7 +12,7 @@ from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 
 from ..core.simulated.behaviour import PREFIX, behaviour_of
-from ..core.simulated.usage import Loads, Taken
+from ..core.simulated.usage import Loads, PodUsage
 from ..servicers.node import authorize
 from .pods import Pods
 
@@ -81,7 +81,7 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
         yield
 
 
-def _usages(taken: Taken, loads: Loads) -> dict[str, pb.Usage]:
+def _usages(taken: PodUsage, loads: Loads) -> dict[str, pb.Usage]:
     count = len(taken.containers) or 1
     each = pb.Usage(
         cpu_nanocores=round(loads.cpu(taken) * NANOCORES / count),

@@ -26,7 +26,7 @@ from pybernetes.machinery.resource import Resource
 from ..core.pods.status import difference
 from ..core.simulated.behaviour import Rule, behaviour_of
 from ..core.simulated.life import Life, Place, is_over, is_steady, live
-from ..core.simulated.usage import NOTHING, Taken, taken
+from ..core.simulated.usage import NOTHING, PodUsage, taken
 from .delaying_queue import DelayingQueue
 from .feed import Feed
 from .nodes import Nodes
@@ -55,7 +55,7 @@ class _Written(Struct, frozen=True, gc=False):
     metadata: _Meta = _Meta()
 
 
-class Held:
+class TrackedPod:
     """All that is kept of a pod."""
 
     __slots__ = ("changes_at", "name", "namespace", "node", "offset", "revision", "taken")
@@ -90,7 +90,7 @@ class Pods:
         self._nodes = nodes
         self.rules = rules
         self._clock = clock
-        self._held: dict[str, Held] = {}
+        self._held: dict[str, TrackedPod] = {}
         self.sharers: Counter[int | None] = Counter()
         """How many pods share the load of each rule, by its index."""
         self._news: dict[str, Pod] = {}
@@ -106,7 +106,7 @@ class Pods:
         client.progress.add(self)
 
     @property
-    def held(self) -> Mapping[str, Held]:
+    def held(self) -> Mapping[str, TrackedPod]:
         """What is known of each pod, by uid."""
         return self._held
 
@@ -144,7 +144,7 @@ class Pods:
         if held is None:
             address = "" if is_over(pod.status) else pod.status.pod_ip
             offset = block.keep(address) if address else None
-            held = self._held[uid] = Held(pod, offset)
+            held = self._held[uid] = TrackedPod(pod, offset)
         revision = int(pod.metadata.resource_version)
         if revision <= held.revision:
             return
@@ -219,13 +219,13 @@ class Pods:
             held.changes_at = None
             self._queue.add(uid)
 
-    def _take(self, held: Held, found: Taken) -> None:
+    def _take(self, held: TrackedPod, found: PodUsage) -> None:
         """Note what a pod takes from now on."""
         self.sharers[held.taken.load] -= 1
         self.sharers[found.load] += 1
         held.taken = found
 
-    def _place(self, pod: Pod, held: Held) -> Place:
+    def _place(self, pod: Pod, held: TrackedPod) -> Place:
         """Return where a pod is. Raises LookupError when its node has no address left."""
         block = self._nodes.block(held.node)
         if block is None:
@@ -237,13 +237,13 @@ class Pods:
         ip = pod.status.pod_ip if held.offset is None else block.address(held.offset)
         return Place(ip, block.node_ip)
 
-    def _free_address(self, held: Held) -> None:
+    def _free_address(self, held: TrackedPod) -> None:
         block, offset = self._nodes.block(held.node), held.offset
         held.offset = None
         if block and offset is not None:
             block.give_back(offset)
 
-    async def _tell(self, pod: Pod, held: Held, life: Life) -> None:
+    async def _tell(self, pod: Pod, held: TrackedPod, life: Life) -> None:
         patch = difference(pod, life.status)
         if patch is None:
             return

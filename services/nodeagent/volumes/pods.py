@@ -10,7 +10,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery.dataclass import dataclass
 
 from ..config import Config
-from ..core.images.logins import logins_of
+from ..core.images.pull_credentials import logins_of
 from ..core.pods.environment import ConfigError, NotMounted, References, secret_data
 from ..core.pods.identity import fs_group, fs_group_policy
 from ..core.volumes.claimed import failed

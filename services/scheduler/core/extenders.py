@@ -20,7 +20,7 @@ EXTENDER_SCORE_MAX: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
-class Judged:
+class ExtenderResult:
     """What is left of the nodes that could run a pod once extenders have been asked."""
 
     totals: Mapping[str, int]

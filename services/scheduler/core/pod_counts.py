@@ -31,7 +31,7 @@ ANYWHERE = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class CountQuery:
     """How many pods are meant by all of some terms?"""
 
     terms: tuple[Term, ...]
@@ -74,7 +74,7 @@ Places = dict[str, Tally]
 K = TypeVar("K")
 
 
-class Meant:
+class PodMatcher:
     """Says whether a pod is meant, 0 or 1; pods that are alike are asked about once."""
 
     def __init__(self, means: Callable[[Pod], bool]) -> None:
@@ -90,17 +90,17 @@ class Meant:
 
 
 @dataclass(slots=True)
-class _Alike:
+class _PodGroup:
     """Pods to which each question has one answer."""
 
     example: Pod
     nodes: Counter[str] = field(default_factory=Counter)
     """Number of them by node."""
-    counted: dict[Question, Places] = field(default_factory=dict)
+    counted: dict[CountQuery, Places] = field(default_factory=dict)
     """Questions that mean them."""
 
 
-class _Said(Generic[K]):
+class _PlacedTerms(Generic[K]):
     """What pods that have their place say about others, and where they are."""
 
     def __init__(self, term_of: Callable[[K], Term]) -> None:
@@ -146,12 +146,12 @@ class PodCounts:
         self.revision = 0
         """Grows with every change of pods, nodes or namespaces."""
         self._labels: dict[str, Mapping[str, str]] = {}  # of namespaces
-        self._pods: dict[str, dict[Likeness, _Alike]] = {}  # by namespace
+        self._pods: dict[str, dict[Likeness, _PodGroup]] = {}  # by namespace
         self._nodes: dict[str, NodeInfo] = {}
         self._values: dict[str, Counter[str]] = {}  # number of nodes by label and value
-        self._questions: dict[str, dict[Question, Places]] = {}  # by namespace, or `ANYWHERE`
-        self._apart: _Said[Term] = _Said(lambda term: term)
-        self._wishes: _Said[Preference] = _Said(lambda wish: wish.term)
+        self._questions: dict[str, dict[CountQuery, Places]] = {}  # by namespace, or `ANYWHERE`
+        self._apart: _PlacedTerms[Term] = _PlacedTerms(lambda term: term)
+        self._wishes: _PlacedTerms[Preference] = _PlacedTerms(lambda wish: wish.term)
 
     def labels_of(self, namespace: str) -> Mapping[str, str]:
         """Return the labels of a namespace."""
@@ -199,7 +199,7 @@ class PodCounts:
         """Count a pod no more; the node must be as it was when the pod was added."""
         self._count(pod, node, -1)
 
-    def answer(self, question: Question) -> Places:
+    def answer(self, question: CountQuery) -> Places:
         """Return where the pods are that a question means. It changes with the next event."""
         known = self._questions.setdefault(question.only_namespace, {})
         places = known.pop(question, None)
@@ -249,13 +249,13 @@ class PodCounts:
         for wish in pod.terms.wishes:
             self._wishes.count(wish, node, by)
 
-    def _alike(self, pod: PodInfo) -> _Alike:
+    def _alike(self, pod: PodInfo) -> _PodGroup:
         """Return the pods to which a pod belongs; if it is the first, ask who means it."""
         namespace = pod.alike[0]
         there = self._pods.setdefault(namespace, {})
         found = there.get(pod.alike)
         if found is None:
-            found = there[pod.alike] = _Alike(pod.pod)
+            found = there[pod.alike] = _PodGroup(pod.pod)
             labels = self.labels_of(namespace)
             for about in (namespace, ANYWHERE):
                 for question, places in self._questions.get(about, {}).items():
@@ -263,7 +263,7 @@ class PodCounts:
                         found.counted[question] = places
         return found
 
-    def _count_all(self, question: Question) -> Places:
+    def _count_all(self, question: CountQuery) -> Places:
         places: Places = {term.topology_key: Tally() for term in question.terms}
         for namespace, alike in self._within(question):
             if question.means(alike.example, self.labels_of(namespace)):
@@ -272,12 +272,12 @@ class PodCounts:
                     _shift(places, self._nodes[name], count)
         return places
 
-    def _forget(self, question: Question) -> None:
+    def _forget(self, question: CountQuery) -> None:
         del self._questions[question.only_namespace][question]
         for _, alike in self._within(question):
             alike.counted.pop(question, None)
 
-    def _within(self, question: Question) -> Iterator[tuple[str, _Alike]]:
+    def _within(self, question: CountQuery) -> Iterator[tuple[str, _PodGroup]]:
         """Yield all pods that a question may mean, and their namespaces."""
         only = question.only_namespace
         for namespace in (only,) if only else self._pods:

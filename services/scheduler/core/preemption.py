@@ -11,8 +11,8 @@ from datetime import UTC, datetime
 
 from pybernetes.machinery.dataclass import dataclass
 
-from .budgets import Budgets
 from .cluster import Cluster
+from .disruption_budgets import Budgets
 from .framework import NodeInfo, PodInfo, Profile, Rejection
 from .nominations import Nominations
 from .pod_needs import Likeness

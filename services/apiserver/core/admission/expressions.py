@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
-from pybernetes.cel import patience
+from pybernetes.cel import inline_budget
 from pybernetes.cel.environment import Environment, Program
 from pybernetes.cel.errors import CompileError, CostExceeded, EvaluationError
 from pybernetes.cel.libraries import KUBERNETES
@@ -255,7 +255,7 @@ class Run:
     def evaluate(self, program: Program) -> Any:
         """Return the value of a program. Raises OutOfBudget, EvaluationError and CostExceeded."""
         try:
-            value, cost = patience.evaluate(program, self._values, CALL_BUDGET)
+            value, cost = inline_budget.evaluate(program, self._values, CALL_BUDGET)
         except (EvaluationError, CostExceeded) as error:
             self._spend(error.cost)
             raise

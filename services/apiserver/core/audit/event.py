@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 
 from .. import trees
 from ..auth.grants import Access
-from ..resource import Asker
+from ..resource import Requester
 from .policy import LEVELS, Detail
 
 METADATA, REQUEST, RESPONSE = 1, 2, 3
@@ -21,7 +21,7 @@ METADATA, REQUEST, RESPONSE = 1, 2, 3
 AGENT_CHARS_MAX: Final = 1024
 
 
-class Known(Asker, Protocol):
+class AuditedUser(Requester, Protocol):
     """All that is known of who asks."""
 
     @property
@@ -36,7 +36,7 @@ class Known(Asker, Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class RequestInfo:
     """How a request came."""
 
     uri: str
@@ -52,8 +52,8 @@ class Event:
     def __init__(
         self,
         detail: Detail,
-        asked: Asked,
-        user: Known | None,
+        asked: RequestInfo,
+        user: AuditedUser | None,
         access: Access,
         version: str,
         now: datetime,
@@ -87,7 +87,7 @@ class Event:
         self._bodies: Json = {}
         self.annotations: dict[str, str] = {}
 
-    def impersonate(self, user: Known, constraint: str) -> None:
+    def impersonate(self, user: AuditedUser, constraint: str) -> None:
         """Note in whose name the request goes on, and by which kind of right."""
         self._impersonated = {"impersonatedUser": user_info(user)}
         if constraint:
@@ -166,7 +166,7 @@ class Event:
         return shown
 
 
-def user_info(user: Known) -> Json:
+def user_info(user: AuditedUser) -> Json:
     """Return authentication/v1 UserInfo."""
     info: Json = {"username": user.name}
     if user.uid:

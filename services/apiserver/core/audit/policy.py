@@ -13,7 +13,7 @@ from pybernetes.machinery.resource import Json
 
 from .. import trees
 from ..auth.grants import Access
-from ..resource import Asker
+from ..resource import Requester
 from ..rules import checks
 
 GROUP: Final = "audit.k8s.io"
@@ -90,7 +90,7 @@ class Rule:
     namespaces: Sequence[str]
     paths: Sequence[str]
 
-    def covers(self, user: Asker, access: Access) -> bool:
+    def covers(self, user: Requester, access: Access) -> bool:
         """Return whether a request is one of those."""
         if self.users and user.name not in self.users:
             return False
@@ -120,7 +120,7 @@ class Policy:
             _rule(each, omitted, omits_managed_fields) for each in trees.items(tree, "rules")
         ]
 
-    def detail(self, user: Asker, access: Access) -> Detail:
+    def detail(self, user: Requester, access: Access) -> Detail:
         """Return how much is to be written down of a request."""
         for rule in self._rules:
             if rule.covers(user, access):

@@ -54,17 +54,17 @@ _LOCKING: Final = "system::leader-locking-"
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class DefaultObject:
     """An object that every cluster has."""
 
     plural: str
     tree: Json
 
 
-def wanted() -> Iterator[Wanted]:
+def wanted() -> Iterator[DefaultObject]:
     """Yield every default object, roles before their bindings."""
     from .cluster_roles import CLUSTER_ROLES
-    from .loop_roles import IN_NAMESPACES, LOOPS
+    from .controller_roles import IN_NAMESPACES, LOOPS
 
     loops, local = list(roles_of(LOOPS)), list(roles_of(IN_NAMESPACES))
     for role in (*loops, *local):
@@ -72,22 +72,24 @@ def wanted() -> Iterator[Wanted]:
     roles = [*roles_of(CLUSTER_ROLES), *loops]
     _aggregate(roles)
     for role in roles:
-        yield Wanted("clusterroles", role)
+        yield DefaultObject("clusterroles", role)
     for role in local:
-        yield Wanted("roles", role)
+        yield DefaultObject("roles", role)
     for name in sorted({*_TO_USERS, *_TO_GROUPS, *_TO_ACCOUNTS, _UNUSED}):
         subjects = [
             *(_person("User", each) for each in _TO_USERS.get(name, ())),
             *(_person("Group", each) for each in _TO_GROUPS.get(name, ())),
             *(_account(each) for each in _TO_ACCOUNTS.get(name, ())),
         ]
-        yield Wanted("clusterrolebindings", _binding("ClusterRole", name, subjects))
+        yield DefaultObject("clusterrolebindings", _binding("ClusterRole", name, subjects))
     for role in loops:
         name = trees.name_of(role)
         account = _account(name.removeprefix(_LOOP))
-        yield Wanted("clusterrolebindings", _binding("ClusterRole", name, [account]))
+        yield DefaultObject("clusterrolebindings", _binding("ClusterRole", name, [account]))
     for role in local:
-        yield Wanted("rolebindings", _local_binding(trees.name_of(role), trees.namespace_of(role)))
+        yield DefaultObject(
+            "rolebindings", _local_binding(trees.name_of(role), trees.namespace_of(role))
+        )
 
 
 def node_rules() -> list[Json]:

@@ -29,7 +29,7 @@ Extra = Sequence[tuple[str, Sequence[str]]]
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class ImpersonatedUser:
     """Who somebody wants to be."""
 
     name: str
@@ -64,7 +64,9 @@ class Mode:
     """Those that the name brings, if none are named."""
 
 
-def modes(asker: str, asker_extra: Extra, wanted: Wanted, access: Access) -> Iterator[Mode]:
+def modes(
+    asker: str, asker_extra: Extra, wanted: ImpersonatedUser, access: Access
+) -> Iterator[Mode]:
     """Yield the ways in which a user may become another for a request, in order."""
     node, account = node_of(wanted.name), account_of(wanted.name)
     if wanted.is_name_only and node:
@@ -85,14 +87,14 @@ def node_of(user: str) -> str:
     return name if is_node else ""
 
 
-def _constrained(kind: str, wanted: Wanted, access: Access, node: str = "") -> Mode:
+def _constrained(kind: str, wanted: ImpersonatedUser, access: Access, node: str = "") -> Mode:
     verb = f"impersonate:{kind}"
     on = replace(access, verb=f"impersonate-on:{kind}:{access.verb}")
     needs = [Need([on]), *_needs(verb, AUTHENTICATION, wanted, node)]
     return Mode(verb, needs, _implied(wanted, is_constrained=True))
 
 
-def _implied(wanted: Wanted, *, is_constrained: bool) -> Sequence[str]:
+def _implied(wanted: ImpersonatedUser, *, is_constrained: bool) -> Sequence[str]:
     if wanted.groups:
         return wanted.groups
     if account := account_of(wanted.name):
@@ -100,7 +102,7 @@ def _implied(wanted: Wanted, *, is_constrained: bool) -> Sequence[str]:
     return (NODES,) if is_constrained and node_of(wanted.name) else ()
 
 
-def _needs(verb: str, group: str, wanted: Wanted, node: str = "") -> Iterator[Need]:
+def _needs(verb: str, group: str, wanted: ImpersonatedUser, node: str = "") -> Iterator[Need]:
     """Yield what is needed for each thing about somebody. `group` is that of users and groups."""
     account = account_of(wanted.name)
     if node:

@@ -27,7 +27,7 @@ _HARMLESS: Final = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class NodeWrite:
     """What a node wants to write."""
 
     node: str
@@ -42,7 +42,7 @@ class Wanted:
     """That of the node's object."""
 
 
-def pod(wanted: Wanted) -> str | None:
+def pod(wanted: NodeWrite) -> str | None:
     """Judge a node that makes or deletes a pod."""
     node = f'node "{wanted.node}"'
     if wanted.verb == "delete":
@@ -63,7 +63,7 @@ def pod(wanted: Wanted) -> str | None:
     return f"{node} can not create pods that reference {found}" if found else None
 
 
-def pod_status(wanted: Wanted) -> str | None:
+def pod_status(wanted: NodeWrite) -> str | None:
     """Judge a node that reports on a pod."""
     new, old, node = wanted.new or {}, wanted.old or {}, f'node "{wanted.node}"'
     if trees.text(old, "spec.nodeName") != wanted.node:
@@ -79,14 +79,14 @@ def pod_status(wanted: Wanted) -> str | None:
     return None
 
 
-def eviction(wanted: Wanted) -> str | None:
+def eviction(wanted: NodeWrite) -> str | None:
     """Judge a node that evicts a pod."""
     if trees.text(wanted.pod, "spec.nodeName") == wanted.node:
         return None
     return f"node {wanted.node} can only evict pods with spec.nodeName set to itself"
 
 
-def node(wanted: Wanted) -> str | None:
+def node(wanted: NodeWrite) -> str | None:
     """Judge a node that writes a Node."""
     itself = f'node "{wanted.node}"'
     name = wanted.name or trees.name_of(wanted.new)
@@ -114,7 +114,7 @@ def node(wanted: Wanted) -> str | None:
     return None
 
 
-def claim_status(wanted: Wanted) -> str | None:
+def claim_status(wanted: NodeWrite) -> str | None:
     """Judge a node that reports on a claim."""
     if _without_growth(wanted.new) == _without_growth(wanted.old):
         return None
@@ -124,7 +124,7 @@ def claim_status(wanted: Wanted) -> str | None:
     )
 
 
-def volume(wanted: Wanted) -> str | None:
+def volume(wanted: NodeWrite) -> str | None:
     """Judge a node that gives up a volume whose directory it has removed."""
     trimmed = [_without_finalizer(tree) for tree in (wanted.new, wanted.old)]
     if trimmed[0] == trimmed[1]:
@@ -132,7 +132,7 @@ def volume(wanted: Wanted) -> str | None:
     return f'node "{wanted.node}" may only give up the finalizer {local_volumes.FINALIZER}'
 
 
-def token(wanted: Wanted) -> str | None:
+def token(wanted: NodeWrite) -> str | None:
     """Judge a node that asks for a token of a pod's account."""
     asked = trees.members(wanted.new, "spec")
     bound = asked.get("boundObjectRef") or {}
@@ -151,7 +151,7 @@ def token(wanted: Wanted) -> str | None:
     return None
 
 
-def foreign_audience(wanted: Wanted) -> str | None:
+def foreign_audience(wanted: NodeWrite) -> str | None:
     """Return for whom a token is wanted; None if a volume of the pod needs such a one.
 
     Raises ValueError for several.
@@ -167,7 +167,7 @@ def foreign_audience(wanted: Wanted) -> str | None:
     return audience
 
 
-def lease(wanted: Wanted) -> str | None:
+def lease(wanted: NodeWrite) -> str | None:
     """Judge a node that writes a Lease."""
     if wanted.namespace != LEASE_NAMESPACE:
         return f'can only access leases in the "{LEASE_NAMESPACE}" system namespace'
@@ -176,14 +176,14 @@ def lease(wanted: Wanted) -> str | None:
     return None
 
 
-def csi_node(wanted: Wanted) -> str | None:
+def csi_node(wanted: NodeWrite) -> str | None:
     """Judge a node that writes a CSINode."""
     if (wanted.name or trees.name_of(wanted.new)) == wanted.node:
         return None
     return "can only access CSINode with the same name as the requesting node"
 
 
-def resource_slice(wanted: Wanted) -> str | None:
+def resource_slice(wanted: NodeWrite) -> str | None:
     """Judge a node that offers devices."""
     tree = wanted.new if wanted.verb == "create" else wanted.old
     if wanted.verb == "update" or trees.text(tree, "spec.nodeName") == wanted.node:
@@ -191,7 +191,7 @@ def resource_slice(wanted: Wanted) -> str | None:
     return f"can only {wanted.verb} ResourceSlice with the same NodeName as the requesting node"
 
 
-RULES: Final[Mapping[tuple[str, str, str], Callable[[Wanted], str | None]]] = {
+RULES: Final[Mapping[tuple[str, str, str], Callable[[NodeWrite], str | None]]] = {
     ("", "pods", ""): pod,
     ("", "pods", "status"): pod_status,
     ("", "pods", "eviction"): eviction,
@@ -207,7 +207,7 @@ RULES: Final[Mapping[tuple[str, str, str], Callable[[Wanted], str | None]]] = {
 """By API group, resource and subresource."""
 
 
-def _owner(wanted: Wanted, owners: list[Json]) -> str | None:
+def _owner(wanted: NodeWrite, owners: list[Json]) -> str | None:
     """A mirror pod belongs to its node."""
     itself = f'node "{wanted.node}"'
     if len(owners) > 1:

@@ -11,7 +11,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..resource import Asker
+from ..resource import Requester
 from . import grants
 from .grants import ALL, Access, Grant, PathGrant, Verdict, path_covers
 
@@ -100,7 +100,7 @@ class Policy:
             holder.bindings[place] = (new, subject)
             holder.rules = None
 
-    def judge(self, user: Asker, access: Access) -> Verdict | None:
+    def judge(self, user: Requester, access: Access) -> Verdict | None:
         """Return why a user may do something; None: no role says so."""
         namespace = access.namespace
         for holders in self._of(user):
@@ -113,7 +113,7 @@ class Policy:
                     return verdict
         return None
 
-    def grants(self, user: Asker, namespace: str) -> Iterator[Grant]:
+    def grants(self, user: Requester, namespace: str) -> Iterator[Grant]:
         """Yield what a user may do in a namespace, and with "" what they may do everywhere."""
         for binding in self._bindings_of(user, namespace):
             yield from self._roles.get(binding.role, ())
@@ -122,7 +122,7 @@ class Policy:
         """Return what a role grants; None without such a role."""
         return self._roles.get(role)
 
-    def faults(self, user: Asker, namespace: str) -> list[str]:
+    def faults(self, user: Requester, namespace: str) -> list[str]:
         """Return which roles are missing that a user is bound to."""
         found = [
             f"{'role' if binding.role[0] else 'clusterrole'}.rbac.authorization.k8s.io "
@@ -132,7 +132,7 @@ class Policy:
         ]
         return list(dict.fromkeys(found))
 
-    def _bindings_of(self, user: Asker, namespace: str) -> Iterator[_Binding]:
+    def _bindings_of(self, user: Requester, namespace: str) -> Iterator[_Binding]:
         held = list(self._of(user))
         seen: set[Place] = set()
         for scope in ("", namespace) if namespace else ("",):
@@ -143,7 +143,7 @@ class Policy:
                         seen.add(place)
                         yield binding
 
-    def _of(self, user: Asker) -> Iterator[Mapping[str, _Holder]]:
+    def _of(self, user: Requester) -> Iterator[Mapping[str, _Holder]]:
         if (holders := self._users.get(user.name)) is not None:
             yield holders
         groups = self._groups

@@ -11,14 +11,14 @@ from .definition import Definition
 from .kind import CustomResource, served_by
 
 if TYPE_CHECKING:
-    from .versions import Asker
+    from .versions import WebhookConverter
 
 ENDING_VERBS: Final = ("delete", "deletecollection", "get", "list", "watch")
 """What is offered while the definition goes."""
 
 _METADATA: Final = ("metadata.name", "metadata.namespace")
 
-Heard = Callable[[Definition | None, Definition | None], None]
+OnChange = Callable[[Definition | None, Definition | None], None]
 """Told of a definition as it was and as it is; None: there is none."""
 
 
@@ -28,9 +28,9 @@ class Catalogue:
     def __init__(self) -> None:
         self.definitions: dict[str, Definition] = {}
         """By name."""
-        self.listeners: list[Heard] = []
+        self.listeners: list[OnChange] = []
         """Called after each change."""
-        self.asker: Asker | None = None
+        self.asker: WebhookConverter | None = None
         """Who asks the webhooks that convert objects."""
         self._served: dict[tuple[str, str], dict[str, CustomResource]] = {}
 

@@ -18,7 +18,7 @@ from .. import trees
 from . import approval
 
 if TYPE_CHECKING:
-    from .versions import Asker, Versions
+    from .versions import Versions, WebhookConverter
 
 GROUP: Final = "apiextensions.k8s.io"
 PLURAL: Final = "customresourcedefinitions"
@@ -122,7 +122,7 @@ class Definition:
         self.versions = tuple(_version(each) for each in spec["versions"])
         self.asks_webhook = (spec.get("conversion") or {}).get("strategy") == "Webhook"
         """Whether versions differ in more than their names."""
-        self.asker: Asker | None = None
+        self.asker: WebhookConverter | None = None
         """Who asks it."""
         self._objects: Versions | None = None
 

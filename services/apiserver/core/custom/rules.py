@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
-from pybernetes.cel import patience
+from pybernetes.cel import inline_budget
 from pybernetes.cel.errors import CostExceeded, EvaluationError
 from pybernetes.cel.values import NONE, Optional
 from pybernetes.machinery.causes import Cause
@@ -120,7 +120,9 @@ class Rules:
         if any(cause.reason in _BLOCKING for cause in known):
             yield _BLOCKED
         elif self._root is not None:
-            trial = _Trial(self._root.schema, new, old, [] if forgiven is None else forgiven)
+            trial = _RuleEvaluation(
+                self._root.schema, new, old, [] if forgiven is None else forgiven
+            )
             try:
                 yield from trial.value(self._root, new, old, None)
             except _Stop as stop:
@@ -145,7 +147,7 @@ def _node(schema: Json, *, is_root: bool = False) -> _Node | None:
     return _Node(schema, rules, named, others, each)
 
 
-class _Trial:
+class _RuleEvaluation:
     """One object, and what its rules may still cost."""
 
     __slots__ = ("_forgiven", "_left", "_new", "_old", "_schema")
@@ -195,7 +197,7 @@ class _Trial:
             if rule.may_lack_old:
                 values["oldSelf"] = NONE if old is None else Optional(old)
             try:
-                keeps, cost = patience.evaluate(rule.test.program, values, EXPRESSION_COST_MAX)
+                keeps, cost = inline_budget.evaluate(rule.test.program, values, EXPRESSION_COST_MAX)
             except (EvaluationError, CostExceeded) as error:
                 self._spend(error.cost, node, place)
                 yield _failed(node, rule, place, error)
@@ -231,7 +233,7 @@ class _Trial:
             return ""
         try:
             program = rule.message.program
-            text, cost = patience.evaluate(program, values, EXPRESSION_COST_MAX)
+            text, cost = inline_budget.evaluate(program, values, EXPRESSION_COST_MAX)
         except EvaluationError as error:
             text, cost = "", error.cost
         except CostExceeded as error:

@@ -15,7 +15,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.schema.normalise import Problem, normalise
 from pybernetes.schema.shapes import Shape
 
-from ... import remarks
+from ... import request_notes
 from . import coercion, faults, ownership, parts, values
 from .coercion import Coerce, Found, Mode
 from .ownership import metadata_type
@@ -78,7 +78,7 @@ class Structural:
             forgiven: list[Cause] = []
             yield from self._rules.validate(new, old, known=found, forgiven=forgiven)
             for cause in forgiven:
-                remarks.warn(f"{cause.field}: {cause.message}")
+                request_notes.warn(f"{cause.field}: {cause.message}")
 
     def _judged(self, obj: Json) -> Iterator[Cause]:
         if self._test is not None and not self._test(obj):

@@ -65,7 +65,7 @@ _REASONS: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class _Around:
+class _SchemaContext:
     """Where a schema stands."""
 
     is_root: bool = False
@@ -90,7 +90,7 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
     from . import defaults  # with all that judges objects: no use before there is a definition
 
     wrong = [*(tuple(structure(field, tree)) or defaults.judged(field, tree))]
-    wrong += _part(field, tree, _Around(is_root=True))
+    wrong += _part(field, tree, _SchemaContext(is_root=True))
     yield from wrong
     if not wrong and has_rules(tree):
         from . import rule_definitions  # with all of CEL, which few definitions need
@@ -98,7 +98,7 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
         yield from rule_definitions.check(field, tree)
 
 
-def _part(field: str, tree: Json, around: _Around) -> Causes:
+def _part(field: str, tree: Json, around: _SchemaContext) -> Causes:
     yield from _standard(field, tree, around)
     if tree.get("uniqueItems"):
         detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
@@ -117,7 +117,7 @@ def _part(field: str, tree: Json, around: _Around) -> Causes:
         yield from _rule(place, rule)
 
 
-def _below(tree: Json, around: _Around) -> Iterator[tuple[str, Json, _Around]]:
+def _below(tree: Json, around: _SchemaContext) -> Iterator[tuple[str, Json, _SchemaContext]]:
     inner = replace(around, is_root=False)
     if isinstance(tree.get("additionalProperties"), dict):
         where = inner
@@ -129,7 +129,7 @@ def _below(tree: Json, around: _Around) -> Iterator[tuple[str, Json, _Around]]:
         where = inner
         if name in _IDENTITY and (around.is_root or tree.get(_EMBEDDED)):
             why = f"in top-level {name}" if around.is_root else inner.why_no_defaults
-            where = _Around(is_in_metadata=True, why_no_defaults=why)
+            where = _SchemaContext(is_in_metadata=True, why_no_defaults=why)
         yield f"properties[{name}]", below, where
     for place, below in junctors(tree):
         yield place, below, inner
@@ -137,7 +137,7 @@ def _below(tree: Json, around: _Around) -> Iterator[tuple[str, Json, _Around]]:
         yield "items", tree["items"], inner
 
 
-def _standard(field: str, tree: Json, around: _Around) -> Causes:
+def _standard(field: str, tree: Json, around: _SchemaContext) -> Causes:
     type_ = tree.get("type") or ""
     yield from checks.one_of(f"{field}.type", type_, _TYPES)
     if "default" in tree and around.why_no_defaults:

@@ -18,7 +18,7 @@ from pybernetes.machinery.errors import StorageReadError
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..lacking import Lacking
+from ..missing_input import MissingInput
 from ..watching.unreadable import INVALID_VERSION
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ _ANYTHING: Final[Json] = {"type": "object", "x-kubernetes-preserve-unknown-field
 _SORTED: Final = orjson.OPT_SORT_KEYS
 
 
-class Asker(Protocol):
+class WebhookConverter(Protocol):
     """Who asks webhooks."""
 
     @property
@@ -55,10 +55,12 @@ class Asker(Protocol):
         ...
 
 
-class Unconverted(Lacking):
+class Unconverted(MissingInput):
     """An object that a webhook has to be asked about first; then try again."""
 
-    def __init__(self, versions: "Versions", obj: Json, wanted: str, asker: Asker) -> None:
+    def __init__(
+        self, versions: "Versions", obj: Json, wanted: str, asker: WebhookConverter
+    ) -> None:
         super().__init__(f"not converted to {wanted}")
         self.versions = versions
         self.obj = obj
@@ -73,7 +75,7 @@ class Unconverted(Lacking):
 class Versions:
     """What the versions of a definition make of its objects."""
 
-    def __init__(self, spec: Json, asker: Asker | None = None) -> None:
+    def __init__(self, spec: Json, asker: WebhookConverter | None = None) -> None:
         """Take the definition's spec; it is this object's from now on."""
         self.conversion: Mapping[str, Any] = spec.get("conversion") or {}
         self.list_kind: str = spec["names"].get("listKind") or ""

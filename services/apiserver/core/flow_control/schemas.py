@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 
 from .. import trees
 from ..auth.grants import Access
-from ..resource import Asker
+from ..resource import Requester
 
 ALL: Final = "*"
 
@@ -28,7 +28,7 @@ class Schema:
     distinguisher: str
     rules: Sequence[Json]
 
-    def covers(self, user: Asker, access: Access) -> bool:
+    def covers(self, user: Requester, access: Access) -> bool:
         """Return whether a request belongs to one of its flows."""
         return any(
             any(_is_subject(user, each) for each in trees.items(rule, "subjects"))
@@ -36,7 +36,7 @@ class Schema:
             for rule in self.rules
         )
 
-    def flow(self, user: Asker, access: Access) -> str:
+    def flow(self, user: Requester, access: Access) -> str:
         """Return what tells the flow of a request from others of this schema."""
         if self.distinguisher == "ByUser":
             return user.name
@@ -59,7 +59,7 @@ def schemas_of(objects: Iterable[Json]) -> list[Schema]:
     return sorted(found, key=lambda schema: (schema.precedence, schema.name))
 
 
-def _is_subject(user: Asker, subject: Json) -> bool:
+def _is_subject(user: Requester, subject: Json) -> bool:
     match subject.get("kind"):
         case "User":
             return trees.text(subject, "user.name") in (ALL, user.name)

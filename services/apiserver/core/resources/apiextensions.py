@@ -13,7 +13,7 @@ from pybernetes.machinery import conditions, names, timestamps
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..custom import approval, ending, schema_rules
+from ..custom import approval, crd_finalizer, schema_rules
 from ..custom.definition import FINALIZER
 from ..resource import Context, Strategy
 from ..rules import checks, webhook_rules
@@ -87,7 +87,7 @@ class CustomResourceDefinitions(Strategy):
         if FINALIZER not in finalizers:
             metadata["finalizers"] = [*finalizers, FINALIZER]
         now = timestamps.parse(metadata["deletionTimestamp"])
-        obj["status"] = ending.say(trees.members(obj, "status"), ending.PENDING, now)
+        obj["status"] = crd_finalizer.say(trees.members(obj, "status"), crd_finalizer.PENDING, now)
 
     def validate_metadata(self, obj: Json) -> Causes:
         """The name says what is defined."""

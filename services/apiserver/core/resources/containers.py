@@ -44,7 +44,7 @@ _NO_EPHEMERAL = "cannot be set for an Ephemeral Container"
 
 
 @dataclass(frozen=True, slots=True)
-class _Surroundings:
+class _PodContext:
     """What a container's rules have to know of its pod."""
 
     volumes: Mapping[str, Json]
@@ -72,7 +72,7 @@ def validate_containers(spec: Json, field: str, volumes: Mapping[str, Json]) -> 
 
     `volumes` are the volumes of the spec by name, those without a fault.
     """
-    around = _Surroundings.of(spec, volumes)
+    around = _PodContext.of(spec, volumes)
     yield from _validate_ordinary(spec, field, around)
     yield from _validate_initial(spec, field, around)
     yield from _validate_ephemeral(spec, field, around)
@@ -93,7 +93,7 @@ def validate_images(spec: Json, field: str) -> Causes:
             yield from _validate_image(container, path)
 
 
-def _validate_ordinary(spec: Json, field: str, around: _Surroundings) -> Causes:
+def _validate_ordinary(spec: Json, field: str, around: _PodContext) -> Causes:
     if not trees.items(spec, "containers"):
         yield checks.required(f"{field}.containers")
     seen: set[str] = set()
@@ -110,7 +110,7 @@ def _validate_ordinary(spec: Json, field: str, around: _Surroundings) -> Causes:
         yield from _validate_host_ports(container, path, ports)
 
 
-def _validate_initial(spec: Json, field: str, around: _Surroundings) -> Causes:
+def _validate_initial(spec: Json, field: str, around: _PodContext) -> Causes:
     seen = _names_of(spec, "containers")
     for path, container in trees.indexed(spec, "initContainers", f"{field}."):
         yield from _validate_common(container, path, around)
@@ -139,7 +139,7 @@ def _validate_initial(spec: Json, field: str, around: _Surroundings) -> Causes:
                 yield checks.invalid(f"{place}.restartPolicy", "RestartContainer", text)
 
 
-def _validate_ephemeral(spec: Json, field: str, around: _Surroundings) -> Causes:
+def _validate_ephemeral(spec: Json, field: str, around: _PodContext) -> Causes:
     others = _names_of(spec, "containers") | _names_of(spec, "initContainers")
     seen = set(others)
     for path, container in trees.indexed(spec, "ephemeralContainers", f"{field}."):
@@ -165,7 +165,7 @@ def _names_of(spec: Json, listed: str) -> set[str]:
     return {container.get("name") or "" for container in trees.items(spec, listed)}
 
 
-def _validate_common(container: Json, field: str, around: _Surroundings) -> Causes:
+def _validate_common(container: Json, field: str, around: _PodContext) -> Causes:
     name = container.get("name") or ""
     if not name:
         yield checks.required(f"{field}.name")
@@ -196,7 +196,7 @@ def _validate_image(container: Json, field: str) -> Causes:
         )
 
 
-def _validate_care(container: Json, field: str, around: _Surroundings) -> Causes:
+def _validate_care(container: Json, field: str, around: _PodContext) -> Causes:
     yield from validate_lifecycle(
         container.get("lifecycle"), f"{field}.lifecycle", around.grace_s, around.operating_system
     )

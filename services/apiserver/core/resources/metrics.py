@@ -19,7 +19,7 @@ VERSION: Final = "metrics.k8s.io/v1beta1"
 _NANOS: Final = 1_000_000_000
 
 
-class Taken(NamedTuple):
+class ResourceUsage(NamedTuple):
     """What something takes."""
 
     cpu_nanocores: int
@@ -55,12 +55,12 @@ class PodMetrics(Strategy):
     )
 
 
-def of_node(node: Json, window: Window, taken: Taken) -> Json:
+def of_node(node: Json, window: Window, taken: ResourceUsage) -> Json:
     """Return the NodeMetrics of a node."""
     return {**_object("NodeMetrics", node, window), "usage": _usage(taken)}
 
 
-def of_pod(pod: Json, window: Window, taken: Mapping[str, Taken]) -> Json:
+def of_pod(pod: Json, window: Window, taken: Mapping[str, ResourceUsage]) -> Json:
     """Return the PodMetrics of a pod, from what each container takes."""
     containers = [{"name": name, "usage": _usage(taken[name])} for name in sorted(taken)]
     return {**_object("PodMetrics", pod, window), "containers": containers}
@@ -82,7 +82,7 @@ def _object(kind: str, measured: Json, window: Window) -> Json:
     }
 
 
-def _usage(taken: Taken) -> Json:
+def _usage(taken: ResourceUsage) -> Json:
     return {
         "cpu": quantity.canonical(f"{taken.cpu_nanocores}n"),
         "memory": quantity.canonical(f"{taken.memory_bytes >> 10}Ki"),

@@ -16,7 +16,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 
-from ..resource import Asker
+from ..resource import Requester
 
 GROUP: Final = "admission.k8s.io"
 KIND: Final = "AdmissionReview"
@@ -62,7 +62,7 @@ def place(resource: Resource, kind: Kind, subresource: str, prefix: str = "") ->
     return found
 
 
-def user_info(user: Asker | None) -> Json:
+def user_info(user: Requester | None) -> Json:
     """Return who asks."""
     if user is None:  # the server itself
         return {"username": "system:apiserver", "groups": ["system:masters"]}

@@ -9,7 +9,7 @@ from pybernetes.component.logs import get_logger
 from ...core import encryption_settings
 from ...core.encryption_settings import Encrypted
 from ...settings_file import load, refuse, state_of
-from .vault import Vault
+from .transformer import Transformer
 
 LOOKED_AT_S: Final = 1.0
 """So often the file is looked at: a new key has to be known before it is used."""
@@ -30,7 +30,7 @@ def read(file: Path) -> list[Encrypted]:
     return encryption_settings.read(tree)
 
 
-async def follow(file: Path, vault: Vault) -> None:
+async def follow(file: Path, vault: Transformer) -> None:
     """Have a vault do what the file says, until cancelled. A file that is wrong changes nothing."""
     known = state_of(file)
     while True:

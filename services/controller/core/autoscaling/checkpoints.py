@@ -27,7 +27,7 @@ WEIGHT_MAX = 10_000
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class StoredCheckpoints:
     """The checkpoints of one autoscaler, by container, and how old they may get."""
 
     found: Mapping[str, VerticalPodAutoscalerCheckpoint]
@@ -35,7 +35,7 @@ class Kept:
 
 
 def keep(
-    vpa: VerticalPodAutoscaler, usage: Mapping[str, Usage], kept: Kept, now: datetime
+    vpa: VerticalPodAutoscaler, usage: Mapping[str, Usage], kept: StoredCheckpoints, now: datetime
 ) -> Iterator[Action]:
     """Write down what is known of each container, unless that was done just now."""
     for name in sorted(usage):

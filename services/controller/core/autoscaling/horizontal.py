@@ -23,7 +23,7 @@ from ..actions import Action, Announce, Patch, RecheckAt, tree_of, whole
 from .attempts import Outcome, TryPatch
 from .behavior import Bounds, History, Verdict, bounds_of, limit, stabilize
 from .measures import Failure, Proposal, Reading, Target, propose
-from .replicas import Patience, Tolerance
+from .replicas import ReadinessDelays, Tolerance
 from .targets import Scaled
 
 
@@ -36,7 +36,7 @@ class Rules:
     down_window_s: float
     """How far to look back when going down, unless an autoscaler says."""
     tolerance: float
-    patience: Patience
+    patience: ReadinessDelays
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +59,7 @@ class Observed:
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
+class ReplicaProposal:
     """What the measurements ask for."""
 
     replicas: int
@@ -197,7 +197,9 @@ def _within(
     return allowed.replicas
 
 
-def _wish(seen: Observed, scale: Scaled, report: _Report) -> Generator[Action, None, Wish]:
+def _wish(
+    seen: Observed, scale: Scaled, report: _Report
+) -> Generator[Action, None, ReplicaProposal]:
     """Return what the metric asks for that asks for most; -1 replicas if that is unknown."""
     if (error := _selects_badly(seen, scale)) is not None:
         yield Announce(seen.hpa, "Warning", error.reason, error.message)
@@ -206,7 +208,7 @@ def _wish(seen: Observed, scale: Scaled, report: _Report) -> Generator[Action, N
             reason, text = "InvalidSelector", "the HPA target's scale is missing a selector"
         report.say("ScalingActive", False, reason, text)
         yield Announce(seen.hpa, "Warning", "FailedComputeMetricsReplicas", error.message)
-        return Wish(-1, "", ())
+        return ReplicaProposal(-1, "", ())
     target = Target(
         namespace=seen.hpa.metadata.namespace,
         wanted=scale.spec.replicas,
@@ -221,7 +223,7 @@ def _wish(seen: Observed, scale: Scaled, report: _Report) -> Generator[Action, N
     metrics = tuple(one.status if isinstance(one, Proposal) else MetricStatus() for one in found)
     failures = [one for one in found if isinstance(one, Failure)]
     if len(failures) == len(asked) and _is_young(seen):
-        return Wish(-1, "", ())
+        return ReplicaProposal(-1, "", ())
     for failure in failures:
         yield Announce(seen.hpa, "Warning", failure.reason, failure.message)
     proposals = [one for one in found if isinstance(one, Proposal)]
@@ -234,13 +236,13 @@ def _wish(seen: Observed, scale: Scaled, report: _Report) -> Generator[Action, N
         first = f"{failures[0].context}{failures[0].message}"
         text = f"invalid metrics {count}, first error is: {first}"
         yield Announce(seen.hpa, "Warning", "FailedComputeMetricsReplicas", text)
-        return Wish(-1, "", metrics)
+        return ReplicaProposal(-1, "", metrics)
     text = f"the HPA was able to successfully calculate a replica count from {best.name}"
     report.say("ScalingActive", True, "ValidMetricFound", text)
     why = f"{best.name} above target" if best.replicas > current else ""
     if best.replicas < current:
         why = "All metrics below target"
-    return Wish(best.replicas, why, metrics)
+    return ReplicaProposal(best.replicas, why, metrics)
 
 
 def _is_young(seen: Observed) -> bool:

@@ -30,7 +30,7 @@ from pybernetes.machinery import durations, quantity
 from pybernetes.machinery.dataclass import dataclass
 
 from . import replicas
-from .replicas import Patience, Sample, Samples, Tolerance, Unmeasured
+from .replicas import ReadinessDelays, Sample, Samples, Tolerance, Unmeasured
 
 _NANOS = 1_000_000_000
 
@@ -58,7 +58,7 @@ class Target:
     """Replicas in its status."""
     pods: Sequence[Pod]
     tolerance: Tolerance
-    patience: Patience
+    patience: ReadinessDelays
     now: datetime
 
 

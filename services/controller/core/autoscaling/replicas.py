@@ -51,7 +51,7 @@ class Tolerance:
 
 
 @dataclass(frozen=True, slots=True)
-class Patience:
+class ReadinessDelays:
     """How long the processor time of a young pod says little."""
 
     cpu_initialization_s: float
@@ -127,7 +127,7 @@ class Utilization:
 
 
 def count(
-    found: Sequence[Pod], samples: Samples, resource: str, patience: Patience, now: datetime
+    found: Sequence[Pod], samples: Samples, resource: str, patience: ReadinessDelays, now: datetime
 ) -> Counted:
     """Tell the pods that can be judged from the others. Raises Unmeasured if there is none."""
     if not found:
@@ -153,7 +153,7 @@ def count(
     return Counted(kept, ready, frozenset(unready), frozenset(missing))
 
 
-def _is_starting(pod: Pod, sample: Sample, patience: Patience, now: datetime) -> bool:
+def _is_starting(pod: Pod, sample: Sample, patience: ReadinessDelays, now: datetime) -> bool:
     """Whether what the pod uses is still what its start takes."""
     ready, started = pods.condition(pod, "Ready"), pod.status.start_time
     if ready is None or started is None:

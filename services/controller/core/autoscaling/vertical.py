@@ -22,7 +22,7 @@ from pybernetes.machinery.resource import Json
 
 from ..actions import Action, Patch, RecheckAt, tree_of, whole
 from . import updater
-from .checkpoints import Kept, keep
+from .checkpoints import StoredCheckpoints, keep
 from .recommender import Usage, recommend
 
 
@@ -38,7 +38,7 @@ class Observed:
     """How many pods there should be."""
     usage: Mapping[str, Usage]
     """By the names of containers."""
-    kept: Kept
+    kept: StoredCheckpoints
     ranges: Sequence[LimitRange]
     """Of the namespace."""
     period_s: float

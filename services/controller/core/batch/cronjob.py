@@ -16,7 +16,17 @@ from pybernetes.machinery import timestamps
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from ..actions import Action, Announce, Create, Delete, Patch, RecheckAt, Said, tree_of, whole
+from ..actions import (
+    Action,
+    Announce,
+    Create,
+    Delete,
+    Patch,
+    RecheckAt,
+    WriteEvents,
+    tree_of,
+    whole,
+)
 from ..ownership import controller_of, controller_reference
 from . import job_conditions, schedules
 
@@ -160,7 +170,7 @@ def _start(seen: Observed, due: schedules.Due, status: CronJobStatus) -> Iterato
         yield from _delete(owner, (job for job in seen.jobs if job.metadata.uid in replaced))
         status = msgspec.structs.replace(status, active=())
     yield from _report(owner, status)
-    said = Said(
+    said = WriteEvents(
         owner,
         "SuccessfulCreate",
         "Created job {name}",
@@ -239,7 +249,7 @@ def _age(job: Job) -> tuple[bool, datetime, str]:
 
 
 def _delete(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Action]:
-    said = Said(
+    said = WriteEvents(
         owner, "SuccessfulDelete", "Deleted job {name}", "FailedDelete", "Deleted job: {error}"
     )
     for job in jobs:

@@ -16,7 +16,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
 
 from .. import pods
-from ..actions import Action, Announce, Batch, Create, Delete, Patch, RecheckAt, Said
+from ..actions import Action, Announce, Batch, Create, Delete, Patch, RecheckAt, WriteEvents
 from ..ownership import claim, controller_of, without_finalizer
 from . import indexes, job_conditions, tracking
 from .backoff import Failures, ended_at, wait
@@ -158,14 +158,14 @@ def _untrack(found: Iterable[Pod]) -> Iterator[Action]:
 
 
 def _delete(job: Job, found: Iterable[Pod]) -> Iterator[Action]:
-    said = Said(
+    said = WriteEvents(
         job, "SuccessfulDelete", "Deleted pod: {name}", "FailedDelete", "Error deleting: {error}"
     )
     if deletes := tuple(Delete(pod, said=said) for pod in found):
         yield Batch(deletes)
 
 
-def _created(job: Job) -> Said:
-    return Said(
+def _created(job: Job) -> WriteEvents:
+    return WriteEvents(
         job, "SuccessfulCreate", "Created pod: {name}", "FailedCreate", "Error creating: {error}"
     )

@@ -13,7 +13,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Announce, Create, Patch, Said, tree_of
+from ..actions import Action, Announce, Create, Patch, WriteEvents, tree_of
 
 MADE_FOR = "resource.kubernetes.io/pod-claim-name"
 """On claims made from a template: the pod's name for them."""
@@ -87,7 +87,7 @@ def _create(seen: Observed, entry: PodResourceClaim, name: str) -> Create | Anno
     }
     tree = {"metadata": meta, "spec": tree_of(template.spec.spec)}
     failed = f"{text}: create ResourceClaim : {{error}}"
-    said = Said(pod, "", "", reason_failed=FAILED, message_failed=failed)
+    said = WriteEvents(pod, "", "", reason_failed=FAILED, message_failed=failed)
     return Create(ResourceClaim, tree, said)
 
 

@@ -23,7 +23,7 @@ FINALIZERS_TAKE = timedelta(seconds=15)
 
 
 @dataclass(frozen=True, slots=True)
-class Remains:
+class RemainingObjects:
     """What is left of one resource."""
 
     count: int
@@ -40,7 +40,7 @@ class Observed:
     """All that one pass depends on."""
 
     namespace: Namespace
-    contents: Mapping[Resource, Remains]
+    contents: Mapping[Resource, RemainingObjects]
     """Of every resource with at least one object in the namespace, read just now."""
     now: datetime
     failures: tuple[str, ...] = ()
@@ -86,7 +86,7 @@ def _tell(namespace: Namespace, conditions: Sequence[NamespaceCondition]) -> Ite
     yield Patch(namespace, {"status": status}, subresource="status", is_versioned=False)
 
 
-def _estimate(seen: Observed, turn: Mapping[Resource, Remains]) -> timedelta:
+def _estimate(seen: Observed, turn: Mapping[Resource, RemainingObjects]) -> timedelta:
     """Return how long what is left may still take; nothing if it should be gone by now."""
     assert seen.namespace.metadata.deletion_timestamp is not None
     waited = seen.now - seen.namespace.metadata.deletion_timestamp
@@ -97,7 +97,7 @@ def _estimate(seen: Observed, turn: Mapping[Resource, Remains]) -> timedelta:
 
 
 def _conditions(
-    seen: Observed, turn: Mapping[Resource, Remains], takes: timedelta
+    seen: Observed, turn: Mapping[Resource, RemainingObjects], takes: timedelta
 ) -> list[NamespaceCondition]:
     """Return all conditions: ours as they are now, those of others as they were."""
     name = seen.namespace.metadata.name

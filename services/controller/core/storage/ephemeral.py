@@ -10,7 +10,7 @@ from pybernetes.machinery import volumes
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from ..actions import Action, Announce, Create, Said, tree_of
+from ..actions import Action, Announce, Create, WriteEvents, tree_of
 from ..ownership import controller_of, controller_reference
 
 
@@ -36,7 +36,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         claim = seen.claims.get(name)
         if claim is None:
             failed = f"{text}: create PVC {name}: {{error}}"
-            said = Said(pod, "", "", reason_failed="FailedBinding", message_failed=failed)
+            said = WriteEvents(pod, "", "", reason_failed="FailedBinding", message_failed=failed)
             yield Create(PersistentVolumeClaim, _claim(pod, volume, name), said)
             continue
         owner = controller_of(claim.metadata)

@@ -14,7 +14,7 @@ from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.machinery import local_volumes, volumes
 from pybernetes.machinery.resource import Json
 
-from ..actions import Action, Announce, Create, Patch, Said
+from ..actions import Action, Announce, Create, Patch, WriteEvents
 from .binding import reference
 
 _PROVISIONER = (
@@ -73,7 +73,7 @@ def _make(
     name, by = tree["metadata"]["name"], storage_class.provisioner
     done = f"Successfully provisioned volume {name} using {by}"
     failed = f"Error creating provisioned PV object for claim {_key(claim)}: {{error}}"
-    said = Said(claim, "ProvisioningSucceeded", done, _FAILED, failed)
+    said = WriteEvents(claim, "ProvisioningSucceeded", done, _FAILED, failed)
     yield Create(PersistentVolume, tree, said)
 
 

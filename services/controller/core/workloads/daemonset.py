@@ -14,10 +14,10 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Announce, Batch, Create, Delete, Patch, RecheckAt, Said
+from ..actions import Action, Announce, Batch, Create, Delete, Patch, RecheckAt, WriteEvents
 from ..ownership import claim
 from . import daemonset_rollout, history
-from .daemonset_nodes import Demands, Fit, Mould, generation_of, target
+from .daemonset_nodes import Demands, Fit, PodFactory, generation_of, target
 from .daemonset_rollout import Daemons, Step
 
 BURST = 250
@@ -215,7 +215,7 @@ def _take(daemons: Daemons, step: Step) -> Iterator[Action]:
     """Delete, then create: what is refused must not keep anything else from going."""
     owner = daemons.owner
     if step.deleted:
-        told = Said(
+        told = WriteEvents(
             owner,
             "SuccessfulDelete",
             "Deleted pod: {name}",
@@ -224,14 +224,14 @@ def _take(daemons: Daemons, step: Step) -> Iterator[Action]:
         )
         yield Batch(tuple(Delete(pod, said=told) for pod in step.deleted[:BURST]))
     if step.created:
-        told = Said(
+        told = WriteEvents(
             owner,
             "SuccessfulCreate",
             "Created pod: {name}",
             "FailedCreate",
             "Error creating: {error}",
         )
-        mould = Mould(owner, daemons.hashed)
+        mould = PodFactory(owner, daemons.hashed)
         nodes = step.created[:BURST]
         yield Batch(tuple(Create(Pod, mould.pod(node), told) for node in nodes))
 

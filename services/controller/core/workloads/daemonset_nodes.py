@@ -81,7 +81,7 @@ def tolerations(spec: PodSpec) -> tuple[Toleration, ...]:
     return (*kept, *fresh)
 
 
-class Mould:
+class PodFactory:
     """Makes the pods of one template."""
 
     def __init__(self, owner: DaemonSet, hashed: str) -> None:

@@ -19,7 +19,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Create, Delete, Patch, RecheckAt, Said, tree_of
+from ..actions import Action, Create, Delete, Patch, RecheckAt, WriteEvents, tree_of
 from ..ownership import claim, controller_reference
 from . import progress, revisions, rollout
 from .templates import equal_ignoring_hash, template_hash, with_hash_label
@@ -63,7 +63,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         return
     mine = yield from claim(deployment, deployment.spec.selector, seen.sets)
     sets = tell_apart(deployment, mine)
-    news: progress.News | None = None
+    news: progress.ProgressUpdate | None = None
     if deployment.metadata.deletion_timestamp is not None:
         yield from _conclude(seen, sets, None)
         return
@@ -115,7 +115,7 @@ def forget_old(deployment: Deployment, old: Sequence[ReplicaSet]) -> Iterator[Ac
 
 def _start(
     deployment: Deployment, sets: Sets
-) -> Generator[Action, None, tuple[Sets, "progress.News"]]:
+) -> Generator[Action, None, tuple[Sets, progress.ProgressUpdate]]:
     """Make the ReplicaSet of a template that has none."""
     hashed = template_hash(deployment.spec.template, deployment.status.collision_count)
     name = f"{deployment.metadata.name}-{hashed}"
@@ -259,7 +259,7 @@ def _set_size(deployment: Deployment, rs: ReplicaSet, size: int) -> Iterator[Act
     yield Patch(rs, patch, said=said)
 
 
-def _conclude(seen: Observed, sets: Sets, news: "progress.News | None") -> Iterator[Action]:
+def _conclude(seen: Observed, sets: Sets, news: progress.ProgressUpdate | None) -> Iterator[Action]:
     """Bring the Deployment's own revision and status up to date; look again at the deadline."""
     deployment = seen.owner
     status = progress.status(deployment, sets.all, sets.new, news, seen.now)
@@ -288,9 +288,9 @@ def _has_other_revision(deployment: Deployment, new: ReplicaSet) -> bool:
     return bool(revision) and revision != deployment.metadata.annotations.get(revisions.REVISION)
 
 
-def _scaled(deployment: Deployment, way: str, name: str, before: int, size: int) -> Said:
+def _scaled(deployment: Deployment, way: str, name: str, before: int, size: int) -> WriteEvents:
     text = f"Scaled {way} replica set {name} from {before} to {size}"
-    return Said(deployment, "ScalingReplicaSet", text)
+    return WriteEvents(deployment, "ScalingReplicaSet", text)
 
 
 def _selects_everything(selector: LabelSelector | None) -> bool:

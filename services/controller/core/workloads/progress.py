@@ -32,7 +32,7 @@ Conditions = tuple[DeploymentCondition, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class News:
+class ProgressUpdate:
     """What `Progressing` should say."""
 
     reason: str
@@ -40,14 +40,14 @@ class News:
     status: str = "True"
 
 
-def created(name: str) -> News:
+def created(name: str) -> ProgressUpdate:
     """Return the news of a ReplicaSet that was just made."""
-    return News("NewReplicaSetCreated", f'Created new replica set "{name}"')
+    return ProgressUpdate("NewReplicaSetCreated", f'Created new replica set "{name}"')
 
 
-def found(new: ReplicaSet) -> News:
+def found(new: ReplicaSet) -> ProgressUpdate:
     """Return the news that a ReplicaSet of our template exists already."""
-    return News("FoundNewReplicaSet", f'Found new replica set "{new.metadata.name}"')
+    return ProgressUpdate("FoundNewReplicaSet", f'Found new replica set "{new.metadata.name}"')
 
 
 def is_said(deployment: Deployment) -> bool:
@@ -59,7 +59,7 @@ def status(
     deployment: Deployment,
     everyone: Sequence[ReplicaSet],
     new: ReplicaSet | None,
-    news: News | None,
+    news: ProgressUpdate | None,
     now: datetime,
 ) -> DeploymentStatus:
     """Return the status as it should be."""
@@ -144,11 +144,11 @@ def _terminating(everyone: Sequence[ReplicaSet]) -> int | None:
     return sum(known) if len(known) == len(counts) else None
 
 
-def _availability(deployment: Deployment, status: DeploymentStatus) -> News:
+def _availability(deployment: Deployment, status: DeploymentStatus) -> ProgressUpdate:
     minimum = rollout.replicas(deployment) - rollout.max_unavailable(deployment)
     if status.available_replicas >= minimum:
-        return News("MinimumReplicasAvailable", "Deployment has minimum availability.")
-    return News(
+        return ProgressUpdate("MinimumReplicasAvailable", "Deployment has minimum availability.")
+    return ProgressUpdate(
         "MinimumReplicasUnavailable", "Deployment does not have minimum availability.", "False"
     )
 
@@ -158,7 +158,7 @@ def _repeat_failure(conditions: Conditions, sets: Sequence[ReplicaSet]) -> Condi
     said = [found for rs in sets for found in rs.status.conditions if found.type == FAILURE]
     if not said:
         return tuple(found for found in conditions if found.type != FAILURE)
-    news = News(said[0].reason, said[0].message, said[0].status)
+    news = ProgressUpdate(said[0].reason, said[0].message, said[0].status)
     return _put(conditions, FAILURE, news, said[0].last_transition_time)
 
 
@@ -181,13 +181,15 @@ def _progress(
         f'ReplicaSet "{new.metadata.name}"' if new else (f'Deployment "{deployment.metadata.name}"')
     )
     if is_complete(deployment, status):
-        news = News("NewReplicaSetAvailable", f"{what} has successfully progressed.")
+        news = ProgressUpdate("NewReplicaSetAvailable", f"{what} has successfully progressed.")
         return _put(conditions, "Progressing", news, now)
     if _moved(deployment.status, status):
-        news = News("ReplicaSetUpdated", f"{what} is progressing.")
+        news = ProgressUpdate("ReplicaSetUpdated", f"{what} is progressing.")
         return _put(conditions, "Progressing", news, now, is_update=True)
     if _timed_out(deployment, current, now):
-        news = News("ProgressDeadlineExceeded", f"{what} has timed out progressing.", "False")
+        news = ProgressUpdate(
+            "ProgressDeadlineExceeded", f"{what} has timed out progressing.", "False"
+        )
         return _put(conditions, "Progressing", news, now)
     return conditions
 
@@ -215,18 +217,23 @@ def _was_paused(conditions: Conditions) -> bool:
     return progressing is not None and progressing.reason == "DeploymentPaused"
 
 
-def _pausing(deployment: Deployment, conditions: Conditions) -> News:
+def _pausing(deployment: Deployment, conditions: Conditions) -> ProgressUpdate:
     """Return what a paused or resumed Deployment says; that it timed out stays said."""
     current = _find(conditions, "Progressing")
     if current is not None and current.reason == "ProgressDeadlineExceeded":
-        return News(current.reason, current.message, current.status)
+        return ProgressUpdate(current.reason, current.message, current.status)
     if deployment.spec.paused:
-        return News("DeploymentPaused", "Deployment is paused", "Unknown")
-    return News("DeploymentResumed", "Deployment is resumed", "Unknown")
+        return ProgressUpdate("DeploymentPaused", "Deployment is paused", "Unknown")
+    return ProgressUpdate("DeploymentResumed", "Deployment is resumed", "Unknown")
 
 
 def _put(
-    conditions: Conditions, type_: str, news: News, now: datetime | None, *, is_update: bool = False
+    conditions: Conditions,
+    type_: str,
+    news: ProgressUpdate,
+    now: datetime | None,
+    *,
+    is_update: bool = False,
 ) -> Conditions:
     """Set a condition; one that says the same already stays, unless it is an update."""
     old = _find(conditions, type_)

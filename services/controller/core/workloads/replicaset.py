@@ -23,7 +23,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, Said, tree_of, whole
+from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, WriteEvents, tree_of, whole
 from ..ownership import claim, controller_reference
 
 BURST_REPLICAS = 500
@@ -164,13 +164,13 @@ def _is_going(pod: Pod) -> bool:
     return pod.metadata.deletion_timestamp is not None and not pods.is_terminal(pod)
 
 
-def _created(owner: Owner) -> Said:
-    return Said(
+def _created(owner: Owner) -> WriteEvents:
+    return WriteEvents(
         owner, "SuccessfulCreate", "Created pod: {name}", "FailedCreate", "Error creating: {error}"
     )
 
 
-def _deleted(owner: Owner) -> Said:
-    return Said(
+def _deleted(owner: Owner) -> WriteEvents:
+    return WriteEvents(
         owner, "SuccessfulDelete", "Deleted pod: {name}", "FailedDelete", "Error deleting: {error}"
     )

@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.machinery.resource import Json
 
-from ..actions import Announce, Create, Object, Patch, Said, tree_of
+from ..actions import Announce, Create, Object, Patch, WriteEvents, tree_of
 from ..ownership import controller_reference
 from .statefulset_identity import claim_name, pod_name, wanted
 
@@ -124,7 +124,7 @@ def _created(owner: StatefulSet, ordinal: int, template: PersistentVolumeClaim) 
     if policy is not None and policy.when_deleted == "Delete":
         metadata["ownerReferences"] = [controller_reference(owner)]
     pod, where = pod_name(owner, ordinal), f"in StatefulSet {owner.metadata.name}"
-    said = Said(
+    said = WriteEvents(
         owner,
         "SuccessfulCreate",
         f"Create Claim {name} Pod {pod} {where} success",

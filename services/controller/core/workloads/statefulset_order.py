@@ -16,7 +16,7 @@ from pybernetes.machinery import intstr
 from pybernetes.machinery.dataclass import dataclass
 
 from .. import pods
-from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, Said
+from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, WriteEvents
 from . import statefulset_claims as claims
 from .statefulset_identity import (
     Version,
@@ -239,7 +239,7 @@ def _end(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
         yield Batch(deletes)
 
 
-def _said(owner: StatefulSet, verb: str, name: str) -> Said:
+def _said(owner: StatefulSet, verb: str, name: str) -> WriteEvents:
     what = f"{verb} Pod {name} in StatefulSet {owner.metadata.name}"
     failure = f"{what} failed error: {{error}}"
-    return Said(owner, f"Successful{verb}", f"{what} successful", f"Failed{verb}", failure)
+    return WriteEvents(owner, f"Successful{verb}", f"{what} successful", f"Failed{verb}", failure)

@@ -16,7 +16,7 @@ from ...core.actions import Action
 from ...core.autoscaling import horizontal
 from ...core.autoscaling.behavior import History
 from ...core.autoscaling.measures import Reading
-from ...core.autoscaling.replicas import Patience
+from ...core.autoscaling.replicas import ReadinessDelays
 from ...core.autoscaling.targets import Scaled
 from ...perform import Performer
 from ...shell import Controller
@@ -139,7 +139,7 @@ def _rules(config: Config) -> horizontal.Rules:
         period_s=config.horizontal_pod_autoscaler_sync_period_s,
         down_window_s=config.horizontal_pod_autoscaler_downscale_stabilization_s,
         tolerance=config.horizontal_pod_autoscaler_tolerance,
-        patience=Patience(
+        patience=ReadinessDelays(
             config.horizontal_pod_autoscaler_cpu_initialization_period_s,
             config.horizontal_pod_autoscaler_initial_readiness_delay_s,
         ),

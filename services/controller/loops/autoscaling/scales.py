@@ -7,7 +7,7 @@ from pybernetes.machinery import errors, labels
 from pybernetes.machinery.resource import Json, Resource
 
 from ...core.autoscaling.targets import Scaled, Target, scaled
-from ...offered import Offered
+from ...discovery import DiscoveredResources
 
 UNSCALED = frozenset({("apps", "DaemonSet"), ("batch", "Job"), ("batch", "CronJob")})
 """Workloads that have pods, but no Scale."""
@@ -16,7 +16,7 @@ UNSCALED = frozenset({("apps", "DaemonSet"), ("batch", "Job"), ("batch", "CronJo
 class Scales:
     """Finds resources by group and kind."""
 
-    def __init__(self, client: ObjectsClient, offered: Offered) -> None:
+    def __init__(self, client: ObjectsClient, offered: DiscoveredResources) -> None:
         self._client = client
         self._offered = offered
 

@@ -20,7 +20,7 @@ from pybernetes.machinery import errors
 from ...config import Config
 from ...core import pods
 from ...core.autoscaling import vertical
-from ...core.autoscaling.checkpoints import Kept, usage_of
+from ...core.autoscaling.checkpoints import StoredCheckpoints, usage_of
 from ...core.autoscaling.observations import Memory, learn
 from ...perform import Performer
 from ...shell import Controller
@@ -84,7 +84,7 @@ class Autoscalers:
             pods=found,
             replicas=len(found) if replicas is None else replicas,
             usage=memory.usage,
-            kept=Kept(kept, KEPT_FOR),
+            kept=StoredCheckpoints(kept, KEPT_FOR),
             ranges=self.ranges.list(key[0]),
             period_s=self._period_s,
             now=self._clock.now(),

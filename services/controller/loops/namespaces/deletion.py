@@ -64,7 +64,7 @@ def namespace_deletions(parts: Parts, _: Config) -> Loop:
 
 async def _contents(
     client: ObjectsClient, name: str
-) -> tuple[dict[Resource, namespace.Remains], tuple[str, ...]]:
+) -> tuple[dict[Resource, namespace.RemainingObjects], tuple[str, ...]]:
     """Return what is left, and why some of it could not be listed.
 
     Ask the server, not a cache: what we overlook would stay for ever.
@@ -93,9 +93,9 @@ async def _contents(
     return contents, tuple(failures)
 
 
-def _remains(resource: Resource, left: list[Json]) -> namespace.Remains:
+def _remains(resource: Resource, left: list[Json]) -> namespace.RemainingObjects:
     metas = [tree["metadata"] for tree in left]
-    return namespace.Remains(
+    return namespace.RemainingObjects(
         len(left),
         finalizers=tuple(found for meta in metas for found in meta.get("finalizers") or ()),
         is_going=all("deletionTimestamp" in meta for meta in metas),

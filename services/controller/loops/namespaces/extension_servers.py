@@ -15,7 +15,7 @@ _NEEDED = frozenset({"list", "deletecollection"})
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class ExtensionObjects:
     """Objects of other servers."""
 
     objects: Mapping[Resource, list[Json]]
@@ -23,7 +23,7 @@ class Kept:
     """Versions of groups, `example.com/v1`, whose server cannot be reached."""
 
 
-async def kept_in(client: ObjectsClient, namespace: str) -> Kept:
+async def kept_in(client: ObjectsClient, namespace: str) -> ExtensionObjects:
     """Ask each server that an APIService names what it has in a namespace."""
     objects: dict[Resource, list[Json]] = {}
     silent = []
@@ -47,7 +47,7 @@ async def kept_in(client: ObjectsClient, namespace: str) -> Kept:
                     objects[resource] = found["items"]
         except errors.ApiError:
             silent.append(place)
-    return Kept(objects, tuple(silent))
+    return ExtensionObjects(objects, tuple(silent))
 
 
 def _is_available(registered: Json) -> bool:

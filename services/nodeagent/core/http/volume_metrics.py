@@ -17,10 +17,10 @@ TOLD: Final = {
     "inodes_free": "How many more it takes.",
     "inodes_used": "How many are in it.",
 }
-"""By the names in `Room`, and behind `kubelet_volume_stats_`."""
+"""By the names in `VolumeCapacity`, and behind `kubelet_volume_stats_`."""
 
 
-class Room(NamedTuple):
+class VolumeCapacity(NamedTuple):
     """What a file system has, and what is left of it."""
 
     capacity_bytes: int
@@ -35,7 +35,7 @@ class Room(NamedTuple):
         return self.inodes - self.inodes_free
 
 
-def volume_metrics(claims: Mapping[tuple[str, str], Room]) -> Iterator[Family]:
+def volume_metrics(claims: Mapping[tuple[str, str], VolumeCapacity]) -> Iterator[Family]:
     """Yield the figures of claims, which are known by namespace and name."""
     for name, help in TOLD.items():
         values = [(labels, float(getattr(room, name)), None) for labels, room in claims.items()]

@@ -23,7 +23,7 @@ class Health:
     faults: tuple[str, ...] = ()
 
 
-class _Said(NamedTuple):
+class _ConditionText(NamedTuple):
     """How a condition reads, and which event tells when it comes to that."""
 
     reason: str
@@ -33,28 +33,32 @@ class _Said(NamedTuple):
 
 _PRESSURES: Final = {
     "MemoryPressure": (
-        _Said(
+        _ConditionText(
             "KubeletHasInsufficientMemory",
             "kubelet has insufficient memory available",
             "NodeHasInsufficientMemory",
         ),
-        _Said(
+        _ConditionText(
             "KubeletHasSufficientMemory",
             "kubelet has sufficient memory available",
             "NodeHasSufficientMemory",
         ),
     ),
     "DiskPressure": (
-        _Said("KubeletHasDiskPressure", "kubelet has disk pressure", "NodeHasDiskPressure"),
-        _Said("KubeletHasNoDiskPressure", "kubelet has no disk pressure", "NodeHasNoDiskPressure"),
+        _ConditionText(
+            "KubeletHasDiskPressure", "kubelet has disk pressure", "NodeHasDiskPressure"
+        ),
+        _ConditionText(
+            "KubeletHasNoDiskPressure", "kubelet has no disk pressure", "NodeHasNoDiskPressure"
+        ),
     ),
     "PIDPressure": (
-        _Said(
+        _ConditionText(
             "KubeletHasInsufficientPID",
             "kubelet has insufficient PID available",
             "NodeHasInsufficientPID",
         ),
-        _Said(
+        _ConditionText(
             "KubeletHasSufficientPID",
             "kubelet has sufficient PID available",
             "NodeHasSufficientPID",
@@ -71,9 +75,9 @@ def conditions(health: Health, node: Node, now: datetime) -> list[Json]:
         _condition(node, now, name, is_pressed, said[0] if is_pressed else said[1])
         for (name, said), is_pressed in zip(_PRESSURES.items(), pressures, strict=True)
     ]
-    ready = _Said("KubeletReady", "kubelet is posting ready status", "")
+    ready = _ConditionText("KubeletReady", "kubelet is posting ready status", "")
     if health.faults:
-        ready = _Said("KubeletNotReady", _aggregate(health.faults), "")
+        ready = _ConditionText("KubeletNotReady", _aggregate(health.faults), "")
     return [*judged, _condition(node, now, READY, not health.faults, ready)]
 
 
@@ -98,7 +102,7 @@ def known(node: Node, type_: str) -> NodeCondition | None:
     return next((each for each in node.status.conditions if each.type == type_), None)
 
 
-def _condition(node: Node, now: datetime, type_: str, is_true: bool, said: _Said) -> Json:
+def _condition(node: Node, now: datetime, type_: str, is_true: bool, said: _ConditionText) -> Json:
     before, value = known(node, type_), "True" if is_true else "False"
     since = before.last_transition_time if before and before.status == value else None
     return {

@@ -55,7 +55,7 @@ class Memory(NamedTuple):
     swap_kib: int = 0
 
 
-class Room(NamedTuple):
+class NodeCapacity(NamedTuple):
     """What a node has, and what of it pods may take, by resource."""
 
     capacity: Mapping[str, str]
@@ -69,7 +69,7 @@ def memory_of(meminfo: str) -> Memory:
     return Memory(kib["MemTotal"], available, kib.get("SwapTotal", 0))
 
 
-def room_of(machine: Machine, settings: Settings) -> Room:
+def room_of(machine: Machine, settings: Settings) -> NodeCapacity:
     """Return what the machine has, and what of it pods may take."""
     capacity = {
         "cpu": str(machine.cpus),
@@ -81,7 +81,7 @@ def room_of(machine: Machine, settings: Settings) -> Room:
             for size_kib, count in machine.huge_pages.items()
         },
     }
-    return Room(capacity, allocatable(capacity, settings))
+    return NodeCapacity(capacity, allocatable(capacity, settings))
 
 
 def health_of(under: Container[str], faults: Iterable[str] = ()) -> Health:
@@ -94,12 +94,12 @@ def health_of(under: Container[str], faults: Iterable[str] = ()) -> Health:
     )
 
 
-def with_extended(room: Room, node: Node) -> Room:
+def with_extended(room: NodeCapacity, node: Node) -> NodeCapacity:
     """Add what others have said that the node has: pods may take all of that."""
     others = {
         name: amount for name, amount in node.status.capacity.items() if name not in room.capacity
     }
-    return Room({**room.capacity, **others}, {**room.allocatable, **others})
+    return NodeCapacity({**room.capacity, **others}, {**room.allocatable, **others})
 
 
 def images_of(images: Iterable[Image], most: int) -> list[Json]:
@@ -130,7 +130,7 @@ def handlers_of(handlers: Iterable[Handler]) -> list[Json]:
 
 def status(
     machine: Machine,
-    room: Room,
+    room: NodeCapacity,
     *,
     node_name: str,
     node_ip: str,

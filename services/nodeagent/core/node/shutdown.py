@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from pybernetes.api.core_v1 import Pod
 
 from ..pods.admission import Refusal
-from ..pods.plan import Ending
+from ..pods.plan import PodFailure
 from .settings import Settings
 
 CRITICAL: Final = 2_000_000_000
@@ -56,7 +56,7 @@ def groups(wanted: Sequence[Period], pods: Iterable[Pod]) -> list[Group]:
     return [Group(period.seconds, pods) for period, pods in zip(wanted, found, strict=True) if pods]
 
 
-def ending(seconds: int) -> Ending:
+def ending(seconds: int) -> PodFailure:
     """Return why a pod ends."""
     text = "Pod was terminated in response to imminent node shutdown."
-    return Ending("Terminated", text, seconds, is_disruption=True)
+    return PodFailure("Terminated", text, seconds, is_disruption=True)

@@ -16,10 +16,10 @@ from pybernetes.machinery.taints import tolerates
 
 from ..resources.pressure import MEMORY
 from .critical import is_critical
-from .ending import is_sidecar
 from .identity import is_strict
 from .qos import qos_class
 from .resize import given
+from .stop_order import is_sidecar
 from .sysctls import forbidden
 
 MEMORY_TAINT: Final = Taint(key="node.kubernetes.io/memory-pressure", effect="NoSchedule")

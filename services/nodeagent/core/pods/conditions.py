@@ -12,8 +12,8 @@ from pybernetes.api.core_v1 import ContainerStatus, Pod, PodCondition
 
 from . import resize as resizing
 from .container_status import Report
-from .ending import is_sidecar
 from .restarts import RESTART_ALL, reset_of
+from .stop_order import is_sidecar
 
 OURS = (
     "PodReadyToStartContainers",

@@ -22,10 +22,10 @@ from pybernetes.api.core_v1 import (
 from pybernetes.machinery.dataclass import dataclass
 
 from .admission import is_over
-from .ending import is_sidecar
 from .observed import ContainerRun, Phase
 from .plan import Inputs, Plan
 from .resize import Resize
+from .stop_order import is_sidecar
 
 MESSAGES_BYTES_MAX = 12 << 10
 """All last words of a pod's containers together. Source: MaxPodTerminationMessageLogLength."""

@@ -10,7 +10,6 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.core_v1 import Container
 
-from .ending import DEADLINE_EXCEEDED, end, is_sidecar, own_grace_s, probe_grace_s, stops
 from .observed import ContainerRun, Observed, Phase
 from .plan import (
     CreateSandbox,
@@ -22,6 +21,7 @@ from .plan import (
 )
 from .resize import resize
 from .restarts import Backoff, Reset, reset_of, restarts
+from .stop_order import DEADLINE_EXCEEDED, end, is_sidecar, own_grace_s, probe_grace_s, stops
 
 RESIZE_RETRY = timedelta(seconds=30)
 """How soon it is looked again whether the node has more left; it is when a pod goes, too."""

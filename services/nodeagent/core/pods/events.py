@@ -7,13 +7,13 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..volumes.ephemeral import every
 from .admission import is_over
-from .ending import DEADLINE_EXCEEDED
 from .plan import Plan
 from .restarts import PULL_HELD
+from .stop_order import DEADLINE_EXCEEDED
 
 
 @dataclass(frozen=True, slots=True)
-class Happening:
+class PodEvent:
     """An event of a pod, or of one of its containers."""
 
     container: str
@@ -22,7 +22,7 @@ class Happening:
     message: str
 
 
-def events_of(pod: Pod, plan: Plan) -> Iterator[Happening]:
+def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
     """Yield what has begun to keep containers waiting, and why the pod fails.
 
     `pod` bears the status that was told last: what is in there is no news.
@@ -37,10 +37,10 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[Happening]:
         if reason == "CrashLoopBackOff":
             where = f"{meta.name}_{meta.namespace}({meta.uid})"
             text = f"Back-off restarting failed container {name} in pod {where}"
-            yield Happening(name, "Warning", "BackOff", text)
+            yield PodEvent(name, "Warning", "BackOff", text)
         elif reason == PULL_HELD:
             text = f'Back-off pulling image "{images[name]}"'
-            yield Happening(name, "Normal", "BackOff", text)
-            yield Happening(name, "Warning", "Failed", f"Error: {PULL_HELD}")
+            yield PodEvent(name, "Normal", "BackOff", text)
+            yield PodEvent(name, "Warning", "Failed", f"Error: {PULL_HELD}")
     if plan.ending == DEADLINE_EXCEEDED and not is_over(pod):
-        yield Happening("", "Normal", plan.ending.reason, plan.ending.message)
+        yield PodEvent("", "Normal", plan.ending.reason, plan.ending.message)

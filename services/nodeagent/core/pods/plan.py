@@ -65,7 +65,7 @@ Step = (
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class PodFailure:
     """Why a pod fails though its containers might go on."""
 
     reason: str
@@ -88,7 +88,7 @@ class Plan:
     """The pod is deleted and nothing of it runs: remove what is left, and forget it."""
     terminal: str = ""
     """Succeeded or Failed, once no container will ever run again."""
-    ending: Ending | None = None
+    ending: PodFailure | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +102,7 @@ class Inputs:
     now: datetime
     failures: Mapping[str, Failure] = field(default_factory=dict)
     """What could not be started, by container; by "", the sandbox."""
-    ending: Ending | None = None
+    ending: PodFailure | None = None
     """Why the node ends the pod: it is short of something, say."""
     lack: str = ""
     """What the node has too little of for the resources that the pod wants now."""

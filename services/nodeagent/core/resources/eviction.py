@@ -16,7 +16,7 @@ from ..node.stats import ContainerStats, FsStats, PodStats
 from ..pods.critical import is_critical
 from ..volumes.limits import excess
 from . import thresholds as signals
-from .pressure import Left
+from .pressure import Availability
 from .thresholds import Threshold
 
 REASON: Final = "Evicted"
@@ -49,7 +49,7 @@ class Eviction:
 
 def for_pressure(
     due: Sequence[Threshold],
-    left: Mapping[str, Left],
+    left: Mapping[str, Availability],
     pods: Iterable[Pod],
     stats: Mapping[str, PodStats],
     grace_max_s: int,
@@ -137,7 +137,7 @@ def _message(
     resource: str,
     seen: PodStats | None,
     due: Iterable[Threshold],
-    left: Mapping[str, Left],
+    left: Mapping[str, Availability],
 ) -> str:
     text = f"The node was low on resource: {resource}. "
     for each in due:

@@ -26,7 +26,7 @@ ALL_PODS: Final = "pods"
 """The system container that is all pods together."""
 
 
-class Left(NamedTuple):
+class Availability(NamedTuple):
     """What is available of something, and what there is."""
 
     available: int
@@ -46,20 +46,20 @@ class Pressure:
     """When a condition was last true."""
 
 
-def observe(node: NodeStats) -> Mapping[str, Left]:
+def observe(node: NodeStats) -> Mapping[str, Availability]:
     """Return what is left of everything that is known, by signal."""
-    found: dict[str, Left] = {}
+    found: dict[str, Availability] = {}
     if node.memory is not None and node.memory.available_bytes is not None:
         available, used = node.memory.available_bytes, node.memory.working_set_bytes or 0
-        found[signals.MEMORY] = Left(available, available + used)
+        found[signals.MEMORY] = Availability(available, available + used)
     for each in node.system_containers:
         memory = each.memory
         if each.name == ALL_PODS and memory is not None and memory.available_bytes is not None:
             capacity = memory.available_bytes + (memory.working_set_bytes or 0)
-            found[signals.PODS_MEMORY] = Left(memory.available_bytes, capacity)
+            found[signals.PODS_MEMORY] = Availability(memory.available_bytes, capacity)
     if node.rlimit is not None and node.rlimit.maxpid is not None:
         free = node.rlimit.maxpid - (node.rlimit.curproc or 0)
-        found[signals.PIDS] = Left(free, node.rlimit.maxpid)
+        found[signals.PIDS] = Availability(free, node.rlimit.maxpid)
     images = node.runtime.image_fs if node.runtime else None
     layers = node.runtime.container_fs if node.runtime else None
     found |= _disk(node.fs, signals.NODE_DISK, signals.NODE_INODES)
@@ -71,7 +71,7 @@ def observe(node: NodeStats) -> Mapping[str, Left]:
 def look(
     before: Pressure,
     thresholds: Iterable[Threshold],
-    left: Mapping[str, Left],
+    left: Mapping[str, Availability],
     now_s: float,
     transition_s: float,
 ) -> Pressure:
@@ -90,7 +90,7 @@ def look(
     )
 
 
-def is_enough(thresholds: Iterable[Threshold], left: Mapping[str, Left]) -> bool:
+def is_enough(thresholds: Iterable[Threshold], left: Mapping[str, Availability]) -> bool:
     """Whether enough is available again for no pod to have to go."""
     return not any(_is_met(each, left, reclaim=True) for each in thresholds)
 
@@ -100,7 +100,9 @@ def condition_of(threshold: Threshold) -> str:
     return CONDITIONS.get(threshold.signal, DISK)
 
 
-def _is_met(threshold: Threshold, left: Mapping[str, Left], *, reclaim: bool = False) -> bool:
+def _is_met(
+    threshold: Threshold, left: Mapping[str, Availability], *, reclaim: bool = False
+) -> bool:
     seen = left.get(threshold.signal)
     if seen is None:
         return False
@@ -109,12 +111,12 @@ def _is_met(threshold: Threshold, left: Mapping[str, Left], *, reclaim: bool = F
     return seen.available < least + more
 
 
-def _disk(fs: FsStats | None, of_bytes: str, of_inodes: str) -> Mapping[str, Left]:
+def _disk(fs: FsStats | None, of_bytes: str, of_inodes: str) -> Mapping[str, Availability]:
     return dict(_parts(fs, of_bytes, of_inodes)) if fs is not None else {}
 
 
-def _parts(fs: FsStats, of_bytes: str, of_inodes: str) -> Iterator[tuple[str, Left]]:
+def _parts(fs: FsStats, of_bytes: str, of_inodes: str) -> Iterator[tuple[str, Availability]]:
     if fs.available_bytes is not None and fs.capacity_bytes is not None:
-        yield of_bytes, Left(fs.available_bytes, fs.capacity_bytes)
+        yield of_bytes, Availability(fs.available_bytes, fs.capacity_bytes)
     if fs.inodes_free is not None and fs.inodes:  # some file systems make them as needed
-        yield of_inodes, Left(fs.inodes_free, fs.inodes)
+        yield of_inodes, Availability(fs.inodes_free, fs.inodes)

@@ -3,23 +3,23 @@
 from typing import NamedTuple
 
 
-class Kept(NamedTuple):
+class DiskUsage(NamedTuple):
     """What somebody keeps on a disk."""
 
     bytes: int = 0
     inodes: int = 0
 
-    def plus(self, other: "Kept") -> "Kept":
+    def plus(self, other: "DiskUsage") -> "DiskUsage":
         """Return both together."""
-        return Kept(self.bytes + other.bytes, self.inodes + other.inodes)
+        return DiskUsage(self.bytes + other.bytes, self.inodes + other.inodes)
 
 
 class Storage(NamedTuple):
     """What a container keeps on the node's disk."""
 
-    layer: Kept = Kept()
+    layer: DiskUsage = DiskUsage()
     """What it wrote outside its volumes."""
-    logs: Kept = Kept()
+    logs: DiskUsage = DiskUsage()
 
 
 class Disk(NamedTuple):

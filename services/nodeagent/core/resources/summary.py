@@ -32,8 +32,8 @@ from ..node.stats import (
 )
 from .files import Usage
 from .pressure import ALL_PODS
-from .stalls import Stalls
-from .storage import Disk, Kept, Storage
+from .psi import Stalls
+from .storage import Disk, DiskUsage, Storage
 
 KIB: Final = 1024
 
@@ -58,7 +58,7 @@ class Measures:
     """Of its control group; None: the sum of its containers."""
     network: NetworkStats | None = None
     stalls: Stalls = field(default_factory=dict)
-    volumes: Mapping[str, Kept] = field(default_factory=dict)
+    volumes: Mapping[str, DiskUsage] = field(default_factory=dict)
     in_memory: frozenset[str] = frozenset()
     """Volumes that are on no disk."""
 
@@ -194,7 +194,7 @@ def _memory(usage: Usage, at: datetime, limit_bytes: int = 0) -> MemoryStats:
     )
 
 
-def _volume(pod: Pod, name: str, kept: Kept, disk: Disk, at: datetime) -> VolumeStats:
+def _volume(pod: Pod, name: str, kept: DiskUsage, disk: Disk, at: datetime) -> VolumeStats:
     claims = {
         each.name: each.persistent_volume_claim.claim_name
         for each in pod.spec.volumes

@@ -16,7 +16,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest
 
 PREFIX: Final = "simulated.pybernetes.io/"
-"""Of annotations; after it come the names of the fields of Conduct."""
+"""Of annotations; after it come the names of the fields of PodBehaviour."""
 _NANOS: Final = 1e9
 _CRC_END: Final = 1 << 32
 _CACHED_MAX: Final = 4_096
@@ -53,7 +53,7 @@ class Bytes(Span):
     """Written as a quantity: `100Mi`."""
 
 
-class Conduct(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class PodBehaviour(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """What the containers of a pod do."""
 
     starts: Seconds = Seconds((0, 0))
@@ -74,7 +74,7 @@ class Conduct(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     logs: str = ""
 
 
-class Rule(Conduct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """What pods do that match it."""
 
     namespace: str = ""
@@ -161,15 +161,15 @@ def _selector(text: str) -> labels.Selector:
 
 
 @lru_cache(maxsize=_CACHED_MAX)
-def _overlaid(rule: Rule, annotations: tuple[tuple[str, str], ...]) -> Conduct:
+def _overlaid(rule: Rule, annotations: tuple[tuple[str, str], ...]) -> PodBehaviour:
     """Return a rule with what annotations say instead. Raises ValueError."""
     if not annotations:
         return rule
     given: Mapping[str, str] = {key.removeprefix(PREFIX): value for key, value in annotations}
-    if unknown := given.keys() - set(Conduct.__struct_fields__):
+    if unknown := given.keys() - set(PodBehaviour.__struct_fields__):
         raise ValueError(f"annotation {PREFIX}{min(unknown)}: there is no such setting")
     try:
-        told = msgspec.convert(given, Conduct, strict=False, dec_hook=convert)
+        told = msgspec.convert(given, PodBehaviour, strict=False, dec_hook=convert)
     except msgspec.ValidationError as error:
         raise ValueError(f"annotation {PREFIX}{named(error)}") from error
     return msgspec.structs.replace(rule, **{name: getattr(told, name) for name in given})

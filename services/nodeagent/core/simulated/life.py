@@ -14,7 +14,6 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..pods.container_status import Report
 from ..pods.decide import decide
-from ..pods.ending import is_sidecar
 from ..pods.observed import ContainerRun, Observed, Phase, Sandbox
 from ..pods.plan import (
     CreateSandbox,
@@ -31,6 +30,7 @@ from ..pods.probes import Health
 from ..pods.resize import limits_of, resize
 from ..pods.restarts import BACKOFF_INITIAL_S, BACKOFF_MAX_S, Backoff, Failure
 from ..pods.status import status
+from ..pods.stop_order import is_sidecar
 from .behaviour import Behaviour
 from .observed import begun, containers_of, observed_of
 

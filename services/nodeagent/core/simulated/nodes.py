@@ -14,7 +14,7 @@ from pybernetes.machinery.resource import Json
 from ..node import report
 from ..node.conditions import Health, conditions
 from ..node.registration import Registration, taints
-from ..node.report import Machine, Room
+from ..node.report import Machine, NodeCapacity
 from .behaviour import PREFIX
 from .settings import USUAL, Group, Settings
 
@@ -117,7 +117,7 @@ def _status(
     id = str(uuid5(_IDS, name))
     said = report.status(
         replace(_MACHINE, machine_id=id, system_uuid=id, boot_id=id),
-        report.with_extended(Room(room, room), node),
+        report.with_extended(NodeCapacity(room, room), node),
         node_name=name,
         node_ip=place.ip,
         port=PORT,

@@ -12,7 +12,7 @@ _KEPT_MAX: Final = 4_096
 """Most pods take the same as others, and need not remember it twice."""
 
 
-class Taken(NamedTuple):
+class PodUsage(NamedTuple):
     """What a pod takes while it runs."""
 
     containers: tuple[str, ...] = ()
@@ -23,13 +23,13 @@ class Taken(NamedTuple):
     """Which rule's load it shares in place of `cpu`."""
 
 
-def taken(status: PodStatus, behaviour: Behaviour) -> Taken:
+def taken(status: PodStatus, behaviour: Behaviour) -> PodUsage:
     """Return what a pod takes now."""
     every = (*status.init_container_statuses, *status.container_statuses)
     running = tuple(each.name for each in every if each.state.running is not None)
     if not running:
         return NOTHING
-    return _same(Taken(running, behaviour.cpu, behaviour.memory_bytes, behaviour.load))
+    return _same(PodUsage(running, behaviour.cpu, behaviour.memory_bytes, behaviour.load))
 
 
 class Loads:
@@ -43,14 +43,14 @@ class Loads:
             if (load := rule.load) and sharers.get(index)
         }
 
-    def cpu(self, pod: Taken) -> float:
+    def cpu(self, pod: PodUsage) -> float:
         """Return how many processors a pod takes."""
         return pod.cpu if pod.load is None else self._parts.get(pod.load, 0.0)
 
 
 @lru_cache(maxsize=_KEPT_MAX)
-def _same(found: Taken) -> Taken:
+def _same(found: PodUsage) -> PodUsage:
     return found
 
 
-NOTHING: Final = Taken()
+NOTHING: Final = PodUsage()

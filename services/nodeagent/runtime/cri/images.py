@@ -8,7 +8,7 @@ import grpc
 from pybernetes.rpc.cri import v1_pb2 as pb
 from pybernetes.rpc.cri import v1_pb2_grpc as pb_grpc
 
-from ...core.images.logins import matching
+from ...core.images.pull_credentials import matching
 from ...core.images.references import Reference, parse
 from ...core.pods.observed import Image
 from ..protocol import ContainerConfig, StartError

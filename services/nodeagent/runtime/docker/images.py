@@ -10,8 +10,8 @@ from typing import Any
 import aiohttp
 import orjson
 
-from ...core.images.logins import Login, matching
 from ...core.images.manifests import ImageError
+from ...core.images.pull_credentials import Login, matching
 from ...core.images.references import parse
 from ...core.pods.observed import Image
 from ...uninterrupted import in_thread

@@ -21,7 +21,7 @@ from pybernetes.component.logs import get_logger
 from ...config import Config
 from ...core.node.settings import Settings
 from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed, Sandbox
-from ...core.resources.storage import Kept, Storage
+from ...core.resources.storage import DiskUsage, Storage
 from ...node.disks import kept_in
 from ...uninterrupted import finish, in_thread
 from .. import localhost
@@ -256,7 +256,7 @@ class DockerRuntime(ContainerRuntime):
         for each in await self._containers.list({POD: uid}, with_sizes=True):
             if name := each["Labels"].get(NAME):
                 before = found.get(name, Storage())
-                layer = Kept(each.get("SizeRw", 0))
+                layer = DiskUsage(each.get("SizeRw", 0))
                 folder = (self.folder or Path()) / "containers" / each["Id"]
                 logs = await in_thread(kept_in, folder.glob("*-json.log*"))
                 found[name] = Storage(before.layer.plus(layer), before.logs.plus(logs))

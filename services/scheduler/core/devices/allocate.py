@@ -11,9 +11,9 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..framework import NodeInfo
 from . import capacity
-from .chosen import Chosen, Given
+from .chosen import AllocatedDevice, Chosen
 from .pools import Pools
-from .requests import Asked, Wanted
+from .requests import ClassRequest, PendingClaim
 from .slices import Candidate, Fault, Part
 from .usage import DeviceId, Usage
 
@@ -34,15 +34,15 @@ class _Stopped(Exception):
 
 
 @dataclass(slots=True)
-class Effort:
+class SearchBudget:
     """What the search for one pod's devices may still cost."""
 
     retreats_left: int = RETREATS_MAX
 
 
 def allocate(
-    claims: Sequence[Asked], node: NodeInfo, pools: Pools, usage: Usage, effort: Effort
-) -> list[list[Given]] | str:
+    claims: Sequence[PendingClaim], node: NodeInfo, pools: Pools, usage: Usage, effort: SearchBudget
+) -> list[list[AllocatedDevice]] | str:
     """Return the devices of each claim, or why a node has none for them."""
     search = _Search(claims, node, pools, usage)
     search.retreats_left = RETREATS_FREE + effort.retreats_left
@@ -59,7 +59,9 @@ def allocate(
 class _Search:
     """One attempt at one node."""
 
-    def __init__(self, claims: Sequence[Asked], node: NodeInfo, pools: Pools, usage: Usage) -> None:
+    def __init__(
+        self, claims: Sequence[PendingClaim], node: NodeInfo, pools: Pools, usage: Usage
+    ) -> None:
         self._claims = claims
         self._node = node
         self._usage = usage
@@ -113,7 +115,7 @@ class _Search:
         )
 
     def _choose(
-        self, claim: int, wanted: Wanted, number: int, start: int, after: Callable[[], bool]
+        self, claim: int, wanted: ClassRequest, number: int, start: int, after: Callable[[], bool]
     ) -> bool:
         """Choose so many devices, from `start` on, with which all that comes after works out."""
         if not number:
@@ -138,11 +140,11 @@ class _Search:
                 in_vain.add(self._kind(candidate))
         return False
 
-    def _number(self, claim: int, wanted: Wanted) -> int:
+    def _number(self, claim: int, wanted: ClassRequest) -> int:
         """Return how many devices a request is for; of none at all there are too few."""
         return len(self._devices(claim, wanted)) or 1 if wanted.count is None else wanted.count
 
-    def _devices(self, claim: int, wanted: Wanted) -> Sequence[Candidate | Fault]:
+    def _devices(self, claim: int, wanted: ClassRequest) -> Sequence[Candidate | Fault]:
         """Return the devices that a request means and may perhaps have, in order."""
         key = claim, wanted.name
         if key not in self._found:
@@ -153,7 +155,7 @@ class _Search:
                 self._found[key] = lists[0] if len(lists) == 1 else [*chain(*lists)]
         return self._found[key]
 
-    def _of(self, part: Part, wanted: Wanted) -> Sequence[Candidate | Fault]:
+    def _of(self, part: Part, wanted: ClassRequest) -> Sequence[Candidate | Fault]:
         if wanted.is_admin:
             return part.selected(wanted.selectors, self._node)
         return part.free(wanted.selectors, self._node, self._usage)
@@ -163,7 +165,7 @@ class _Search:
             if not (pool.content.is_incomplete or pool.content.is_invalid):
                 yield from parts
 
-    def _all(self, claim: int, wanted: Wanted) -> Iterable[Candidate]:
+    def _all(self, claim: int, wanted: ClassRequest) -> Iterable[Candidate]:
         """Yield all devices that a request means: it gets every one of them, or none."""
         for pool, parts in self._pools:
             if pool.content.is_incomplete or pool.content.is_invalid:
@@ -180,7 +182,7 @@ class _Search:
                     if capacity.taken(candidate.device, wanted.capacity, used) is not None:
                         yield candidate
 
-    def _sound(self, claim: int, wanted: Wanted, found: Candidate | Fault) -> Candidate:
+    def _sound(self, claim: int, wanted: ClassRequest, found: Candidate | Fault) -> Candidate:
         """Return a device that a request means for certain."""
         if isinstance(found, Candidate):
             return found

@@ -12,7 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 from . import capacity
 from .constraints import Constraint
 from .pools import Counters, Pool, consumed
-from .requests import Asked, Wanted
+from .requests import ClassRequest, PendingClaim
 from .slices import Candidate
 from .usage import DeviceId, PoolId, Usage
 
@@ -21,10 +21,10 @@ REPELLING = ("NoSchedule", "NoExecute")
 
 
 @dataclass(frozen=True, slots=True)
-class Given:
+class AllocatedDevice:
     """A device for a request."""
 
-    wanted: Wanted
+    wanted: ClassRequest
     candidate: Candidate
     share: Mapping[str, str] | None = None
     """What is taken of its capacity, if others may have it, too."""
@@ -35,16 +35,18 @@ class Given:
 class Chosen:
     """Devices for some claims, which go by their numbers."""
 
-    def __init__(self, claims: Sequence[Asked], pools: Sequence[Pool], usage: Usage) -> None:
+    def __init__(self, claims: Sequence[PendingClaim], pools: Sequence[Pool], usage: Usage) -> None:
         self._pools = pools
         self._usage = usage
         self._constraints = [[*map(Constraint, asked.constraints)] for asked in claims]
         self._holders: dict[DeviceId, list[int]] = {}
         self._shares: dict[DeviceId, list[Mapping[str, str]]] = {}
         self._counters: dict[PoolId, Counters] = {}
-        self.given: list[list[Given]] = [[] for _ in claims]
+        self.given: list[list[AllocatedDevice]] = [[] for _ in claims]
 
-    def judge(self, claim: int, wanted: Wanted, candidate: Candidate) -> Given | None:
+    def judge(
+        self, claim: int, wanted: ClassRequest, candidate: Candidate
+    ) -> AllocatedDevice | None:
         """Return what having a device would mean; None if it cannot be had."""
         device, holders = candidate.device, self._holders.get(candidate.id, ())
         if wanted.is_admin:
@@ -66,9 +68,9 @@ class Chosen:
         counters = consumed(device) if is_first else {}
         if counters and not self._has(candidate.id[:2], counters):
             return None
-        return Given(wanted, candidate, share if is_shared else None, counters)
+        return AllocatedDevice(wanted, candidate, share if is_shared else None, counters)
 
-    def add(self, claim: int, given: Given) -> None:
+    def add(self, claim: int, given: AllocatedDevice) -> None:
         """Choose a device."""
         device = given.candidate.id
         for constraint in self._constraints[claim]:
@@ -133,7 +135,7 @@ class Chosen:
             taken[key] = taken.get(key, Decimal()) + by * amount
 
 
-def _is_tolerated(candidate: Candidate, wanted: Wanted) -> bool:
+def _is_tolerated(candidate: Candidate, wanted: ClassRequest) -> bool:
     return all(
         any(device_claims.tolerates(each, taint) for each in wanted.tolerations)
         for taint in candidate.device.taints

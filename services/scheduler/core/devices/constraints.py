@@ -8,7 +8,7 @@ from typing import Any
 
 from pybernetes.api.resource_v1 import DeviceConstraint
 
-from .requests import Wanted
+from .requests import ClassRequest
 from .slices import Candidate
 
 
@@ -21,7 +21,7 @@ class Constraint:
         self._attribute = found.match_attribute or found.distinct_attribute or ""
         self._values: list[Any] = []
 
-    def concerns(self, wanted: Wanted) -> bool:
+    def concerns(self, wanted: ClassRequest) -> bool:
         """Whether devices of a request are under it."""
         return wanted.is_among(self._requests)
 

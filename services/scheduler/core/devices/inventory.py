@@ -18,11 +18,11 @@ from pybernetes.machinery import device_claims
 from ..framework import NodeInfo, PodInfo
 from ..selectors import matches
 from .allocate import allocate
-from .chosen import Given
+from .chosen import AllocatedDevice
 from .extended import MARK, ExtendedResources, claim_name
 from .needs import Needs
 from .pools import Pools
-from .requests import Asked, asked
+from .requests import PendingClaim, asked
 from .results import allocation
 from .usage import Usage
 
@@ -43,7 +43,7 @@ class Devices:
         self._usage = Usage()
         self._counted: dict[str, AllocationResult] = {}  # by uid of the claim
         self._promised: dict[str, tuple[str, AllocationResult]] = {}  # likewise, with the pod's uid
-        self._to_make: dict[str, Asked] = {}  # by uid of the pod
+        self._to_make: dict[str, PendingClaim] = {}  # by uid of the pod
 
     def set_claim(self, claim: ResourceClaim) -> None:
         """Take a claim that appeared or changed, unless what is known of it is newer."""
@@ -143,9 +143,9 @@ class Devices:
         """The nodes that have devices; None if that is not known without asking each."""
         return self._pools.nodes
 
-    def find(self, needs: Needs, node: NodeInfo) -> list[list[Given]] | str:
+    def find(self, needs: Needs, node: NodeInfo) -> list[list[AllocatedDevice]] | str:
         """Return the devices that a node has for all claims without any, or why it has none."""
-        found: list[list[Given]] | str = []
+        found: list[list[AllocatedDevice]] | str = []
         if wanted := needs.at(node):
             found = allocate(wanted, node, self._pools, self._usage, needs.effort)
         if not isinstance(found, str) and not all(reaches(each, node) for each in needs.allocated):
@@ -179,7 +179,7 @@ class Devices:
         _, found = self._promised.get(uid, ("", None))
         return found
 
-    def to_make(self, pod_uid: str) -> Asked | None:
+    def to_make(self, pod_uid: str) -> PendingClaim | None:
         """Return the claim that is to be made for a pod's extended resources, if one is."""
         return self._to_make.get(pod_uid)
 

@@ -8,9 +8,9 @@ from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim
 from pybernetes.machinery.dataclass import dataclass
 
 from ..framework import NodeInfo
-from .allocate import Effort
+from .allocate import SearchBudget
 from .extended import claim_for
-from .requests import Asked, asked
+from .requests import PendingClaim, asked
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,14 +19,14 @@ class Needs:
 
     pod: Pod
     allocated: tuple[ResourceClaim, ...] = ()
-    asked: tuple[Asked, ...] = ()
+    asked: tuple[PendingClaim, ...] = ()
     extended: Mapping[str, DeviceClass] = field(default_factory=dict)
     """Resources that devices of a class stand for at nodes that do not have them."""
-    effort: Effort = field(default_factory=Effort)
-    _claims: dict[tuple[str, ...], Asked] = field(default_factory=dict)
+    effort: SearchBudget = field(default_factory=SearchBudget)
+    _claims: dict[tuple[str, ...], PendingClaim] = field(default_factory=dict)
     """For such resources, by which of them a node lacks."""
 
-    def at(self, node: NodeInfo) -> tuple[Asked, ...]:
+    def at(self, node: NodeInfo) -> tuple[PendingClaim, ...]:
         """Return the claims that need devices of a node."""
         lacking = tuple(name for name in self.extended if not node.allocatable.get(name))
         if not lacking:
@@ -35,6 +35,6 @@ class Needs:
             made = claim_for(self.pod, {name: self.extended[name] for name in lacking})
             classes = {each.metadata.name: each for each in self.extended.values()}
             found = asked(made.claim, classes)
-            assert isinstance(found, Asked)
-            self._claims[lacking] = Asked(found.claim, found.requests, made.mappings)
+            assert isinstance(found, PendingClaim)
+            self._claims[lacking] = PendingClaim(found.claim, found.requests, made.mappings)
         return *self.asked, self._claims[lacking]

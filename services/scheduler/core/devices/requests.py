@@ -21,7 +21,7 @@ Selectors = tuple[tuple[str, ...], tuple[str, ...]]
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class ClassRequest:
     """Devices of one class: a request, or one of its alternatives."""
 
     name: str
@@ -41,11 +41,11 @@ class Wanted:
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class PendingClaim:
     """A claim that has no devices yet."""
 
     claim: ResourceClaim
-    requests: tuple[tuple[Wanted, ...], ...]
+    requests: tuple[tuple[ClassRequest, ...], ...]
     """Each with its alternatives, the best first."""
     mappings: tuple[ContainerExtendedResourceRequest, ...] = ()
     """If the claim is still to be made, for extended resources: which request is for whom."""
@@ -61,7 +61,7 @@ class Asked:
         return f"{self.claim.metadata.namespace}/{self.claim.metadata.name}"
 
 
-def asked(claim: ResourceClaim, classes: Mapping[str, DeviceClass]) -> Asked | str:
+def asked(claim: ResourceClaim, classes: Mapping[str, DeviceClass]) -> PendingClaim | str:
     """Return what a claim asks for, or which class it needs that is not there."""
     requests = []
     for request in claim.spec.devices.requests:
@@ -72,7 +72,7 @@ def asked(claim: ResourceClaim, classes: Mapping[str, DeviceClass]) -> Asked | s
                 return f"request {name}: device class {each.device_class_name} does not exist"
             wanted.append(_wanted(name, each, found))
         requests.append(tuple(wanted))
-    return Asked(claim, tuple(requests))
+    return PendingClaim(claim, tuple(requests))
 
 
 def _alternatives(
@@ -84,8 +84,10 @@ def _alternatives(
         yield f"{name}/{each.name}", each
 
 
-def _wanted(name: str, found: ExactDeviceRequest | DeviceSubRequest, of: DeviceClass) -> Wanted:
-    return Wanted(
+def _wanted(
+    name: str, found: ExactDeviceRequest | DeviceSubRequest, of: DeviceClass
+) -> ClassRequest:
+    return ClassRequest(
         name,
         of,
         (_expressions(of.spec.selectors), _expressions(found.selectors)),

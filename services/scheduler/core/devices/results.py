@@ -12,13 +12,15 @@ from pybernetes.api.resource_v1 import (
     ResourceClaim,
 )
 
-from .chosen import Given
+from .chosen import AllocatedDevice
 
 _SHARES = UUID("0f0b8f0e-6f5c-4c39-9a7c-5ad9a3c4d0de")
 """Ids of shares are made from this and from what they are a share of."""
 
 
-def allocation(claim: ResourceClaim, given: Sequence[Given], node: str) -> AllocationResult:
+def allocation(
+    claim: ResourceClaim, given: Sequence[AllocatedDevice], node: str
+) -> AllocationResult:
     """Return what a claim gets when its devices are for a pod on a node."""
     return AllocationResult(
         devices=DeviceAllocationResult(
@@ -29,7 +31,9 @@ def allocation(claim: ResourceClaim, given: Sequence[Given], node: str) -> Alloc
     )
 
 
-def _result(claim: ResourceClaim, number: int, given: Given) -> DeviceRequestAllocationResult:
+def _result(
+    claim: ResourceClaim, number: int, given: AllocatedDevice
+) -> DeviceRequestAllocationResult:
     driver, pool, name = given.candidate.id
     device, share = given.candidate.device, None
     if given.share is not None:
@@ -48,7 +52,7 @@ def _result(claim: ResourceClaim, number: int, given: Given) -> DeviceRequestAll
     )
 
 
-def _of_classes(given: Sequence[Given]) -> Iterator[DeviceAllocationConfiguration]:
+def _of_classes(given: Sequence[AllocatedDevice]) -> Iterator[DeviceAllocationConfiguration]:
     """Yield what each class says, once for all requests that name it."""
     wanted = {each.wanted.name: each.wanted.of for each in given}
     for found in {each.metadata.name: each for each in wanted.values()}.values():
@@ -60,7 +64,7 @@ def _of_classes(given: Sequence[Given]) -> Iterator[DeviceAllocationConfiguratio
 
 
 def _of_claim(
-    claim: ResourceClaim, given: Sequence[Given]
+    claim: ResourceClaim, given: Sequence[AllocatedDevice]
 ) -> Iterator[DeviceAllocationConfiguration]:
     """Yield what the claim itself says, but for alternatives that were not taken."""
     for config in claim.spec.devices.config:
@@ -70,7 +74,7 @@ def _of_claim(
             )
 
 
-def _selector(given: Sequence[Given], node: str) -> NodeSelector | None:
+def _selector(given: Sequence[AllocatedDevice], node: str) -> NodeSelector | None:
     """Return the nodes at which all devices are to be had; None if that is everywhere."""
     fields: list[NodeSelectorRequirement] = []
     expressions: list[NodeSelectorRequirement] = []

@@ -11,7 +11,7 @@ from pybernetes.api.core_v1 import Pod
 
 from ..devices.inventory import Devices
 from ..devices.needs import Needs
-from ..devices.requests import Asked
+from ..devices.requests import PendingClaim
 from ..framework import Change, NodeInfo, PodInfo, Rejection, scaled
 
 if TYPE_CHECKING:
@@ -107,11 +107,11 @@ class DynamicResources:
         return needs if uid == pod.uid else self._devices.needs(pod)
 
 
-def _has_alternatives(asked: Asked) -> bool:
+def _has_alternatives(asked: PendingClaim) -> bool:
     return any(len(request) > 1 for request in asked.requests)
 
 
-def _rank(asked: Asked, names: Iterable[str]) -> int:
+def _rank(asked: PendingClaim, names: Iterable[str]) -> int:
     return sum(
         ALTERNATIVES_MAX - place
         for request in asked.requests

@@ -12,7 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..framework import SCORE_MAX, Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import Excess, nothing
-from ..pod_counts import Meant, PodCounts, Question, Tally
+from ..pod_counts import CountQuery, PodCounts, PodMatcher, Tally
 from ..pod_terms import Term
 from ..settings.arguments import InterPodAffinityArgs
 
@@ -29,7 +29,7 @@ Place = tuple[Term, Tally]
 
 
 @dataclass(frozen=True, slots=True)
-class Answers:
+class AffinityCounts:
     """What is known about the pods that matter to one that is being decided on."""
 
     pod: PodInfo
@@ -42,7 +42,7 @@ class Answers:
     """Where others want no such pod."""
     wishes: tuple[tuple[str, Tally, int], ...]
 
-    meant: Mapping[Term | None, Meant]
+    meant: Mapping[Term | None, PodMatcher]
     """Whom each term means from whom the pod stays apart; None: those it must be near to."""
 
     @property
@@ -65,7 +65,7 @@ class InterPodAffinity:
     def __init__(self, counts: PodCounts, args: InterPodAffinityArgs | None = None) -> None:
         self._counts = counts
         self._args = args or InterPodAffinityArgs()
-        self._last: Answers | None = None
+        self._last: AffinityCounts | None = None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Return why not; None if the pod may run there."""
@@ -92,7 +92,7 @@ class InterPodAffinity:
             if count := tally.get(labels.get(term.topology_key, ""), 0):
                 yield Excess(KEPT_APART, count, partial(_says, term))
 
-    def _is_near(self, known: Answers, node: NodeInfo, lower: Sequence[PodInfo]) -> bool:
+    def _is_near(self, known: AffinityCounts, node: NodeInfo, lower: Sequence[PodInfo]) -> bool:
         """Whether enough pods that the pod must be near to are left when `lower` have gone."""
         gone = sum(map(known.meant[None], lower))
         values = [node.labels.get(term.topology_key) for term, _ in known.near]
@@ -130,30 +130,31 @@ class InterPodAffinity:
 
         return InterPodAffinityForm(self)
 
-    def answers(self, pod: PodInfo) -> Answers:
+    def answers(self, pod: PodInfo) -> AffinityCounts:
         """Return what is known now; it is the same for all nodes."""
         last = self._last
         if last is None or last.pod is not pod or last.revision != self._counts.revision:
             last = self._last = self._ask(pod)
         return last
 
-    def _ask(self, pod: PodInfo) -> Answers:
+    def _ask(self, pod: PodInfo) -> AffinityCounts:
         terms, counts = pod.terms, self._counts
         namespace = counts.labels_of(pod.pod.metadata.namespace)
-        near = counts.answer(Question(terms.near)) if terms.near else {}
-        return Answers(
+        near = counts.answer(CountQuery(terms.near)) if terms.near else {}
+        return AffinityCounts(
             pod,
             counts.revision,
             tuple((term, near[term.topology_key]) for term in terms.near),
             all(term.means(pod.pod, namespace) for term in terms.near),
             tuple(
-                (term, counts.answer(Question((term,)))[term.topology_key]) for term in terms.apart
+                (term, counts.answer(CountQuery((term,)))[term.topology_key])
+                for term in terms.apart
             ),
             tuple(counts.kept_apart(pod)),
             self._wishes(pod),
             {
-                None: Meant(partial(self._means, terms.near)),
-                **{term: Meant(partial(self._means, (term,))) for term in terms.apart},
+                None: PodMatcher(partial(self._means, terms.near)),
+                **{term: PodMatcher(partial(self._means, (term,))) for term in terms.apart},
             },
         )
 
@@ -164,7 +165,7 @@ class InterPodAffinity:
             return ()
         return (
             *(
-                (key := wish.term.topology_key, counts.answer(Question((wish.term,)))[key], w)
+                (key := wish.term.topology_key, counts.answer(CountQuery((wish.term,)))[key], w)
                 for wish in pod.terms.preferences
                 if (w := wish.weight)
             ),

@@ -17,7 +17,7 @@ from pybernetes.machinery.labels import Selector
 from ..cluster import Cluster
 from ..framework import SCORE_MAX, Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import Excess, nothing
-from ..pod_counts import NODE, Meant, Question, Tally
+from ..pod_counts import NODE, CountQuery, PodMatcher, Tally
 from ..pod_terms import Term
 from ..settings.arguments import PodTopologySpreadArgs
 from .node_affinity import NodeAffinity, picks_nodes
@@ -83,7 +83,7 @@ class _Domains:
     fewest: tuple[int, ...]
     """As in `Places`; zeros if there are too few."""
     counts_itself: bool
-    is_like: Meant
+    is_like: PodMatcher
     """Whether a pod is one of those that are spread."""
 
     @property
@@ -100,7 +100,7 @@ class _Domains:
 
 
 @dataclass(frozen=True, slots=True)
-class _Wish:
+class _SoftConstraint:
     """Where like pods are, for one constraint that should hold."""
 
     constraint: Constraint
@@ -130,7 +130,7 @@ class PodTopologySpread:
         self._affinity, self._taints = NodeAffinity(), TaintToleration()
         self._last: tuple[PodInfo, int, tuple[_Domains, ...]] | None = None
         self._form: PodTopologySpreadForm | None = None
-        self._wishes: tuple[_Wish, ...] = ()
+        self._wishes: tuple[_SoftConstraint, ...] = ()
         self._unscored: frozenset[str] = frozenset()
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
@@ -172,7 +172,7 @@ class PodTopologySpread:
             else:
                 size = len({node.labels.get(each.key) for node in scored})
                 pods = self._places(pod, each, keys).pods
-            wishes.append(_Wish(each, pods, math.log(size + 2)))
+            wishes.append(_SoftConstraint(each, pods, math.log(size + 2)))
         self._wishes = tuple(wishes)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
@@ -229,7 +229,7 @@ class PodTopologySpread:
         is_enough = places.count >= (constraint.said.min_domains or 1)
         fewest = places.fewest if is_enough else (0, 0)
         counts_itself = constraint.selector.matches(pod.pod.metadata.labels)
-        is_like = Meant(partial(_is_like, constraint.selector, pod.pod.metadata.namespace))
+        is_like = PodMatcher(partial(_is_like, constraint.selector, pod.pod.metadata.namespace))
         return _Domains(constraint, places.pods, fewest, counts_itself, is_like)
 
     def _places(self, pod: PodInfo, constraint: Constraint, keys: set[str]) -> Places:
@@ -270,7 +270,7 @@ class PodTopologySpread:
         if selector.is_everything:
             return Tally()
         term = Term(key, selector, frozenset({pod.pod.metadata.namespace}))
-        return self._cluster.counts.answer(Question((term,), with_leaving=False))[key]
+        return self._cluster.counts.answer(CountQuery((term,), with_leaving=False))[key]
 
     def constraints(self, pod: PodInfo, action: str) -> tuple[Constraint, ...]:
         """Return those of a pod, or else the default ones, about the pods it belongs with."""

@@ -13,7 +13,7 @@ from pybernetes.services.controller.core.autoscaling import replicas
 from pybernetes.services.controller.core.autoscaling.replicas import (
     REPLICAS_MAX,
     Average,
-    Patience,
+    ReadinessDelays,
     Sample,
     Tolerance,
     Unmeasured,
@@ -22,7 +22,7 @@ from pybernetes.services.controller.core.autoscaling.replicas import (
 from pybernetes.testing.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
-PATIENCE = Patience(cpu_initialization_s=120, initial_readiness_delay_s=10)
+PATIENCE = ReadinessDelays(cpu_initialization_s=120, initial_readiness_delay_s=10)
 TENTH = Tolerance(0.1, 0.1)
 
 

@@ -159,7 +159,9 @@ def test_of_two_pods_on_a_node_the_younger_goes() -> None:
 
 
 def test_what_waits_for_a_node_that_is_gone_goes_too() -> None:
-    waiting = msgspec.convert(daemonset.Mould(agent(), history.hash_of(agent())).pod("gone"), Pod)
+    waiting = msgspec.convert(
+        daemonset.PodFactory(agent(), history.hash_of(agent())).pod("gone"), Pod
+    )
     bound = pod("bound", "gone")  # that one is collected with its node
     assert changes(actions(agent(), (), waiting, bound)) == ([waiting.metadata.name], [])
 

@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.services.controller.core.workloads.daemonset_nodes import (
     Demands,
     Fit,
-    Mould,
+    PodFactory,
     target,
 )
 
@@ -72,7 +72,7 @@ def test_a_pod_fits_on_its_node_alone_and_bears_what_befalls_nodes() -> None:
         {"key": "gpu", "operator": "Exists"},
     ]
     limited = [{**mine[0], "tolerationSeconds": 5}, mine[1]]
-    tree = Mould(agent(affinity=given, tolerations=limited), "hash").pod("n1")
+    tree = PodFactory(agent(affinity=given, tolerations=limited), "hash").pod("n1")
     pod = msgspec.convert(tree, Pod)
     assert target(pod) == "n1"
     assert pod.metadata.labels == {

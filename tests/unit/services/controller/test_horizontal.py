@@ -20,12 +20,12 @@ from pybernetes.services.controller.core.autoscaling.horizontal import (
     reconcile,
 )
 from pybernetes.services.controller.core.autoscaling.measures import Reading
-from pybernetes.services.controller.core.autoscaling.replicas import Patience, Sample
+from pybernetes.services.controller.core.autoscaling.replicas import ReadinessDelays, Sample
 from pybernetes.services.controller.core.autoscaling.targets import Scaled, scaled
 from pybernetes.testing.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
-RULES = Rules(15, 300, 0.1, Patience(300, 30))
+RULES = Rules(15, 300, 0.1, ReadinessDelays(300, 30))
 DEPLOYMENTS = Resource("apps", "v1", "Deployment", "deployments", True)
 CPU = {
     "type": "Resource",

@@ -13,9 +13,9 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc_channel import dial
 from pybernetes.services.controller.core.autoscaling.measures import Reading
 from pybernetes.services.controller.core.autoscaling.replicas import Sample
+from pybernetes.services.controller.discovery import DiscoveredResources
 from pybernetes.services.controller.loops.autoscaling.metrics import MetricsClient
 from pybernetes.services.controller.loops.autoscaling.scales import Scales
-from pybernetes.services.controller.offered import Offered
 from pybernetes.testing.objects import FakeObjects
 
 CUSTOM = "/apis/custom.metrics.k8s.io/v1beta1/namespaces/ns"
@@ -41,7 +41,9 @@ async def read(fake: FakeObjects, *metrics: dict[str, Any]) -> list[Reading]:
     tree = {"metadata": {"name": "web", "namespace": "ns"}, "spec": {"metrics": metrics}}
     async with dial(fake.target, None) as channel:
         client = ObjectsClient(channel, field_manager="test")
-        offered = Offered(client, lambda resource: pytest.fail(f"{resource} is offered"))
+        offered = DiscoveredResources(
+            client, lambda resource: pytest.fail(f"{resource} is offered")
+        )
         metrics_client = MetricsClient(client, Scales(client, offered))
         return await metrics_client.read(msgspec.convert(tree, HorizontalPodAutoscaler), "app=web")
 

@@ -34,7 +34,10 @@ def space(*, going: bool, deleted: datetime = NOW, **status: Any) -> Namespace:
 
 
 def closing(
-    *failures: str, deleted: datetime = NOW, conditions: Any = (), **contents: namespace.Remains
+    *failures: str,
+    deleted: datetime = NOW,
+    conditions: Any = (),
+    **contents: namespace.RemainingObjects,
 ) -> list[Any]:
     resources = {"pods": Pod.resource, "configmaps": ConfigMap.resource}
     found = {resources[name]: left for name, left in contents.items()}
@@ -49,7 +52,10 @@ def told(patch: Patch) -> dict[str, str]:
 
 
 def test_pods_are_deleted_first_and_then_the_rest() -> None:
-    here, going = namespace.Remains(1), namespace.Remains(1, is_going=True, grace_s=30)
+    here, going = (
+        namespace.RemainingObjects(1),
+        namespace.RemainingObjects(1, is_going=True, grace_s=30),
+    )
     both = closing(pods=here, configmaps=here)
     assert both == [DeleteContents((Pod.resource,), "shop"), RecheckAt(NOW)]
     waiting = closing(pods=going, configmaps=here)
@@ -61,8 +67,8 @@ def test_pods_are_deleted_first_and_then_the_rest() -> None:
 
 
 def test_what_stays_although_deleted_is_told_with_its_finalizers() -> None:
-    held = namespace.Remains(2, ("x", "y", "x"), is_going=True, grace_s=30)
-    status, recheck = closing(pods=held, configmaps=namespace.Remains(1))
+    held = namespace.RemainingObjects(2, ("x", "y", "x"), is_going=True, grace_s=30)
+    status, recheck = closing(pods=held, configmaps=namespace.RemainingObjects(1))
     assert told(status) == {
         "NamespaceContentRemaining": (
             "Some resources are remaining: pods. has 2 resource instances"
@@ -83,7 +89,7 @@ def test_what_stays_although_deleted_is_told_with_its_finalizers() -> None:
 
 
 def test_pods_that_outstay_their_grace_are_a_failure() -> None:
-    slow = namespace.Remains(1, is_going=True, grace_s=30)
+    slow = namespace.RemainingObjects(1, is_going=True, grace_s=30)
     status, _ = closing(pods=slow, deleted=NOW - timedelta(seconds=31))
     assert told(status)["NamespaceDeletionContentFailure"] == (
         "Failed to delete all resource types, 1 remaining: "
@@ -92,7 +98,7 @@ def test_pods_that_outstay_their_grace_are_a_failure() -> None:
 
 
 def test_a_failure_is_told_and_holds_up_neither_the_rest_nor_the_next_attempt() -> None:
-    status, _, delete, _ = closing("disk full", configmaps=namespace.Remains(1))
+    status, _, delete, _ = closing("disk full", configmaps=namespace.RemainingObjects(1))
     assert told(status)["NamespaceDeletionContentFailure"] == (
         "Failed to delete all resource types, 1 remaining: disk full"
     )
@@ -118,14 +124,14 @@ def test_conditions_of_others_are_kept_and_ours_keep_their_time() -> None:
         "lastTransitionTime": (NOW - timedelta(minutes=1)).isoformat(),
     }
     theirs = {"type": "StatusPatch", "status": "True", "reason": "E2E", "message": "theirs"}
-    going = namespace.Remains(1, is_going=True, grace_s=30)
+    going = namespace.RemainingObjects(1, is_going=True, grace_s=30)
     status, _ = closing(pods=going, conditions=[before, theirs])
     assert told(status)["StatusPatch"] == "theirs"
     assert status.tree["status"]["conditions"][0]["lastTransitionTime"] == "2026-01-01T11:59:00Z"
 
 
 def test_a_namespace_that_begins_to_go_says_so() -> None:
-    seen = namespace.Observed(space(going=True), {Pod.resource: namespace.Remains(1)}, NOW)
+    seen = namespace.Observed(space(going=True), {Pod.resource: namespace.RemainingObjects(1)}, NOW)
     status, *_ = namespace.reconcile(seen)
     assert isinstance(status, Patch)
     assert status.tree == {"status": {"phase": "Terminating", "conditions": []}}

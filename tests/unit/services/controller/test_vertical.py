@@ -17,7 +17,11 @@ from pybernetes.machinery import timestamps
 from pybernetes.machinery.patch import merge
 from pybernetes.services.controller.core.actions import Announce, Create, Patch, RecheckAt
 from pybernetes.services.controller.core.autoscaling.attempts import TryEvict, TryPatch
-from pybernetes.services.controller.core.autoscaling.checkpoints import Kept, keep, usage_of
+from pybernetes.services.controller.core.autoscaling.checkpoints import (
+    StoredCheckpoints,
+    keep,
+    usage_of,
+)
 from pybernetes.services.controller.core.autoscaling.observations import Memory, learn
 from pybernetes.services.controller.core.autoscaling.recommender import (
     Usage,
@@ -34,7 +38,7 @@ OWNED = [
 IDLE = {"cpu": "25m", "memory": "262144k"}
 
 
-KEPT = Kept({}, timedelta(minutes=1))
+KEPT = StoredCheckpoints({}, timedelta(minutes=1))
 
 
 def vpa(mode: str, **policy: Any) -> VerticalPodAutoscaler:
@@ -204,7 +208,7 @@ def test_what_was_learnt_is_kept_and_read_again() -> None:
     written = msgspec.convert(create.tree, VerticalPodAutoscalerCheckpoint)
     again = usage_of(written)
     assert recommend(again, 1) == recommend(known, 1)
-    kept = Kept({"main": written}, timedelta(minutes=1))
+    kept = StoredCheckpoints({"main": written}, timedelta(minutes=1))
     assert list(keep(vpa("Off"), {"main": again}, kept, NOW + timedelta(seconds=59))) == []
     changed = {"main": Usage().with_cpu(3.0, NOW)}
     (patch,) = keep(vpa("Off"), changed, kept, NOW + timedelta(minutes=1))

@@ -9,7 +9,6 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.services.nodeagent.core.pods.decide import decide
-from pybernetes.services.nodeagent.core.pods.ending import DEADLINE_EXCEEDED
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Observed, Phase, Sandbox
 from pybernetes.services.nodeagent.core.pods.plan import (
     CreateSandbox,
@@ -21,6 +20,7 @@ from pybernetes.services.nodeagent.core.pods.plan import (
 )
 from pybernetes.services.nodeagent.core.pods.probes import Health, Kind
 from pybernetes.services.nodeagent.core.pods.restarts import Backoff, failed
+from pybernetes.services.nodeagent.core.pods.stop_order import DEADLINE_EXCEEDED
 from pybernetes.testing.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

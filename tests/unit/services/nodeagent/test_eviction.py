@@ -23,7 +23,12 @@ from pybernetes.services.nodeagent.core.resources.eviction import (
     for_limits,
     for_pressure,
 )
-from pybernetes.services.nodeagent.core.resources.pressure import Left, Pressure, look, observe
+from pybernetes.services.nodeagent.core.resources.pressure import (
+    Availability,
+    Pressure,
+    look,
+    observe,
+)
 from pybernetes.services.nodeagent.core.resources.thresholds import Amount, Threshold
 from pybernetes.testing.builders import pod_tree
 
@@ -54,7 +59,7 @@ def stats(name: str, mib: int = 0, pids: int = 0, disk_mib: int = 0, inodes: int
 
 
 def going(threshold: Threshold, pods: list[Pod], seen: list[PodStats], grace_s: int = 0) -> Any:
-    left = {threshold.signal: Left(50 * MIB, 1000 * MIB)}
+    left = {threshold.signal: Availability(50 * MIB, 1000 * MIB)}
     return for_pressure([threshold], left, pods, {each.pod_ref.uid: each for each in seen}, grace_s)
 
 
@@ -69,41 +74,47 @@ def test_signals_are_what_is_left_of_the_node() -> None:
         rlimit=RlimitStats(time=NOW, maxpid=100, curproc=40),
     )
     assert observe(node) == {
-        "memory.available": Left(30, 100),
-        "allocatableMemory.available": Left(30, 100),
-        "nodefs.available": Left(1, 10),  # a file system without inodes has enough of them
-        "pid.available": Left(60, 100),
+        "memory.available": Availability(30, 100),
+        "allocatableMemory.available": Availability(30, 100),
+        "nodefs.available": Availability(1, 10),  # a file system without inodes has enough of them
+        "pid.available": Availability(60, 100),
     }
 
 
 def test_a_hard_threshold_is_due_at_once_and_a_soft_one_after_its_grace() -> None:
-    low = {"memory.available": Left(90 * MIB, 1000 * MIB)}
+    low = {"memory.available": Availability(90 * MIB, 1000 * MIB)}
     hard = look(Pressure(), (SOFT, HARD), low, 0.0, 300.0)
     assert (hard.due, hard.under) == ((HARD,), {"MemoryPressure"})
     first = look(Pressure(), (SOFT,), low, 0.0, 300.0)
     assert (first.due, first.under) == ((), {"MemoryPressure"})
     assert look(first, (SOFT,), low, 29.0, 300.0).due == ()
     assert look(first, (SOFT,), low, 30.0, 300.0).due == (SOFT,)
-    relieved = look(first, (SOFT,), {"memory.available": Left(999 * MIB, 1000 * MIB)}, 10.0, 300.0)
+    relieved = look(
+        first, (SOFT,), {"memory.available": Availability(999 * MIB, 1000 * MIB)}, 10.0, 300.0
+    )
     assert look(relieved, (SOFT,), low, 35.0, 300.0).due == ()  # its time begins anew
 
 
 def test_a_condition_is_told_for_a_while_after_it_is_over() -> None:
-    under = look(Pressure(), (DISK,), {"nodefs.available": Left(99, 1000)}, 0.0, 300.0)
-    enough = {"nodefs.available": Left(500, 1000)}
+    under = look(Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 300.0)
+    enough = {"nodefs.available": Availability(500, 1000)}
     assert look(under, (DISK,), enough, 299.0, 300.0).under == {"DiskPressure"}
     assert look(under, (DISK,), enough, 300.0, 300.0).under == frozenset()
 
 
 def test_pods_go_until_as_much_is_available_as_is_to_be_reclaimed() -> None:
-    under = look(Pressure(), (DISK,), {"nodefs.available": Left(99, 1000)}, 0.0, 0.0)
-    assert look(under, (DISK,), {"nodefs.available": Left(149, 1000)}, 1.0, 0.0).due == (DISK,)
-    assert look(under, (DISK,), {"nodefs.available": Left(150, 1000)}, 1.0, 0.0).due == ()
-    assert look(Pressure(), (DISK,), {"nodefs.available": Left(149, 1000)}, 1.0, 0.0).due == ()
+    under = look(Pressure(), (DISK,), {"nodefs.available": Availability(99, 1000)}, 0.0, 0.0)
+    assert look(under, (DISK,), {"nodefs.available": Availability(149, 1000)}, 1.0, 0.0).due == (
+        DISK,
+    )
+    assert look(under, (DISK,), {"nodefs.available": Availability(150, 1000)}, 1.0, 0.0).due == ()
+    assert (
+        look(Pressure(), (DISK,), {"nodefs.available": Availability(149, 1000)}, 1.0, 0.0).due == ()
+    )
 
 
 def test_memory_is_reclaimed_first() -> None:
-    low = {"memory.available": Left(0, 1000), "nodefs.available": Left(0, 1000)}
+    low = {"memory.available": Availability(0, 1000), "nodefs.available": Availability(0, 1000)}
     assert look(Pressure(), (DISK, HARD), low, 0.0, 0.0).due == (HARD, DISK)
 
 

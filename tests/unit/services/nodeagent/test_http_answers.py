@@ -10,18 +10,18 @@ from prometheus_client.parser import text_string_to_metric_families
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import healthz
 from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.core.http.authorization import subresources
 from pybernetes.services.nodeagent.core.http.cadvisor import cadvisor_metrics, groups_of, total
 from pybernetes.services.nodeagent.core.http.configuration import configuration
 from pybernetes.services.nodeagent.core.http.families import Family, text_of
 from pybernetes.services.nodeagent.core.http.resource_metrics import resource_metrics
-from pybernetes.services.nodeagent.core.http.rights import subresources
 from pybernetes.services.nodeagent.core.http.summary import cpu_and_memory
-from pybernetes.services.nodeagent.core.http.volume_metrics import Room, volume_metrics
+from pybernetes.services.nodeagent.core.http.volume_metrics import VolumeCapacity, volume_metrics
 from pybernetes.services.nodeagent.core.node.settings import Settings, settings_of
 from pybernetes.services.nodeagent.core.node.stats import Summary
 from pybernetes.services.nodeagent.core.resources.files import Usage
-from pybernetes.services.nodeagent.core.resources.stalls import stalls_of
-from pybernetes.services.nodeagent.core.resources.storage import Disk, Kept, Storage
+from pybernetes.services.nodeagent.core.resources.psi import stalls_of
+from pybernetes.services.nodeagent.core.resources.storage import Disk, DiskUsage, Storage
 from pybernetes.services.nodeagent.core.resources.summary import (
     Container,
     Measures,
@@ -83,7 +83,7 @@ def seen() -> Summary:
     containers = [{"name": name, "image": "x"} for name in ("a", "b")]
     web = pod_tree("web", uid="u", containers=containers, volumes=[{"name": "v", "emptyDir": {}}])
     web["status"] = {"startTime": "2026-01-01T11:00:00Z"}
-    storage = Storage(Kept(5, 1), Kept(7, 1))
+    storage = Storage(DiskUsage(5, 1), DiskUsage(7, 1))
     head = "head\nhead\n"
     traffic = "eth1: 1 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0\neth0: 2 0 0 0 0 0 0 0 3 0 0 0 0 0 0 0\n"
     measures = Measures(
@@ -99,7 +99,7 @@ def seen() -> Summary:
         ),
         network=network_of(head + traffic, AT),
         stalls=stalls_of({"io": WAITED, "memory": ""}),
-        volumes={"v": Kept(100, 2)},
+        volumes={"v": DiskUsage(100, 2)},
     )
     disk = Disk(1000, 600, 10, 4)
     node = Node(
@@ -215,7 +215,8 @@ def test_control_groups_are_told_as_cadvisor_does() -> None:
 
 def test_claims_are_told_with_what_is_left_of_them() -> None:
     told = {
-        each.name: each.values for each in volume_metrics({("ns", "data"): Room(9, 3, 5, 8, 6)})
+        each.name: each.values
+        for each in volume_metrics({("ns", "data"): VolumeCapacity(9, 3, 5, 8, 6)})
     }
     assert told["kubelet_volume_stats_available_bytes"] == [(("ns", "data"), 3.0, None)]
     assert told["kubelet_volume_stats_inodes_used"] == [(("ns", "data"), 2.0, None)]

@@ -17,14 +17,14 @@ from pybernetes.services.nodeagent.core.images.garbage import (
     removable,
     surplus_bytes,
 )
-from pybernetes.services.nodeagent.core.images.logins import (
+from pybernetes.services.nodeagent.core.images.manifests import Blob, ImageError
+from pybernetes.services.nodeagent.core.images.pull_credentials import (
     Login,
     key_of,
     logins_of,
     matching,
     may_use,
 )
-from pybernetes.services.nodeagent.core.images.manifests import Blob, ImageError
 from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.core.images.sources import mirrors, wants_image
 from pybernetes.services.nodeagent.core.pods.observed import Image

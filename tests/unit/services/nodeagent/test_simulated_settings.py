@@ -14,7 +14,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.core.simulated import nodes
 from pybernetes.services.nodeagent.core.simulated.behaviour import Behaviour, Rule, behaviour_of
 from pybernetes.services.nodeagent.core.simulated.settings import Group, settings_of
-from pybernetes.services.nodeagent.core.simulated.usage import Loads, Taken
+from pybernetes.services.nodeagent.core.simulated.usage import Loads, PodUsage
 from pybernetes.testing.builders import pod_tree
 
 DOCUMENT = Path(__file__).parents[4] / "docs" / "simulation.md"
@@ -103,7 +103,7 @@ def test_a_wrong_annotation_keeps_the_pod_from_starting_and_says_why() -> None:
 
 def test_pods_share_the_load_of_their_rule() -> None:
     rules = settings_of({"pods": [{"load": 3}]}, 1).pods
-    sharer, other = Taken(("a",), load=0), Taken(("a",), cpu=0.5)
+    sharer, other = PodUsage(("a",), load=0), PodUsage(("a",), cpu=0.5)
     loads = Loads(rules, {0: 2, None: 7})
     assert (loads.cpu(sharer), loads.cpu(other)) == (1.5, 0.5)
 

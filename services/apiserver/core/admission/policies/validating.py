@@ -30,7 +30,7 @@ class Denial:
 
 
 @dataclass(slots=True)
-class Judgement:
+class PolicyResult:
     """What a policy says of one request, with one object of parameters."""
 
     denials: list[Denial] = field(default_factory=list)
@@ -67,9 +67,9 @@ class ValidatingPolicy:
             for each in trees.items(spec, "auditAnnotations")
         }
 
-    def judge(self, values: Mapping[str, Any]) -> Judgement:
+    def judge(self, values: Mapping[str, Any]) -> PolicyResult:
         """Judge a request by the variables that expressions can name."""
-        found = Judgement()
+        found = PolicyResult()
         try:
             run = Run({**values, "namespaceObject": None}, self._variables, CONDITIONS_BUDGET)
             if not is_met(self._conditions, run, ignores_faults=self.ignores_faults):
@@ -77,7 +77,7 @@ class ValidatingPolicy:
             found.denials += self._denials(Run(values, self._variables))
             self._annotate(found, Run(values, self._variables))
         except Fault as error:
-            return Judgement([] if self.ignores_faults else [Denial(str(error), "")])
+            return PolicyResult([] if self.ignores_faults else [Denial(str(error), "")])
         return found
 
     def _denials(self, run: Run) -> Iterator[Denial]:
@@ -92,7 +92,7 @@ class ValidatingPolicy:
                 if not self.ignores_faults:
                     yield Denial(str(error), "", index)
 
-    def _annotate(self, found: Judgement, run: Run) -> None:
+    def _annotate(self, found: PolicyResult, run: Run) -> None:
         for key, expression in self._annotations.items():
             try:
                 value = run.value(expression)

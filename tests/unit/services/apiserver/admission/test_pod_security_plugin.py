@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.resource import Json
-from pybernetes.services.apiserver import remarks
+from pybernetes.services.apiserver import request_notes
 from pybernetes.services.apiserver.admission.pod_security import PodSecurity
 from pybernetes.testing.admission import Objects, asked, refusal
 
@@ -39,7 +39,7 @@ async def test_everything_is_allowed_by_default() -> None:
 
 
 def test_pods_like_another_are_noted_where_they_may_do_everything() -> None:
-    said = remarks.begin()
+    said = request_notes.begin()
     assert plugin(namespace(warn="baseline")).basis(asked("Pod", spec=BAD)) is None
     assert plugin(namespace()).basis(asked("Deployment", "apps/v1")) == ""
     assert said.annotations == {}
@@ -48,7 +48,7 @@ def test_pods_like_another_are_noted_where_they_may_do_everything() -> None:
 
 
 async def test_a_pod_is_refused_warned_of_and_noted() -> None:
-    said = remarks.begin()
+    said = request_notes.begin()
     enforcing = plugin(namespace(enforce="baseline", audit="baseline"))
     assert await refusal(enforcing, "Pod", spec=BAD) == (
         f'pods "web" is forbidden: violates PodSecurity "baseline:latest": {MINDED}'
@@ -64,7 +64,7 @@ async def test_a_pod_is_refused_warned_of_and_noted() -> None:
 
 
 async def test_workloads_are_warned_of_what_their_pods_will_meet() -> None:
-    said = remarks.begin()
+    said = request_notes.begin()
     strict = plugin(namespace(enforce="baseline", enforce_version="v1.30"))
     spec = {"template": {"spec": BAD}}
     assert not await refusal(strict, "Deployment", "apps/v1", spec=spec)
@@ -110,7 +110,7 @@ async def test_labels_without_sense_are_refused_and_enforce_everything() -> None
 
 async def test_a_stricter_namespace_warns_of_the_pods_that_it_has() -> None:
     pods = [pod("b", "set"), pod("a", "set"), pod("c"), pod("d", hostPID=False, hostIPC=True)]
-    said = remarks.begin()
+    said = request_notes.begin()
     strict = namespace(enforce="baseline")
     parts = {"metadata": strict["metadata"]}
     assert not await refusal(plugin(*pods), "Namespace", old=namespace(), **parts)
@@ -119,6 +119,6 @@ async def test_a_stricter_namespace_warns_of_the_pods_that_it_has() -> None:
         '"baseline:latest"',
         "a (and 3 other pods): host namespaces",
     ]
-    said = remarks.begin()
+    said = request_notes.begin()
     assert not await refusal(plugin(*pods), "Namespace", old=strict, **parts)
     assert said.warnings == []

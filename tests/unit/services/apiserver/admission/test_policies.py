@@ -7,7 +7,7 @@ import pytest
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme
-from pybernetes.services.apiserver import remarks
+from pybernetes.services.apiserver import request_notes
 from pybernetes.services.apiserver.admission.chain import Chain
 from pybernetes.services.apiserver.admission.policies import (
     MutatingAdmissionPolicy,
@@ -82,7 +82,7 @@ async def test_what_a_policy_minds_is_denied_warned_of_or_noted() -> None:
             for name in ("Audit", "Warn")
         )
     )
-    said = remarks.begin()
+    said = request_notes.begin()
     await passed(through)
     assert said.warnings == [
         "Validation failed for ValidatingAdmissionPolicy 'Warn' with binding 'Warn': it is empty"

@@ -15,10 +15,10 @@ from pybernetes.services.apiserver.admission.owner_references import (
     OwnerReferencesPermissionEnforcement,
 )
 from pybernetes.services.apiserver.auth.authn import User
-from pybernetes.services.apiserver.auth.authz import Authorizers, Held
+from pybernetes.services.apiserver.auth.authz import Authorizers, Permissions
 from pybernetes.services.apiserver.core.auth import grants
 from pybernetes.services.apiserver.core.auth.grants import Access, Verdict
-from pybernetes.services.apiserver.core.resource import Asker
+from pybernetes.services.apiserver.core.resource import Requester
 from pybernetes.services.apiserver.served_resources import ServedResources
 from pybernetes.testing.admission import asked
 from pybernetes.testing.certificate_requests import request_tree
@@ -34,13 +34,13 @@ class Rules:
     def __init__(self, *rules: Json) -> None:
         self._grants = tuple(grants.of_rules(rules))
 
-    async def judge(self, user: Asker, access: Access) -> Verdict:
+    async def judge(self, user: Requester, access: Access) -> Verdict:
         """Return whether a rule covers it."""
         return Verdict(grants.covers(self._grants, access))
 
-    def held(self, user: Asker, namespace: str) -> Held:
+    def held(self, user: Requester, namespace: str) -> Permissions:
         """Return the rules."""
-        return Held(self._grants)
+        return Permissions(self._grants)
 
 
 def rule(verb: str, group: str, resource: str, *names: str) -> Json:

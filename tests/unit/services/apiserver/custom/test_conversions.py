@@ -21,8 +21,8 @@ from pybernetes.services.apiserver.custom.conversions import (
     Conversions,
     at_hand,
 )
+from pybernetes.services.apiserver.decision_runner import run_decision
 from pybernetes.services.apiserver.reading.converted_fields import split
-from pybernetes.services.apiserver.unhurried import decided
 
 NAMES = {"plural": "things", "singular": "thing", "kind": "Thing", "listKind": "ThingList"}
 
@@ -109,7 +109,7 @@ def test_a_write_waits_for_every_object_that_it_needs() -> None:
         tree = versions.from_storage(entry("a").tree(), things)
         return versions.to_storage({**tree, "spec": {"length": tree["spec"]["length"] + 1}}, things)
 
-    stored = asyncio.run(decided(write))
+    stored = asyncio.run(run_decision(write))
     assert (stored["apiVersion"], stored["spec"]) == ("a.b/v1", {"size": 4})
     assert webhook.asked == [1, 1]
 
@@ -119,7 +119,7 @@ def test_a_webhook_that_does_not_answer_is_told_of() -> None:
     webhook.is_down = True
     things = served(webhook)
     with pytest.raises(Unexplained) as refused:
-        asyncio.run(decided(lambda: versions.from_storage(entry("a").tree(), things)))
+        asyncio.run(run_decision(lambda: versions.from_storage(entry("a").tree(), things)))
     why = "conversion webhook for a.b/v1, Kind=Thing failed: nobody is there"
     assert refused.value.message == why
 

@@ -1,32 +1,42 @@
 """Several rights let one be somebody else; which ones depends on who, and on the request."""
 
 from pybernetes.services.apiserver.core.auth.grants import Access
-from pybernetes.services.apiserver.core.auth.impersonation import NODE_NAME, Mode, Wanted, modes
+from pybernetes.services.apiserver.core.auth.impersonation import (
+    NODE_NAME,
+    ImpersonatedUser,
+    Mode,
+    modes,
+)
 
 LIST = Access(verb="list", resource="pods", namespace="a")
 AGENT = "system:serviceaccount:a:agent"
 
 
-def ways(wanted: Wanted, asker: str = "bob", node: str = "") -> dict[str, Mode]:
+def ways(wanted: ImpersonatedUser, asker: str = "bob", node: str = "") -> dict[str, Mode]:
     extra = [(NODE_NAME, (node,))] if node else []
     return {mode.constraint: mode for mode in modes(asker, extra, wanted, LIST)}
 
 
 def test_which_ways_there_are_depends_on_the_name() -> None:
-    assert list(ways(Wanted("jane"))) == ["impersonate:user-info", ""]
-    assert list(ways(Wanted("system:serviceaccount:a:b"))) == ["impersonate:serviceaccount", ""]
-    assert list(ways(Wanted("system:serviceaccount:a:b", uid="1"))) == [""]
-    assert list(ways(Wanted("system:node:n"))) == ["impersonate:arbitrary-node", ""]
-    assert list(ways(Wanted("system:node:n"), AGENT, "n")) == [
+    assert list(ways(ImpersonatedUser("jane"))) == ["impersonate:user-info", ""]
+    assert list(ways(ImpersonatedUser("system:serviceaccount:a:b"))) == [
+        "impersonate:serviceaccount",
+        "",
+    ]
+    assert list(ways(ImpersonatedUser("system:serviceaccount:a:b", uid="1"))) == [""]
+    assert list(ways(ImpersonatedUser("system:node:n"))) == ["impersonate:arbitrary-node", ""]
+    assert list(ways(ImpersonatedUser("system:node:n"), AGENT, "n")) == [
         "impersonate:associated-node",
         "impersonate:arbitrary-node",
         "",
     ]
-    assert "impersonate:associated-node" not in ways(Wanted("system:node:n"), AGENT, "other")
+    assert "impersonate:associated-node" not in ways(
+        ImpersonatedUser("system:node:n"), AGENT, "other"
+    )
 
 
 def test_a_newer_right_is_for_the_request_and_for_the_user() -> None:
-    mode = ways(Wanted("jane", groups=("dev",)))["impersonate:user-info"]
+    mode = ways(ImpersonatedUser("jane", groups=("dev",)))["impersonate:user-info"]
     accesses = [access for need in mode.needs for access in need.accesses]
     assert [(each.verb, each.group, each.resource, each.name) for each in accesses] == [
         ("impersonate-on:user-info:list", "", "pods", ""),
@@ -37,23 +47,23 @@ def test_a_newer_right_is_for_the_request_and_for_the_user() -> None:
 
 def test_one_right_may_stand_for_many() -> None:
     groups = ("a", "b", "c", "d")
-    newer, oldest = ways(Wanted("jane", groups=groups)).values()
+    newer, oldest = ways(ImpersonatedUser("jane", groups=groups)).values()
     assert newer.needs[-1].instead is not None
     assert newer.needs[-1].instead.name == "*"
     assert oldest.needs[-1].instead is None
 
 
 def test_only_the_oldest_right_makes_a_master() -> None:
-    newer, oldest = ways(Wanted("jane", groups=("system:masters",))).values()
+    newer, oldest = ways(ImpersonatedUser("jane", groups=("system:masters",))).values()
     assert newer.needs[-1].refusal == "impersonating the system:masters group is not allowed"
     assert not oldest.needs[-1].refusal
 
 
 def test_names_bring_their_groups() -> None:
-    node = ways(Wanted("system:node:n"))
+    node = ways(ImpersonatedUser("system:node:n"))
     assert node["impersonate:arbitrary-node"].groups == ("system:nodes",)
     assert node[""].groups == ()
-    assert ways(Wanted("system:serviceaccount:a:b"))[""].groups == (
+    assert ways(ImpersonatedUser("system:serviceaccount:a:b"))[""].groups == (
         "system:serviceaccounts",
         "system:serviceaccounts:a",
     )

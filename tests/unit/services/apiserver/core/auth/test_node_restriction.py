@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.services.apiserver.core.auth.node_restriction import (
     RULES,
-    Wanted,
+    NodeWrite,
     foreign_audience,
 )
 
@@ -26,7 +26,7 @@ def judge(
     pod: dict[str, Any] | None = None,
 ) -> str | None:
     plural, _, subresource = resource.partition("/")
-    wanted = Wanted("n1", verb, name, namespace, new, old, pod, "7")
+    wanted = NodeWrite("n1", verb, name, namespace, new, old, pod, "7")
     return RULES[group, plural, subresource](wanted)
 
 
@@ -113,6 +113,6 @@ def test_tokens_are_for_pods_that_run_there() -> None:
     assert judge("serviceaccounts/token", "create", asked, pod=away) == (
         "node requested token bound to a pod scheduled on a different node"
     )
-    assert foreign_audience(Wanted("n1", "create", "", "a", asked, None, pod)) is None
+    assert foreign_audience(NodeWrite("n1", "create", "", "a", asked, None, pod)) is None
     asked["spec"]["audiences"] = ["bank"]
-    assert foreign_audience(Wanted("n1", "create", "", "a", asked, None, pod)) == "bank"
+    assert foreign_audience(NodeWrite("n1", "create", "", "a", asked, None, pod)) == "bank"

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 from pybernetes.services.apiserver.core.resources.metrics import (
     PodMetrics,
-    Taken,
+    ResourceUsage,
     Window,
     of_node,
     of_pod,
@@ -16,7 +16,7 @@ WINDOW = Window(NOW, 12.5)
 
 def test_a_pod_tells_of_each_container_and_its_row_of_all() -> None:
     pod = {"metadata": {"name": "web", "namespace": "default", "labels": {"a": "b"}, "uid": "1"}}
-    taken = {"side": Taken(250_000_000, 3 << 20), "main": Taken(1_234_567, 1 << 20)}
+    taken = {"side": ResourceUsage(250_000_000, 3 << 20), "main": ResourceUsage(1_234_567, 1 << 20)}
     told = of_pod(pod, WINDOW, taken)
     assert told == {
         "kind": "PodMetrics",
@@ -39,6 +39,6 @@ def test_a_pod_tells_of_each_container_and_its_row_of_all() -> None:
 
 
 def test_a_node_tells_of_itself() -> None:
-    told = of_node({"metadata": {"name": "node-1"}}, WINDOW, Taken(0, 512))
+    told = of_node({"metadata": {"name": "node-1"}}, WINDOW, ResourceUsage(0, 512))
     assert told["usage"] == {"cpu": "0", "memory": "0"}
     assert "namespace" not in told["metadata"]

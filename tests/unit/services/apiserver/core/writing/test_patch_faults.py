@@ -2,11 +2,11 @@
 
 import pytest
 
-from pybernetes.services.apiserver.core.writing import patch_faults
+from pybernetes.services.apiserver.core.writing import patch_errors
 
 
 def test_the_refusal_blames_the_patch_and_no_object() -> None:
-    error = patch_faults.refusal('{"a":1}', "oops")
+    error = patch_errors.refusal('{"a":1}', "oops")
     assert error.message == ' "" is invalid: patch: Invalid value: "{\\"a\\":1}": oops'
     assert error.to_status()["details"] == {
         "causes": [
@@ -35,5 +35,5 @@ def test_a_strategic_merge_words_wrong_types_its_own_way(
     given: str, wanted: str, said: str
 ) -> None:
     why = f"json: cannot unmarshal {given} into Go struct field A.b of type {wanted}"
-    assert patch_faults.converted(why) == said
-    assert patch_faults.converted("something else") == "something else"
+    assert patch_errors.converted(why) == said
+    assert patch_errors.converted("something else") == "something else"

@@ -7,7 +7,7 @@ import pytest
 from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.core.admission.policies.validating import (
     Denial,
-    Judgement,
+    PolicyResult,
     ValidatingPolicy,
 )
 
@@ -21,7 +21,7 @@ VALUES: Json = {
 MANY = "object.spec.replicas <= int(params.data.most)"
 
 
-def judged(failure: str = "Fail", **spec: Any) -> Judgement:
+def judged(failure: str = "Fail", **spec: Any) -> PolicyResult:
     """Judge by a policy with parameters; what a spec lacks is empty."""
     kind = {"apiVersion": "v1", "kind": "ConfigMap"}
     return ValidatingPolicy({"spec": {"paramKind": kind, "failurePolicy": failure, **spec}}).judge(

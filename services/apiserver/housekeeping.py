@@ -40,7 +40,7 @@ async def restarted_on_error(what: str, run: Callable[[], Awaitable[None]]) -> N
         await asyncio.sleep(RESTART_S)
 
 
-async def keep_settled(
+async def reconcile_on_wake(
     what: str, woken: asyncio.Event, settle: Callable[[], Awaitable[None]]
 ) -> None:
     """Settle each time that somebody sets the event, and again after an error, until cancelled."""

@@ -17,7 +17,7 @@ CODE_MAX: Final = 600
 _WHICH: Final = ("name", "type", "operation")
 
 
-class WebhookFigures:
+class WebhookMetrics:
     """Counters by webhook; nothing is there before one is asked."""
 
     def __init__(self) -> None:

@@ -21,7 +21,7 @@ class Refused(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Response:
     """A whole answer."""
 
     body: bytes
@@ -30,11 +30,11 @@ class Answer:
     headers: Sequence[tuple[str, str]] = ()
 
 
-def json_answer(tree: Json) -> Answer:
+def json_answer(tree: Json) -> Response:
     """Return a tree as JSON."""
-    return Answer(orjson.dumps(tree), JSON_TYPE)
+    return Response(orjson.dumps(tree), JSON_TYPE)
 
 
-def text_answer(text: str, status: int = 200) -> Answer:
+def text_answer(text: str, status: int = 200) -> Response:
     """Return a text."""
-    return Answer(text.encode(), TEXT_TYPE, status)
+    return Response(text.encode(), TEXT_TYPE, status)

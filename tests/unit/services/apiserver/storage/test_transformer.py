@@ -14,15 +14,15 @@ from pybernetes.machinery.errors import Internal
 from pybernetes.rpc.kms import v2_pb2 as pb
 from pybernetes.rpc.kms import v2_pb2_grpc as pb_grpc
 from pybernetes.services.apiserver.core.encryption_settings import Encrypted, Provider
-from pybernetes.services.apiserver.storage.encryption.vault import Vault
+from pybernetes.services.apiserver.storage.encryption.transformer import Transformer
 
 PATH, OTHER = "/registry/secrets/default/a", "/registry/secrets/default/b"
 PLAIN = Provider("identity")
 OLD, NEW = Provider("aesgcm", "old", bytes(32)), Provider("aesgcm", "new", b"1" * 32)
 
 
-def vault(*providers: Provider, clock: FakeClock | None = None) -> Vault:
-    return Vault(
+def vault(*providers: Provider, clock: FakeClock | None = None) -> Transformer:
+    return Transformer(
         [Encrypted(["secrets"], providers)] if providers else [],
         lambda path: ("", path.split("/")[2]),
         clock or FakeClock(),
@@ -30,11 +30,11 @@ def vault(*providers: Provider, clock: FakeClock | None = None) -> Vault:
     )
 
 
-async def stored(by: Vault, path: str = PATH) -> bytes:
+async def stored(by: Transformer, path: str = PATH) -> bytes:
     return (await by.sealed({path: b"value"}))[path]
 
 
-async def opened(by: Vault, items: list[tuple[str, bytes]]) -> list[bytes]:
+async def opened(by: Transformer, items: list[tuple[str, bytes]]) -> list[bytes]:
     return [(await by.open(path, data))[0] for path, data in items]
 
 

@@ -1,7 +1,7 @@
 """Expressions that take long end early where others wait, to be run again where nobody does.
 
-An event loop calls `hurry()` before it evaluates, and `relax()` afterwards. It leaves what raised
-`Elaborate` to a thread, which has time.
+An event loop calls `begin()` before it evaluates, and `end()` afterwards. It leaves what raised
+`InlineBudgetExceeded` to a thread, which has time.
 """
 
 from collections.abc import Mapping
@@ -11,30 +11,30 @@ from typing import TYPE_CHECKING, Any, Final
 from .errors import CostExceeded
 
 if TYPE_CHECKING:
-    from .environment import Program  # who hurries need not have anything to evaluate
+    from .environment import Program  # the compiler is loaded only when it is needed
 
-HURRY_COST: Final = 50_000
+INLINE_COST_MAX: Final = 50_000
 """What may be spent while others wait: some milliseconds."""
 
 _left: ContextVar[list[int] | None] = ContextVar("cel_cost_left", default=None)
 
 
-class Elaborate(Exception):
+class InlineBudgetExceeded(Exception):
     """What was to be evaluated takes long."""
 
 
-def hurry() -> None:
+def begin() -> None:
     """Let what this task evaluates end early from now on."""
-    _left.set([HURRY_COST])
+    _left.set([INLINE_COST_MAX])
 
 
-def relax() -> None:
+def end() -> None:
     """Let what this task evaluates take its time again."""
     _left.set(None)
 
 
 def evaluate(program: "Program", values: Mapping[str, Any], budget: int) -> tuple[Any, int]:
-    """Do as `Program.evaluate` does; raise Elaborate if others would wait for long."""
+    """Do as `Program.evaluate` does; raise InlineBudgetExceeded if others would wait for long."""
     left = _left.get()
     if left is None:
         return program.evaluate(values, budget)
@@ -42,7 +42,7 @@ def evaluate(program: "Program", values: Mapping[str, Any], budget: int) -> tupl
         value, cost = program.evaluate(values, min(budget, left[0]))
     except CostExceeded:
         if left[0] < budget:
-            raise Elaborate from None
+            raise InlineBudgetExceeded from None
         raise
     left[0] -= cost
     return value, cost

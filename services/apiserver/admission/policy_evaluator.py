@@ -12,25 +12,25 @@ import orjson
 from pybernetes.machinery.errors import Quoted
 from pybernetes.machinery.resource import Json
 
-from .. import remarks
+from .. import request_notes
 from ..core.admission.policies.validating import Denial, ValidatingPolicy
-from ..unhurried import decided
+from ..decision_runner import run_decision
 from .chain import Attributes
-from .policy_cases import Case, Cases, refusal, unconfigured
-from .policy_questions import Questions
+from .policy_authorizer import AuthorizerChecks
+from .policy_matching import Case, Cases, refusal, unconfigured
 
 _CODES: Final = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
 _FAILURE: Final = "validation.policy.admission.k8s.io/validation_failure"
 
 
-class Judgements(Cases[ValidatingPolicy]):
+class PolicyEvaluator(Cases[ValidatingPolicy]):
     """Judges requests."""
 
     _make = ValidatingPolicy
 
     async def judge(self, asked: Attributes) -> None:
         """Raise the ApiError of the first policy that denies a request; warn, and note."""
-        questions = Questions(self.settings.authorizers(), asked)
+        questions = AuthorizerChecks(self.settings.authorizers(), asked)
         common: Json | None = None
         denied: list[tuple[Case[ValidatingPolicy], Denial]] = []
         notes: dict[str, dict[str, None]] = {}
@@ -42,14 +42,14 @@ class Judgements(Cases[ValidatingPolicy]):
             if common is None:
                 common = await self.common(asked, questions)
             values, policy = await self.variables(case, asked, common), case.hook.policy
-            found = await decided(partial(policy.judge, values))
+            found = await run_decision(partial(policy.judge, values))
             for denial in found.denials:
                 denied += self._acted(case, denial)
             denied += [(case, fault) for fault in found.faults]
             for key, value in found.annotations:
                 notes.setdefault(f"{case.hook.name}/{key}", {})[value] = None
         for key, said in notes.items():
-            remarks.annotate(key, ", ".join(said))
+            request_notes.annotate(key, ", ".join(said))
         if denied:
             raise _denial(asked, *denied[0])
 
@@ -63,7 +63,7 @@ class Judgements(Cases[ValidatingPolicy]):
             if action == "Deny":
                 yield case, denial
             elif action == "Warn":
-                remarks.warn(
+                request_notes.warn(
                     f"Validation failed for ValidatingAdmissionPolicy '{name}' with binding "
                     f"'{binding.name}': {denial.message}"
                 )
@@ -75,7 +75,7 @@ class Judgements(Cases[ValidatingPolicy]):
                     "expressionIndex": denial.index,
                     "validationActions": binding.actions,
                 }
-                remarks.annotate(_FAILURE, orjson.dumps([failure]).decode())
+                request_notes.annotate(_FAILURE, orjson.dumps([failure]).decode())
 
 
 def _denial(asked: Attributes, case: Case[Any], denial: Denial) -> Quoted:

@@ -10,7 +10,7 @@ from pybernetes.machinery.dataclass import dataclass
 
 
 @dataclass(slots=True)
-class Remarks:
+class RequestNotes:
     """Those of one request."""
 
     warnings: list[str] = field(default_factory=list)
@@ -19,25 +19,25 @@ class Remarks:
     """For the audit log."""
 
 
-_CURRENT: ContextVar[Remarks | None] = ContextVar("remarks", default=None)
+_CURRENT: ContextVar[RequestNotes | None] = ContextVar("request_notes", default=None)
 
 
-def begin() -> Remarks:
+def begin() -> RequestNotes:
     """Return where everything goes that is said from now on in this task."""
-    remarks = Remarks()
-    _CURRENT.set(remarks)
-    return remarks
+    notes = RequestNotes()
+    _CURRENT.set(notes)
+    return notes
 
 
 def warn(text: str) -> None:
     """Tell the caller something, once."""
-    remarks = _CURRENT.get()
-    if remarks is not None and text not in remarks.warnings:
-        remarks.warnings.append(text)
+    notes = _CURRENT.get()
+    if notes is not None and text not in notes.warnings:
+        notes.warnings.append(text)
 
 
 def annotate(key: str, value: str) -> None:
     """Tell the audit log something; the first value of a key stays."""
-    remarks = _CURRENT.get()
-    if remarks is not None:
-        remarks.annotations.setdefault(key, value)
+    notes = _CURRENT.get()
+    if notes is not None:
+        notes.annotations.setdefault(key, value)

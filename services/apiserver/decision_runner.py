@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from pybernetes.cel import patience
+from pybernetes.cel import inline_budget
 from pybernetes.machinery.errors import Internal
 
-from .core.lacking import Lacking
+from .core.missing_input import MissingInput
 
 TRIES_MAX: Final = 1_000
 """Each may lack something that is known to be needed only once the one before has what it wants."""
@@ -15,23 +15,23 @@ TRIES_MAX: Final = 1_000
 T = TypeVar("T")
 
 
-async def decided(decide: Callable[[], T]) -> T:
+async def run_decision(decide: Callable[[], T]) -> T:
     """Return a decision, made again until it lacks nothing: it must not mind."""
     for _ in range(TRIES_MAX):
         try:
-            return await _made(decide)
-        except Lacking as missing:
+            return await _run_inline_or_in_thread(decide)
+        except MissingInput as missing:
             await missing.fetch()
     raise Internal("what others answer is never enough")
 
 
-async def _made(decide: Callable[[], T]) -> T:
+async def _run_inline_or_in_thread(decide: Callable[[], T]) -> T:
     """Make it here, or once more in a thread if it takes long."""
-    patience.hurry()
+    inline_budget.begin()
     try:
         return decide()
-    except patience.Elaborate:
+    except inline_budget.InlineBudgetExceeded:
         pass
     finally:
-        patience.relax()
+        inline_budget.end()
     return await asyncio.to_thread(decide)

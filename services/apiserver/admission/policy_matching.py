@@ -22,12 +22,12 @@ from ..core.watching.selection import Selection
 from ..core.webhooks.reviews import place as place_in_review
 from ..core.webhooks.reviews import user_info
 from ..core.writing import versions
+from ..decision_runner import run_decision
 from ..storage import paths
-from ..unhurried import decided
 from ..writing.namespaces import NAMESPACES
 from .chain import Attributes
 from .namespace_lifecycle import namespace_of
-from .policy_questions import Questions
+from .policy_authorizer import AuthorizerChecks
 from .policy_settings import PolicySettings
 from .summary import Summary
 from .views import Views
@@ -101,7 +101,7 @@ class Cases(Generic[P]):
                 namespace = _namespace(asked)
                 find = partial(params_of, kind, binding.param_ref, namespace, self._objects)
                 try:
-                    found = await decided(find)
+                    found = await run_decision(find)
                 except ParamFault as error:
                     yield Case(hook, binding, invocation.resource, fault=str(error))
                     continue
@@ -135,7 +135,7 @@ class Cases(Generic[P]):
         for entry in cache.select(prefix, Selection(namespace, name)):
             yield versions.from_storage(entry.tree(), served)
 
-    async def common(self, asked: Attributes, questions: Questions) -> Json:
+    async def common(self, asked: Attributes, questions: AuthorizerChecks) -> Json:
         """Return the variables that are the same for all policies."""
         namespace = None
         if asked.namespace:
@@ -146,7 +146,7 @@ class Cases(Generic[P]):
 
     async def variables(self, case: Case[P], asked: Attributes, common: Json) -> Json:
         """Return the variables that a policy's expressions can name."""
-        return await decided(partial(self._variables, case, asked, common))
+        return await run_decision(partial(self._variables, case, asked, common))
 
     def _variables(self, case: Case[P], asked: Attributes, common: Json) -> Json:
         wanted, part, namespace = case.resource, asked.subresource, _namespace(asked)

@@ -7,8 +7,8 @@ import pytest
 from pybernetes.machinery import fields, labels, local_volumes
 from pybernetes.services.apiserver.core.auth.default_roles import node_rules
 from pybernetes.services.apiserver.core.auth.grants import Access, Verdict, of_rules
+from pybernetes.services.apiserver.core.auth.node_authorizer import judge
 from pybernetes.services.apiserver.core.auth.node_graph import NodeGraph
-from pybernetes.services.apiserver.core.auth.node_rights import judge
 
 RULES = tuple(of_rules(node_rules()))
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.services.apiserver.auth.authn import Identified, User
-from pybernetes.services.apiserver.auth.remembered_tokens import REMEMBERED_S, RememberedTokens
+from pybernetes.services.apiserver.auth.token_cache import REMEMBERED_S, TokenCache
 
 
 class Counting:
@@ -19,7 +19,7 @@ class Counting:
 
 async def test_a_token_is_remembered_for_a_moment() -> None:
     inner, clock = Counting(), FakeClock()
-    tokens = RememberedTokens(inner, clock)
+    tokens = TokenCache(inner, clock)
     first = await tokens.identify("good", ["a"])
     assert await tokens.identify("good", ["a"]) is first
     assert inner.asked == 1

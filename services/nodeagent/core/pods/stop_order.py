@@ -7,11 +7,11 @@ setTerminationGracePeriod.
 from pybernetes.api.core_v1 import Container, Pod
 
 from .observed import Observed
-from .plan import Ending, Inputs, Plan, ReleaseNetwork, RemoveSandbox, StopContainer
+from .plan import Inputs, Plan, PodFailure, ReleaseNetwork, RemoveSandbox, StopContainer
 from .probes import Kind, of
 
 DEFAULT_GRACE_S = 30
-DEADLINE_EXCEEDED = Ending(
+DEADLINE_EXCEEDED = PodFailure(
     "DeadlineExceeded", "Pod was active on the node longer than the specified deadline"
 )
 

@@ -1,7 +1,7 @@
 """How what decides asks for what only others know: it ends, and begins anew with their answer."""
 
 
-class Lacking(Exception):
+class MissingInput(Exception):
     """Something that has to be fetched first."""
 
     async def fetch(self) -> None:

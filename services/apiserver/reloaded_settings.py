@@ -16,7 +16,7 @@ LOOKED_AT_S: Final = 1.0
 log = get_logger("settings")
 
 
-class FollowedSettings(Generic[T]):
+class ReloadedSettings(Generic[T]):
     """Goes by the newest ones that make sense."""
 
     def __init__(self, what: str, file: Path, read: Callable[[], T], clock: Clock) -> None:

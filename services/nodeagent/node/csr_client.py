@@ -17,7 +17,7 @@ REQUESTS: Final = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 CONFLICT: Final = 409
 
 
-class Asker(Protocol):
+class CsrClient(Protocol):
     """Whom to ask."""
 
     async def sign(self, tree: Json) -> bytes:

@@ -23,7 +23,7 @@ class Offer:
     verbs: frozenset[str]
 
 
-class Offered:
+class DiscoveredResources:
     """The resources by group and plural; subresources are none."""
 
     def __init__(self, client: ObjectsClient, follow: Callable[[Resource], Informer[Any]]) -> None:

@@ -2,11 +2,11 @@ import threading
 
 import pytest
 
-from pybernetes.cel import patience
+from pybernetes.cel import inline_budget
 from pybernetes.cel.environment import Environment
 from pybernetes.cel.errors import CostExceeded
 from pybernetes.cel.types import INT, list_of
-from pybernetes.services.apiserver.unhurried import decided
+from pybernetes.services.apiserver.decision_runner import run_decision
 
 _PAIRS = Environment({"items": list_of(INT)}).compile("items.all(x, items.all(y, x + y >= 0))")
 
@@ -16,11 +16,11 @@ async def test_what_takes_long_is_decided_where_nobody_waits() -> None:
 
     def decide(count: int) -> object:
         threads.append(threading.get_ident())
-        return patience.evaluate(_PAIRS, {"items": list(range(count))}, 1_000_000)[0]
+        return inline_budget.evaluate(_PAIRS, {"items": list(range(count))}, 1_000_000)[0]
 
-    assert await decided(lambda: decide(10))
+    assert await run_decision(lambda: decide(10))
     assert threads == [threading.get_ident()]
-    assert await decided(lambda: decide(200))
+    assert await run_decision(lambda: decide(200))
     assert threads[1] == threading.get_ident()
     assert threads[2] != threading.get_ident()
 
@@ -31,12 +31,14 @@ async def test_many_expressions_together_take_long_too() -> None:
     def decide() -> None:
         calls.append(None)
         for _ in range(100):
-            patience.evaluate(_PAIRS, {"items": list(range(20))}, 1_000_000)
+            inline_budget.evaluate(_PAIRS, {"items": list(range(20))}, 1_000_000)
 
-    await decided(decide)
+    await run_decision(decide)
     assert len(calls) == 2
 
 
 async def test_what_costs_too_much_costs_too_much_everywhere() -> None:
     with pytest.raises(CostExceeded):
-        await decided(lambda: patience.evaluate(_PAIRS, {"items": list(range(900))}, 1_000_000))
+        await run_decision(
+            lambda: inline_budget.evaluate(_PAIRS, {"items": list(range(900))}, 1_000_000)
+        )

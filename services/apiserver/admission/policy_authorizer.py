@@ -10,13 +10,13 @@ from pybernetes.machinery.resource import Json
 from ..auth.authn import APISERVER, User, service_account_groups
 from ..auth.authz import Authorizers
 from ..core.auth.grants import Access
-from ..core.lacking import Lacking
-from ..core.resource import Asker
+from ..core.missing_input import MissingInput
+from ..core.resource import Requester
 from .chain import Attributes
 
 
-class _Unanswered(Lacking):
-    def __init__(self, questions: "Questions", question: Question) -> None:
+class _Unanswered(MissingInput):
+    def __init__(self, questions: "AuthorizerChecks", question: Question) -> None:
         super().__init__(question)
         self._questions, self._question = questions, question
 
@@ -24,12 +24,12 @@ class _Unanswered(Lacking):
         await self._questions.learn(self._question)
 
 
-class Questions:
+class AuthorizerChecks:
     """Those of one request."""
 
     def __init__(self, authorizers: Authorizers, asked: Attributes) -> None:
         self._authorizers = authorizers
-        self._user: Asker = asked.user or APISERVER
+        self._user: Requester = asked.user or APISERVER
         self._known: dict[Question, Decision] = {}
         authorizer = Authorizer(self._decide)
         self.variables: Json = {

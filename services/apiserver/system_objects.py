@@ -6,13 +6,13 @@ Source: Kubernetes pkg/controlplane/controller/systemnamespaces, .../kubernetess
 import asyncio
 
 from .bootstrap import NAMESPACES, SERVICE, Bootstrap
+from .housekeeping import reconcile_on_wake
 from .served_resources import ServedResources
-from .settling import keep_settled
 from .storage import paths
 from .storage.cache import Caches
 
 
-class Essentials:
+class SystemObjects:
     """The system's namespaces, and the Service by which pods find this server."""
 
     def __init__(self, resources: ServedResources, caches: Caches, bootstrap: Bootstrap) -> None:
@@ -30,7 +30,7 @@ class Essentials:
 
     async def run(self) -> None:
         """Look whenever a namespace or a Service has changed, until cancelled."""
-        await keep_settled("essentials", self._woken, self._settle)
+        await reconcile_on_wake("essentials", self._woken, self._settle)
 
     async def _settle(self) -> None:
         if not all(key in cache for cache, key in self._keys):

@@ -14,7 +14,7 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from .definition import FINALIZER
 
-Said = tuple[str, str, str]
+ConditionText = tuple[str, str, str]
 """Status, reason and message of the condition Terminating."""
 
 PENDING: Final = (
@@ -32,13 +32,13 @@ OVERLAPS: Final = (
 )
 
 
-def blocked(unreadable: Collection[str]) -> Said:
+def blocked(unreadable: Collection[str]) -> ConditionText:
     """Return the condition of a CRD whose deletion waits for objects at these keys."""
     message = f"could not delete {len(unreadable)} unreadable objects, such as {min(unreadable)}"
     return "True", "InstanceDeletionFailed", message
 
 
-def say(status: Mapping[str, object], said: Said, now: datetime) -> Json:
+def say(status: Mapping[str, object], said: ConditionText, now: datetime) -> Json:
     """Return a definition's status that says how far its end is."""
     state, reason, message = said
     listed = conditions.put(

@@ -21,9 +21,9 @@ from ..core import trees
 from ..core.flow_control.defaults import LEVELS, MANDATORY, SCHEMAS, revised
 from ..core.watching.entry import Entry
 from ..core.watching.selection import Selection
+from ..housekeeping import AGAIN_S, reconcile_on_wake
 from ..reading.watching import Watches, WatchOptions
 from ..served_resources import ServedResources
-from ..settling import AGAIN_S, keep_settled
 from ..storage.cache import Caches
 from ..writing.registry import Options, Registry
 from .admission import FlowControl
@@ -36,7 +36,7 @@ LATER_S: Final = 1.0
 log = get_logger("flow-control")
 
 
-class Keeper:
+class ConfigController:
     """Puts right what is missing or wrong, whenever something of it changes."""
 
     def __init__(
@@ -63,7 +63,7 @@ class Keeper:
         async with asyncio.TaskGroup() as tasks:
             for served in (self._levels, self._schemas):
                 tasks.create_task(self._follow(served), name="flow-control")
-            await keep_settled("flow-control", self._changed, self.settle)
+            await reconcile_on_wake("flow-control", self._changed, self.settle)
 
     async def settle(self) -> None:
         """Bring everything up to date once. Raises ApiError."""

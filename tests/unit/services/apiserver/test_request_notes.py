@@ -2,16 +2,16 @@
 
 import asyncio
 
-from pybernetes.services.apiserver import remarks
+from pybernetes.services.apiserver import request_notes
 
 
 async def test_each_request_hears_what_was_said_for_it_once() -> None:
-    async def serve(text: str) -> remarks.Remarks:
-        said = remarks.begin()
+    async def serve(text: str) -> request_notes.RequestNotes:
+        said = request_notes.begin()
         await asyncio.sleep(0)
         for _ in range(2):
-            remarks.warn(text)
-            remarks.annotate("key", text)
+            request_notes.warn(text)
+            request_notes.annotate("key", text)
             text += "!" if text == "b" else ""
         return said
 
@@ -23,5 +23,5 @@ async def test_each_request_hears_what_was_said_for_it_once() -> None:
 
 
 def test_without_a_request_nobody_listens() -> None:
-    remarks.warn("nobody")
-    remarks.annotate("key", "nobody")
+    request_notes.warn("nobody")
+    request_notes.annotate("key", "nobody")

@@ -22,7 +22,7 @@ from .kubeconfig import webhook
 from .openid_tokens import ALGORITHMS, OpenIdTokens
 from .options import AuthenticationOptions
 from .reloaded_tokens import ReloadedTokens
-from .remembered_tokens import RememberedTokens
+from .token_cache import TokenCache
 from .token_webhook import TIMEOUT_S, VERSIONS, TokenWebhook
 
 
@@ -46,11 +46,11 @@ def others(
 
         reloaded = ReloadedTokens(file, read, clock)
         closing.push_async_callback(reloaded.close)
-        known.append(RememberedTokens(reloaded, clock))
+        known.append(TokenCache(reloaded, clock))
     elif flagged:
         tokens = OpenIdTokens(flagged, clock, (own_issuer,))
         closing.push_async_callback(tokens.close)
-        known.append(RememberedTokens(tokens, clock))
+        known.append(TokenCache(tokens, clock))
     if hook := options.authentication_token_webhook_config_file:
         version = options.authentication_token_webhook_version
         if version not in VERSIONS:
@@ -62,7 +62,7 @@ def others(
         remote, url = webhook(hook, TIMEOUT_S)
         closing.push_async_callback(remote.close)
         reviewed = TokenWebhook(remote, url, version, cache_s, clock, (own_issuer,))
-        known.append(RememberedTokens(reviewed, clock) if cache_s else reviewed)
+        known.append(TokenCache(reviewed, clock) if cache_s else reviewed)
     return known, anonymous
 
 

@@ -14,7 +14,7 @@ REMEMBERED_S: Final = 10.0
 REMEMBERED_MAX: Final = 10_000
 
 
-class RememberedTokens:
+class TokenCache:
     """Asks another authenticator about each token once in a while."""
 
     def __init__(self, inner: TokenAuthenticator, clock: Clock) -> None:

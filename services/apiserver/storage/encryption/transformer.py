@@ -19,17 +19,17 @@ Owner = tuple[str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class _Way:
+class _PrefixedCipher:
     """One way to encrypt, and how what it has encrypted begins."""
 
     prefix: bytes
     cipher: Cipher
 
 
-_PLAIN: Final = (_Way(b"", Identity()),)
+_PLAIN: Final = (_PrefixedCipher(b"", Identity()),)
 
 
-class Vault:
+class Transformer:
     """Encrypts and decrypts the values of the store."""
 
     def __init__(
@@ -53,7 +53,7 @@ class Vault:
         self._settings = [
             (each, tuple(self._way(provider) for provider in each.providers)) for each in settings
         ]
-        self._ways: dict[Owner, Sequence[_Way]] = {}
+        self._ways: dict[Owner, Sequence[_PrefixedCipher]] = {}
 
     async def close(self) -> None:
         """Close the connections to services that guard keys."""
@@ -106,7 +106,7 @@ class Vault:
             return value, ""
         return data, f"unable to decrypt: {why or _no_provider(data)}"
 
-    def _ways_of(self, path: str) -> Sequence[_Way]:
+    def _ways_of(self, path: str) -> Sequence[_PrefixedCipher]:
         """Return how the resource of a key is encrypted; the first way is for writing."""
         owner = self._owner_of(path)
         if owner is None:
@@ -117,16 +117,16 @@ class Vault:
             found = self._ways[owner] = next(fitting, _PLAIN)
         return found
 
-    def _way(self, provider: Provider) -> _Way:
+    def _way(self, provider: Provider) -> _PrefixedCipher:
         if provider.kind == "identity":
             return _PLAIN[0]
         if provider.kind != "kms":
             prefix = f"k8s:enc:{provider.kind}:v1:{provider.name}:"
-            return _Way(prefix.encode(), cipher_of(provider))
+            return _PrefixedCipher(prefix.encode(), cipher_of(provider))
         service = self._services.get(provider)
         if service is None:
             service = self._services[provider] = Kms(provider, self._clock, self._ids)
-        return _Way(f"k8s:enc:kms:v2:{provider.name}:".encode(), service)
+        return _PrefixedCipher(f"k8s:enc:kms:v2:{provider.name}:".encode(), service)
 
 
 def _no_provider(data: bytes) -> str:
