@@ -1,4 +1,4 @@
-# Every command anybody needs. `make` alone prints them.
+# Development commands. `make` alone lists them.
 .DEFAULT_GOAL := help
 PYTHON ?= $(or $(shell python3 tools/interpreter.py),python3)
 BIN := .venv/bin
@@ -29,20 +29,20 @@ LANES ?= 5
 
 .PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-store clean
 
-help:  ## this list
+help:  ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
 
-setup: $(BIN)/.installed  ## environment with every dependency
+setup: $(BIN)/.installed  ## create .venv with all dependencies
 
 $(BIN)/.installed: pyproject.toml constraints.txt
 	test -x $(BIN)/python || $(PYTHON) -m venv .venv
 	$(call install,--constraint constraints.txt)
 	touch $@
 
-clients: setup  ## the real kubectl and helm into .clients/bin, where tests find them
+clients: setup  ## download kubectl and helm into .clients/bin, for the tests
 	$(BIN)/python tools/clients.py
 
-upgrade:  ## the newest versions of all dependencies, into constraints.txt
+upgrade:  ## upgrade all dependencies and rewrite constraints.txt
 	rm -rf .venv
 	$(PYTHON) -m venv .venv
 	$(call install,)
@@ -56,71 +56,75 @@ proto: setup  ## regenerate pybernetes/rpc, pybernetes/api and the descriptors f
 proto-release: setup  ## at a release: record protos/, so that later changes must stay compatible
 	$(BIN)/python tools/released_protos.py --release
 
-fmt: setup  ## format and fix
+.PHONY: cli-docs
+cli-docs: setup  ## regenerate docs/cli.md from the --help texts
+	$(BIN)/python tools/cli_reference.py
+
+fmt: setup  ## format the code and apply lint fixes
 	$(BIN)/ruff check --fix --quiet . || true
 	$(BIN)/ruff format --quiet .
 
-check: lint unit  ## all a change must pass: what lint says, and the tests that take no minute
+check: lint unit  ## lint and run the unit tests; every change must pass this
 
-lint: setup  ## format, lint, types, imports, generated code
+lint: setup  ## check formatting, lint, types, imports and generated code
 	$(BIN)/ruff format --check --quiet .
 	$(BIN)/ruff check --quiet .
 	$(BIN)/mypy --num-workers auto
 	$(BIN)/lint-imports
 	bash tools/genproto.sh --check
 
-test: setup  ## every test: unit, property, and real processes with kubectl (LANES=5 at once)
+test: setup  ## run all tests, including integration tests (LANES=5 workers)
 	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
 	$(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder
 
-unit: setup  ## unit and property tests only
+unit: setup  ## run the tidy, unit and property tests
 	$(BIN)/pytest -q tests/tidy tests/unit tests/property
 
-integration: setup  ## real processes only
+integration: setup  ## run the integration tests, which start real processes
 	$(BIN)/pytest -q tests/integration
 
 chaos: RUNTIME = process
 chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio)
 	$(BIN)/python -m pybernetes.testing.chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %)
 
-robustness: setup  ## break the store under load (SEEDS=1-10 STORE=ours|etcd), as root for all faults
+robustness: setup  ## inject faults into the store under load; some need root (SEEDS=1-10 STORE=ours|etcd)
 	$(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)
 
-soak: clients  ## a cluster under upgrades, rotations and restarts must not leak (MINUTES=10)
+soak: clients  ## check a cluster for leaks during upgrades, rotations and restarts (MINUTES=10)
 	$(BIN)/python -m pybernetes.testing.soak --minutes $(MINUTES)
 
 churn: RUNTIME = process
-churn: setup  ## pods come and go while their agent is killed, as root (PODS=3000 RUNTIME=process)
+churn: setup  ## create and delete pods while killing the node agent; needs root (PODS=3000 RUNTIME=process)
 	$(BIN)/python -m pybernetes.testing.pod_churn --pods $(PODS) --runtime $(RUNTIME)
 
-fuzz: setup  ## hostile requests to a live API server, from its own OpenAPI (SECONDS=60 SEED=1)
+fuzz: setup  ## fuzz a test API server with requests generated from its OpenAPI schema (SECONDS=60 SEED=1)
 	$(BIN)/python -m pybernetes.testing.api_fuzz --seconds $(SECONDS) --seed $(SEED)
 
-simulation: setup  ## clusters of the store in virtual time, one for each seed (SEEDS=1-10)
+simulation: setup  ## run deterministic simulations of the store, one per seed (SEEDS=1-10)
 	$(BIN)/python -m pybernetes.testing.simulated_store $(SEEDS)
 
-imports: setup  ## the layering contracts
+imports: setup  ## check the import layering rules
 	$(BIN)/lint-imports
 
-up: setup  ## a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio) and its kubeconfig
+up: setup  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio)
 	$(BIN)/pybernetes up --stores $(STORES) --nodes $(NODES) --runtime $(RUNTIME) $(TRANSPORT:%=--transport %)
 
-down: setup  ## stop it; the objects are kept
+down: setup  ## stop the local cluster; its data is kept
 	$(BIN)/pybernetes down
 
-status: setup  ## what runs
+status: setup  ## show the local cluster's processes
 	$(BIN)/pybernetes status
 
-demo: up  ## a cluster, and the guestbook on it
+demo: up  ## start a local cluster and deploy the guestbook example
 	$(BIN)/python examples/demo.py $(PYBERNETES_DATA_DIR)/kubeconfig
 
-bench: setup  ## every figure of docs/performance.md, for this machine (25 minutes)
+bench: setup  ## run the benchmarks of docs/performance.md, except images and CEL (25 minutes)
 	for it in cluster node process controllers scheduler kube_scheduler scale store apiserver custom restart rbac http transport proxy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
 
-bench-api: setup  ## the API server beside kube-apiserver on etcd (KUBE_APISERVER=FILE, 3 minutes)
+bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_APISERVER=FILE, 3 minutes)
 	$(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)'
 
-bench-store: setup  ## the store beside etcd
+bench-store: setup  ## compare the store with etcd
 	$(BIN)/python tests/benchmarks/bench_store.py
 
 clean: setup  ## stop the cluster and remove its data

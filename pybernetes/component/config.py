@@ -3,7 +3,8 @@
 import argparse
 import dataclasses
 import types
-from collections.abc import Callable, Hashable, Mapping, Sequence, Set
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence, Set
+from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar, Union, cast, get_args, get_origin
@@ -13,24 +14,44 @@ T = TypeVar("T")
 
 _TRUE = frozenset({"1", "true", "yes", "on"})
 _FALSE = frozenset({"0", "false", "no", "off"})
+_METAVARS: dict[Any, str] = {bool: "BOOL", int: "INT", float: "NUMBER", Path: "PATH"}
 
 
 class ConfigError(ValueError):
     """The program was started with settings that make no sense; the text says which."""
 
 
-def option(default: T, help: str, *, secret: bool = False) -> T:
+def option(default: T, help: str, *, secret: bool = False, alias: str = "") -> T:
     """Declare a setting; `dataclasses.MISSING` as its default makes it required.
 
-    A secret one is never printed.
+    A secret one is never printed. `alias` is a second flag, with a variable of its own.
     """
-    field: Any = dataclasses.field(default=default, metadata={"help": help, "secret": secret})
+    metadata = {"help": help, "secret": secret, "alias": alias}
+    field: Any = dataclasses.field(default=default, metadata=metadata)
     return cast("T", field)
+
+
+@contextmanager
+def checking(flag: str, value: object) -> Iterator[None]:
+    """Turn a ValueError into a ConfigError that names the flag and its value."""
+    try:
+        yield
+    except ValueError as error:
+        raise ConfigError(f"{flag}: Invalid value: {value!r}: {error}") from error
 
 
 def environment_prefix(program: str) -> str:
     """Return how the names of a program's environment variables begin."""
     return program.upper().replace("-", "_") + "_"
+
+
+def flags_of(field: dataclasses.Field[Any]) -> list[str]:
+    """Return the flag of a setting, then its alias if it has one."""
+    return list(filter(None, ("--" + field.name.replace("_", "-"), field.metadata["alias"])))
+
+
+def _variable(prefix: str, flag: str) -> str:
+    return prefix + flag.removeprefix("--").replace("-", "_").upper()
 
 
 def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[str, str]) -> C:
@@ -41,17 +62,20 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
     declared: Any = config
     fields = dataclasses.fields(declared)
     prefix = environment_prefix(program)
-    _refuse_unknown_environment(prefix, {field.name for field in fields}, environ)
+    variables = {each.name: [_variable(prefix, x) for x in flags_of(each)] for each in fields}
+    _refuse_unknown_environment(prefix, {x for each in variables.values() for x in each}, environ)
     given = _plain(argv, {field.name for field in fields})
     if given is None:
-        given = vars(_parser(declared, program, prefix).parse_args(argv))
+        given = vars(build_parser(declared, program).parse_args(argv))
     values: dict[str, Any] = {}
     for field in fields:
-        variable = prefix + field.name.upper()
         text = given.get(field.name)
         source = f"--{field.name.replace('_', '-')}"
-        if text is None and variable in environ:
-            text, source = environ[variable], variable
+        found = [name for name in variables[field.name] if name in environ]
+        if text is None and found:
+            if len({environ[name] for name in found}) > 1:
+                raise ConfigError(f"{' and '.join(found)} are the same setting, but differ")
+            text, source = environ[found[0]], found[0]
         if text is not None:
             values[field.name] = _convert(field.type, text, source)
         elif field.default is dataclasses.MISSING:
@@ -113,7 +137,7 @@ def _text(value: object) -> str:
 
 def _refuse_unknown_environment(prefix: str, names: set[str], environ: Mapping[str, str]) -> None:
     for variable in environ:
-        if variable.startswith(prefix) and variable[len(prefix) :].lower() not in names:
+        if variable.startswith(prefix) and variable.upper() not in names:
             raise ConfigError(f"{variable}: unknown setting in the environment")
 
 
@@ -123,23 +147,37 @@ class _Parser(argparse.ArgumentParser):
 
 
 @cache
-def _parser(config: Hashable, program: str, prefix: str) -> argparse.ArgumentParser:
-    parser = _Parser(prog=program, description=config.__doc__ or "", allow_abbrev=False)
-    for field in dataclasses.fields(cast("Any", config)):
-        default = (
-            "required"
-            if field.default is dataclasses.MISSING
-            else f"default: {_text(field.default) or 'none'}"
+def build_parser(config: Hashable, program: str) -> argparse.ArgumentParser:
+    """Return the parser of a program's flags; docs/cli.md is generated from it."""
+    parser = _Parser(
+        prog=program,
+        usage="%(prog)s [FLAGS]",
+        description=config.__doc__ or "",
+        epilog="Each flag has an environment variable, such as"
+        f" {environment_prefix(program)}TLS_CA for --tls-ca. A flag overrides its variable."
+        " A LIST is comma-separated.",
+        allow_abbrev=False,
+    )
+    for field in sorted(dataclasses.fields(cast("Any", config)), key=lambda each: each.name):
+        help = field.metadata["help"] + _default(field.default)
+        kind = next(iter(get_args(field.type)), field.type)
+        bare: dict[str, Any] = {"nargs": "?", "const": "true"} if kind is bool else {}
+        parser.add_argument(
+            *flags_of(field),
+            dest=field.name,
+            metavar="LIST" if get_origin(field.type) is tuple else _METAVARS.get(kind, "STRING"),
+            help=help.replace("%", "%%"),
+            **bare,
         )
-        help = f"{field.metadata['help']} [{default}; {prefix}{field.name.upper()}]"
-        flag = "--" + field.name.replace("_", "-")
-        if field.type is bool:
-            parser.add_argument(
-                flag, dest=field.name, nargs="?", const="true", help=help.replace("%", "%%")
-            )
-        else:
-            parser.add_argument(flag, dest=field.name, help=help.replace("%", "%%"))
     return parser
+
+
+def _default(value: object) -> str:
+    if value is dataclasses.MISSING:
+        return " (required)"
+    if value in (None, "", ()):
+        return ""
+    return f" (default {str(value).lower() if isinstance(value, bool) else _text(value)})"
 
 
 def _convert(hint: Any, text: str, source: str) -> Any:

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 
 MARKER = (
     'pybernetes(isolation="namespace", nodes=1, controllers="*", runtime="process",'
-    ' images="never", simulated_nodes=None, simulated_config=None): what `pyb`'
-    ' is; with isolation="cluster", or any of the others, the test has a cluster to itself'
+    ' images="never", simulated_nodes=None, simulated_config=None): configure the `pyb`'
+    ' fixture; isolation="cluster" or any other argument gives the test its own cluster'
 )
 SHAPE = ("nodes", "controllers", "runtime", "images", "simulated_nodes", "simulated_config")
 NAME_MAX = 40
@@ -31,22 +31,22 @@ _KEPT = pytest.StashKey[list[str]]()
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Declare our options."""
-    group = parser.getgroup("pybernetes", "clusters for tests")
+    group = parser.getgroup("pybernetes", "Kubernetes clusters for tests (pybernetes)")
     group.addoption(
         "--pyb-keep",
         action="store_true",
-        help="leave the shared cluster up, with the namespaces of failed tests; the next run with"
-        " this option finds it",
+        help="keep the shared cluster running, with the namespaces of failed tests; the next run"
+        " with this option reuses it",
     )
     group.addoption(
         "--pyb-kubeconfig",
         metavar="FILE",
-        help="share the cluster of Pybernetes that a kubeconfig names, instead of a new one",
+        help="use the running Pybernetes cluster of this kubeconfig instead of starting one",
     )
     group.addoption(
         "--pyb-failures",
         metavar="DIR",
-        help="where failed tests leave objects, events and logs (default: in pytest's own)",
+        help="where to save objects, events and logs of failed tests (default: pytest's tmp dir)",
     )
 
 

@@ -4,7 +4,7 @@ import ipaddress
 from collections.abc import Mapping
 from pathlib import Path
 
-from pybernetes.component.config import option
+from pybernetes.component.config import checking, option
 from pybernetes.machinery import durations
 from pybernetes.machinery.dataclass import dataclass
 
@@ -12,74 +12,100 @@ from .admission.selection import acting
 from .core.components import Endpoint, endpoints_of
 from .flow_control.options import FlowControlOptions
 
+PORT = 6443
 TOKEN_LIFETIME_MIN_S = 10
 """Differs: Kubernetes wants at least an hour, which is too long to test renewal."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config(FlowControlOptions):
-    """Flags of pybernetes-apiserver. Each is also PYBERNETES_APISERVER_<NAME>."""
+    """The Kubernetes API server (kube-apiserver), over REST and gRPC."""
 
     listen: str = option(
-        "127.0.0.1:6443", "where kubectl and client libraries speak REST, and gRPC is served, too"
+        "127.0.0.1:6443", "address for REST clients such as kubectl; also serves gRPC"
+    )
+    bind_address: str = option("", "IP address to listen on; overrides the host of --listen")
+    secure_port: int | None = option(
+        None, "port to listen on; overrides the port of --listen and the default --advertise-port"
     )
     grpc_listen: str = option(
-        "127.0.0.1:6444",
-        "where our own services speak gRPC; it may be the same as `listen`",
+        "127.0.0.1:6444", "gRPC address for the other components; may equal --listen"
     )
     etcd_servers: tuple[str, ...] = option(
-        ("127.0.0.1:2379",), "members of the store, host:port, comma-separated"
+        ("127.0.0.1:2379",), "store or etcd members, as host:port or URL"
     )
-    etcd_ca: Path | None = option(None, "authority of the store's certificates, PEM")
-    etcd_cert: Path | None = option(None, "our certificate towards the store, PEM")
-    etcd_key: Path | None = option(None, "its private key, PEM")
-    tls_ca: Path | None = option(None, "authority of clients and node agents, PEM")
-    tls_cert: Path | None = option(None, "our certificate, PEM")
-    tls_key: Path | None = option(None, "its private key, PEM")
+    etcd_ca: Path | None = option(
+        None, "CA certificate that verifies the store (PEM)", alias="--etcd-cafile"
+    )
+    etcd_cert: Path | None = option(
+        None, "client certificate for the store (PEM)", alias="--etcd-certfile"
+    )
+    etcd_key: Path | None = option(
+        None, "private key for --etcd-cert (PEM)", alias="--etcd-keyfile"
+    )
+    tls_ca: Path | None = option(
+        None, "CA certificate that verifies clients and node agents (PEM)", alias="--client-ca-file"
+    )
+    tls_cert: Path | None = option(None, "serving certificate (PEM)", alias="--tls-cert-file")
+    tls_key: Path | None = option(
+        None, "private key for --tls-cert (PEM)", alias="--tls-private-key-file"
+    )
     token_file: Path | None = option(
-        None, 'static bearer tokens, a CSV of token,user,uid,"group1,group2"'
+        None,
+        'static bearer tokens, a CSV file of token,user,uid,"group1,group2"',
+        alias="--token-auth-file",
     )
     enable_admission_plugins: tuple[str, ...] = option(
-        (), "plugins that judge writes beside those that do by default; comma-separated"
+        (), "admission plugins to enable besides the defaults"
     )
-    disable_admission_plugins: tuple[str, ...] = option(
-        (), "NamespaceLifecycle, ServiceAccount: what need not be true of writes; comma-separated"
-    )
+    disable_admission_plugins: tuple[str, ...] = option((), "admission plugins to disable")
     admission_control_config_file: Path | None = option(
-        None, "AdmissionConfiguration: how PodSecurity and other plugins are set up, YAML"
+        None, "AdmissionConfiguration file for PodSecurity and other plugins"
     )
     service_account_key: Path | None = option(
         None,
-        "private key that signs tokens of service accounts, PEM; without it they end with us. "
-        "Tokens of further keys in the file are good, too",
+        "private key that signs service account tokens (PEM); further keys in the file only"
+        " verify. If unset, a restart invalidates all tokens",
+        alias="--service-account-signing-key-file",
     )
     service_account_issuer: str = option(
         "https://kubernetes.default.svc.cluster.local",
-        "who issues tokens of service accounts, and for whom they are meant by default",
+        "issuer and default audience of service account tokens",
     )
     service_account_max_token_expiration: str = option(
-        "", "longest lifetime of a service account token, as 24h; empty: whatever is requested"
+        "", "maximum lifetime of a service account token, such as 24h; empty means no limit"
     )
     service_account_jwks_uri: str = option(
-        "",
-        "where others find the keys that check these tokens; by default at the issuer, which is "
-        "this server's name in the cluster",
+        "", "JWKS URI in the OIDC discovery document; if empty, derived from the issuer"
     )
-    service_cidr: str = option("10.96.0.0/16", "network from which services get their addresses")
-    node_port_range: str = option("30000-32767", "ports for services of type NodePort")
+    service_cidr: str = option(
+        "10.96.0.0/16",
+        "IP range for the cluster IPs of Services",
+        alias="--service-cluster-ip-range",
+    )
+    node_port_range: str = option(
+        "30000-32767",
+        "port range for NodePort Services, as FIRST-LAST or FIRST+OFFSET",
+        alias="--service-node-port-range",
+    )
     advertise_address: str = option(
-        "127.0.0.1", "address behind the Service `kubernetes`; empty: no such endpoint"
+        "127.0.0.1", "endpoint IP of the `kubernetes` Service; empty means no endpoint"
     )
-    default_toleration_s: int = option(300, "how long pods stay on a node in trouble")
+    default_toleration_s: int = option(
+        300, "default tolerationSeconds for the not-ready and unreachable node taints"
+    )
     controlled_pod_toleration_s: int | None = option(
-        None, "the same for pods that have a controller (default: --default-toleration-s)"
+        None, "--default-toleration-s for pods that have a controller; if unset, the same value"
     )
-    advertise_port: int = option(6443, "port behind the Service `kubernetes`")
+    advertise_port: int = option(PORT, "endpoint port of the `kubernetes` Service")
     component_endpoints: tuple[str, ...] = option(
-        (), "NAME=ADDRESS:PORT of each component that monitoring is to find by a Service"
+        (), "components to publish as Services for monitoring, as NAME=ADDRESS:PORT"
     )
     compaction_interval_s: float = option(
-        300.0, "the store's history is dropped after this long, twice this at most; 0: never"
+        300.0, "seconds between compactions of the store's history; 0 disables them"
+    )
+    etcd_compaction_interval: str = option(
+        "", "overrides --compaction-interval-s with a duration, such as 5m"
     )
 
     @property
@@ -89,22 +115,28 @@ class Config(FlowControlOptions):
         return durations.parse(text) // 1_000_000_000 if text else 1 << 32
 
     def __post_init__(self) -> None:
-        """Refuse settings that make no sense: ValueError."""
-        ipaddress.ip_network(self.service_cidr)
+        """Translate kube-apiserver's flags, then validate. Raises ValueError."""
+        for name, value in _translated(self).items():
+            object.__setattr__(self, name, value)
+        with checking("--service-cidr", self.service_cidr):
+            if "," in self.service_cidr:
+                raise ValueError("dual-stack is not supported; give one range")
+            ipaddress.ip_network(self.service_cidr)
         acting(self.enable_admission_plugins, self.disable_admission_plugins)
         endpoints_of(self.component_endpoints)
         if not self.etcd_servers:
-            raise ValueError("etcd_servers: name at least one member of the store")
-        if self.token_lifetime_max_s < TOKEN_LIFETIME_MIN_S:
-            raise ValueError(
-                f"service_account_max_token_expiration: must be at least {TOKEN_LIFETIME_MIN_S}s"
-            )
+            raise ValueError("--etcd-servers: Required value")
+        lifetime = self.service_account_max_token_expiration
+        with checking("--service-account-max-token-expiration", lifetime):
+            if self.token_lifetime_max_s < TOKEN_LIFETIME_MIN_S:
+                raise ValueError(f"must be at least {TOKEN_LIFETIME_MIN_S}s")
         uri = self.service_account_jwks_uri
         if uri and not uri.startswith("https://"):
-            raise ValueError(f"service_account_jwks_uri: requires https scheme, got {uri}")
-        first, last = self.node_ports
-        if not 0 < first <= last < 1 << 16:
-            raise ValueError(f"node_port_range: expected FIRST-LAST, got {self.node_port_range}")
+            raise ValueError(f"--service-account-jwks-uri: requires https scheme, got {uri}")
+        with checking("--node-port-range", self.node_port_range):
+            first, last = self.node_ports
+            if not 0 < first <= last < 1 << 16:
+                raise ValueError("must be an ascending range of ports from 1 to 65535")
 
     @property
     def components(self) -> Mapping[str, Endpoint]:
@@ -119,5 +151,43 @@ class Config(FlowControlOptions):
     @property
     def node_ports(self) -> tuple[int, int]:
         """First and last node port. Raises ValueError."""
-        first, _, last = self.node_port_range.partition("-")
-        return int(first), int(last)
+        first, has_offset, offset = self.node_port_range.partition("+")
+        if has_offset:
+            return int(first), int(first) + int(offset)
+        first, has_last, last = first.partition("-")
+        return int(first), int(last if has_last else first)
+
+
+def _translated(config: Config) -> dict[str, object]:
+    """Return the settings that were given in kube-apiserver's formats. Raises ValueError."""
+    found: dict[str, object] = {}
+    host, _, port = config.listen.rpartition(":")
+    if config.bind_address:
+        with checking("--bind-address", config.bind_address):
+            address = ipaddress.ip_address(config.bind_address)
+        host = f"[{address}]" if address.version == 6 else str(address)
+        found["listen"] = f"{host}:{port}"
+    if config.secure_port is not None:
+        with checking("--secure-port", config.secure_port):
+            if not 0 < config.secure_port < 1 << 16:
+                raise ValueError("must be 1 to 65535")
+        found["listen"] = f"{host}:{config.secure_port}"
+        if config.advertise_port == PORT:
+            found["advertise_port"] = config.secure_port
+    if config.etcd_compaction_interval:
+        with checking("--etcd-compaction-interval", config.etcd_compaction_interval):
+            if (interval_ns := durations.parse(config.etcd_compaction_interval)) < 0:
+                raise ValueError("must not be negative")
+        found["compaction_interval_s"] = interval_ns / 1e9
+    found["etcd_servers"] = tuple(_without_scheme(each, config) for each in config.etcd_servers)
+    return found
+
+
+def _without_scheme(server: str, config: Config) -> str:
+    scheme, _, address = server.partition("://")
+    with checking("--etcd-servers", server):
+        if scheme == "https" and config.etcd_ca is None:
+            raise ValueError("https requires --etcd-ca, --etcd-cert and --etcd-key")
+        if scheme == "http" and config.etcd_ca is not None:
+            raise ValueError("http cannot be used with --etcd-ca")
+    return address.rstrip("/") if scheme in ("http", "https") else server

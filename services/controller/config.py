@@ -8,56 +8,65 @@ from pybernetes.machinery.dataclass import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """Flags of pybernetes-controller.
+    """The built-in controllers (kube-controller-manager)."""
 
-    Each is also PYBERNETES_CONTROLLER_<NAME> in the environment.
-    """
-
-    listen: str = option("127.0.0.1:10257", "HTTPS: /metrics, /healthz; and gRPC")
-    apiserver: str = option("127.0.0.1:6444", "the API server's gRPC listener, host:port")
-    leader_elect: bool = option(True, "act only while holding the Lease; off: act at once")
-    identity: str = option("", "who we are in the Lease; empty: host name and listener")
-    controllers: tuple[str, ...] = option(
-        ("*",), "control loops to run: '*' all, 'foo' that one, '-foo' all but that one"
+    listen: str = option("127.0.0.1:10257", "address for /metrics and /healthz (HTTPS) and gRPC")
+    apiserver: str = option("127.0.0.1:6444", "API server gRPC address, host:port")
+    leader_elect: bool = option(True, "use leader election, so that only one replica is active")
+    identity: str = option(
+        "", "holder identity in the leader election Lease; if empty, host name and --listen"
     )
-    concurrent_syncs: int = option(5, "keys that each loop works on at the same time")
-    node_monitor_grace_s: float = option(40.0, "a node silent for longer is not ready")
+    controllers: tuple[str, ...] = option(
+        ("*",), "controllers to run: '*' enables all, 'foo' enables foo, '-foo' disables foo"
+    )
+    concurrent_syncs: int = option(5, "objects that each controller reconciles concurrently")
+    node_monitor_grace_s: float = option(
+        40.0, "seconds without a heartbeat before a node is marked not ready"
+    )
     node_monitor_period_s: float = option(
-        5.0, "how often to check that the API server answers; only then does silence count"
+        5.0,
+        "seconds between API server checks; missed node heartbeats count only while it responds",
     )
     default_toleration_s: int = option(
-        300, "how long pods that say nothing about it stay on a node that is not ready"
+        300, "seconds before a pod with no matching toleration is evicted from a not-ready node"
     )
     controlled_pod_toleration_s: int | None = option(
-        None, "the same for pods that have a controller (default: --default-toleration-s)"
+        None, "--default-toleration-s for pods that have a controller; if unset, the same value"
     )
     horizontal_pod_autoscaler_sync_period_s: float = option(
-        15.0, "between two looks at an autoscaler whose object does not change"
+        15.0, "seconds between syncs of each HPA"
     )
     horizontal_pod_autoscaler_downscale_stabilization_s: float = option(
-        300.0, "scale down to the most that was asked for in this time, unless `behavior` says"
+        300.0, "HPA scale-down stabilization window in seconds, unless spec.behavior sets one"
     )
     horizontal_pod_autoscaler_tolerance: float = option(
-        0.1, "share by which a metric may miss its target before anything happens"
+        0.1, "relative deviation from the target within which an HPA does not scale"
     )
     horizontal_pod_autoscaler_cpu_initialization_period_s: float = option(
-        300.0, "after a pod's start, its CPU counts only while it is ready, and not at once"
+        300.0, "seconds after pod start in which an HPA ignores CPU samples taken before readiness"
     )
     horizontal_pod_autoscaler_initial_readiness_delay_s: float = option(
-        30.0, "a pod that is not ready, and was not after this time, has never been"
+        30.0,
+        "seconds after pod start in which an HPA treats readiness changes as initial readiness",
     )
     vertical_pod_autoscaler_sync_period_s: float = option(
-        60.0, "between two measurements for each VerticalPodAutoscaler"
+        60.0, "seconds between metric samples for each VPA"
     )
-    cluster_ca: Path | None = option(None, "published as configmap kube-root-ca.crt, PEM")
+    cluster_ca: Path | None = option(
+        None, "CA bundle to publish in the kube-root-ca.crt ConfigMaps (PEM)"
+    )
     cluster_signing_cert: Path | None = option(
-        None, "the authority that signs requests for certificates, PEM"
+        None, "CA certificate that signs CertificateSigningRequests (PEM)"
     )
-    cluster_signing_key: Path | None = option(None, "its private key, PEM")
-    cluster_signing_duration_s: int = option(31_536_000, "longest lifetime of what it signs")
-    tls_ca: Path | None = option(None, "authority of the API server's certificate, PEM")
-    tls_cert: Path | None = option(None, "our certificate, PEM")
-    tls_key: Path | None = option(None, "our private key, PEM")
+    cluster_signing_key: Path | None = option(None, "private key for --cluster-signing-cert (PEM)")
+    cluster_signing_duration_s: int = option(
+        31_536_000, "maximum lifetime of signed certificates in seconds"
+    )
+    tls_ca: Path | None = option(
+        None, "CA certificate that verifies the API server and clients (PEM)"
+    )
+    tls_cert: Path | None = option(None, "TLS certificate of this component (PEM)")
+    tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
         """Refuse numbers that make no sense, and loops that nobody knows: ValueError."""

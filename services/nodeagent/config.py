@@ -11,63 +11,73 @@ from .core.node import registration
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """Makes the containers of one node match its pods."""
+    """The node agent (kubelet): runs the pods of one node."""
 
-    node_name: str = option("node-1", "name of this node's Node object")
-    node_ip: str = option("10.244.1.1", "InternalIP of this node, and gateway of its pods")
-    external_ip: str = option("", "address of the machine, if nodes are on others, too")
-    register_node: bool = option(True, "make this node's Node object if there is none")
-    node_labels: tuple[str, ...] = option((), "labels that it joins with, as key=value,...")
+    node_name: str = option("node-1", "name of the Node")
+    node_ip: str = option("10.244.1.1", "InternalIP of the node, and default gateway of its pods")
+    external_ip: str = option("", "address of this host in a multi-host cluster")
+    register_node: bool = option(True, "create the Node if it does not exist")
+    node_labels: tuple[str, ...] = option((), "labels to register the Node with, as key=value")
     register_with_taints: tuple[str, ...] = option(
-        (), "the same of taints, as key=value:effect,..."
+        (), "taints to register the Node with, as key=value:effect"
     )
-    provider_id: str = option("", "what the machine's provider calls it")
-    node_status_max_images: int = option(50, "images that its status lists at most; -1: all")
-    pod_cidr: str = option("10.244.1.0/24", "addresses of this node's pods")
-    cluster_cidr: str = option("10.244.0.0/16", "addresses of all pods")
-    service_cidr: str = option("10.96.0.0/16", "addresses of Services")
-    dns_address: str = option("10.96.0.10", "where pods ask for names")
-    cluster_domain: str = option("cluster.local", "domain of Services' names")
-    resolv_conf: Path = option(Path("/etc/resolv.conf"), "resolver settings of dnsPolicy Default")
-    apiserver: str = option("127.0.0.1:6444", "where the API server speaks gRPC")
-    listen: str = option("127.0.0.1:10250", "where the node's API is served: HTTPS and gRPC")
-    data_dir: Path = option(Path("nodeagent-data"), "state of pods; made if absent")
-    runtime: str = option("auto", "auto (docker where an engine answers), process, docker, cri")
+    provider_id: str = option("", "spec.providerID of the Node")
+    node_status_max_images: int = option(
+        50, "maximum number of images in the Node's status; -1 means all"
+    )
+    pod_cidr: str = option("10.244.1.0/24", "IP range of this node's pods")
+    cluster_cidr: str = option("10.244.0.0/16", "IP range of all pods")
+    service_cidr: str = option("10.96.0.0/16", "IP range of Services")
+    dns_address: str = option("10.96.0.10", "IP address of cluster DNS")
+    cluster_domain: str = option("cluster.local", "DNS domain of the cluster")
+    resolv_conf: Path = option(
+        Path("/etc/resolv.conf"), "resolv.conf for pods with dnsPolicy Default"
+    )
+    apiserver: str = option("127.0.0.1:6444", "API server gRPC address, host:port")
+    listen: str = option("127.0.0.1:10250", "address of the kubelet API (HTTPS and gRPC)")
+    data_dir: Path = option(Path("nodeagent-data"), "directory for pod state; created if missing")
+    runtime: str = option(
+        "auto", "container runtime: auto (Docker if available), process, docker or cri"
+    )
     cri_socket: str = option(
-        "unix:///run/containerd/containerd.sock", "of containerd or CRI-O, for --runtime cri"
+        "unix:///run/containerd/containerd.sock", "containerd or CRI-O endpoint for --runtime cri"
     )
     images: str = option(
         "auto",
-        "what containers of the process runtime run on: always their images, never (but on the"
-        " machine's own files), or auto: on an image that is here, or whose command is not",
+        "whether the process runtime uses images: always, never (run the host's programs), or"
+        " auto (if the image is loaded or the host lacks the command)",
     )
-    image_dir: Path | None = option(None, "images; several nodes may share them (default: data)")
+    image_dir: Path | None = option(
+        None, "image store, which nodes may share; if unset, inside --data-dir"
+    )
     insecure_registries: tuple[str, ...] = option(
-        (), "registries without a trusted certificate, or without any, as host:port,..."
+        (), "registries that use plain HTTP or an untrusted certificate, as host:port"
     )
     registry_mirrors: tuple[str, ...] = option(
-        (), "who is asked for a registry's images first, as docker.io=mirror:port,..."
+        (), "mirrors to try before a registry, as docker.io=host:port"
     )
-    bridge: str = option("pyb0", "bridge of the pod network; made if absent")
+    bridge: str = option("pyb0", "bridge of the pod network; created if missing")
     shutdown_on_sigterm: str = option(
         "auto",
-        "whether a SIGTERM means that the machine shuts down, and pods are to end: auto (systemd"
-        " says so), always, never",
+        "whether SIGTERM starts a graceful node shutdown: auto (if systemd is shutting down),"
+        " always or never",
     )
-    heartbeat_s: float = option(10.0, "between two renewals of this node's Lease")
+    heartbeat_s: float = option(10.0, "seconds between renewals of the node's Lease")
     config: Path | None = option(
-        None, "a KubeletConfiguration (YAML): evictions, reserved resources, logs, images"
+        None, "KubeletConfiguration file: eviction, reserved resources, logs, images"
     )
     pod_manifest_path: Path | None = option(
-        None, "folder of static pods, a file each (YAML, JSON); its changes are followed"
+        None, "directory of static pod manifests (YAML or JSON); watched for changes"
     )
-    cleanup: bool = option(False, "end and remove all pods and networks of this node, then exit")
+    cleanup: bool = option(False, "stop and remove this node's pods and networks, then exit")
     bootstrap_kubeconfig: Path | None = option(
-        None, "with which a new node asks for its certificates, unless it is given some"
+        None, "kubeconfig for TLS bootstrapping; used if the node has no certificate"
     )
-    tls_ca: Path | None = option(None, "authority of the cluster (PEM)")
-    tls_cert: Path | None = option(None, "certificate of this node (PEM)")
-    tls_key: Path | None = option(None, "key of this node (PEM)")
+    tls_ca: Path | None = option(
+        None, "CA certificate that verifies the API server and clients (PEM)"
+    )
+    tls_cert: Path | None = option(None, "TLS certificate of this node (PEM)")
+    tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
         """Refuse what a node cannot be: ValueError."""

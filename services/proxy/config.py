@@ -13,23 +13,36 @@ INTERFACE_NAME_BYTES_MAX = 15
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """Flags of pybernetes-proxy. Each is also PYBERNETES_PROXY_<NAME> in the environment."""
+    """The Service proxy (kube-proxy) and cluster DNS."""
 
-    listen: str = option("127.0.0.1:10256", "HTTPS: /metrics, /healthz; and gRPC")
-    apiserver: str = option("127.0.0.1:6444", "the API server's gRPC listener, host:port")
-    kubeconfig: Path | None = option(None, "of a node that has joined; says all that follows")
-    cluster_cidr: str = option("10.244.0.0/16", "addresses of all pods")
-    service_cidr: str = option("10.96.0.0/16", "network of the cluster IPs; in 127/8 without root")
-    dns_address: str = option("10.96.0.10", "the cluster's name server; empty: no DNS")
-    dns_port: int = option(53, "its port, UDP and TCP; 0: any free one")
-    cluster_domain: str = option("cluster.local", "the domain that DNS is authoritative for")
-    resolv_conf: Path = option(Path("/etc/resolv.conf"), "name servers for every other name")
-    data_dir: Path | None = option(None, "where the last known table is kept; unset: nowhere")
-    local_bridge: str = option("", "drop packets from other machines; pods are on this bridge")
-    tls_ca: Path | None = option(None, "authority of the API server's certificate, PEM")
-    tls_cert: Path | None = option(None, "our certificate, PEM")
-    tls_key: Path | None = option(None, "our private key, PEM")
-    cleanup: bool = option(False, "remove our routes, firewall rules and saved table; exit")
+    listen: str = option("127.0.0.1:10256", "address for /metrics and /healthz (HTTPS) and gRPC")
+    apiserver: str = option("127.0.0.1:6444", "API server gRPC address, host:port")
+    kubeconfig: Path | None = option(
+        None,
+        "kubeconfig of a joined node; provides the API server, credentials and network settings",
+    )
+    cluster_cidr: str = option("10.244.0.0/16", "IP range of all pods")
+    service_cidr: str = option(
+        "10.96.0.0/16", "IP range of Services; within 127.0.0.0/8 when rootless"
+    )
+    dns_address: str = option("10.96.0.10", "IP address of cluster DNS; empty disables DNS")
+    dns_port: int = option(53, "UDP and TCP port of cluster DNS; 0 picks a free port")
+    cluster_domain: str = option("cluster.local", "DNS domain of the cluster")
+    resolv_conf: Path = option(
+        Path("/etc/resolv.conf"), "resolv.conf with the upstream DNS servers"
+    )
+    data_dir: Path | None = option(None, "directory that keeps the routing table across restarts")
+    local_bridge: str = option(
+        "", "pod bridge; if set, packets from other hosts to pod and Service IPs are dropped"
+    )
+    tls_ca: Path | None = option(
+        None, "CA certificate that verifies the API server and clients (PEM)"
+    )
+    tls_cert: Path | None = option(None, "TLS certificate of this component (PEM)")
+    tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
+    cleanup: bool = option(
+        False, "remove the proxy's routes, firewall rules and saved table, then exit"
+    )
 
     def __post_init__(self) -> None:
         """Refuse addresses that are none: ValueError."""

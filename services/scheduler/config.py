@@ -8,19 +8,23 @@ from pybernetes.machinery.dataclass import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """Flags of pybernetes-scheduler, or PYBERNETES_SCHEDULER_<NAME> in the environment."""
+    """The scheduler (kube-scheduler): assigns pods to nodes."""
 
-    listen: str = option("127.0.0.1:10259", "HTTPS: /metrics, /healthz; and gRPC")
-    apiserver: str = option("127.0.0.1:6444", "the API server's gRPC listener, host:port")
-    scheduler_name: str = option("default-scheduler", "pods whose spec.schedulerName is this")
-    config: Path | None = option(None, "file with a KubeSchedulerConfiguration")
-    binds_max: int = option(64, "bindings in flight at once")
-    leader_elect: bool = option(True, "hold a Lease while scheduling, so that one replica acts")
-    lease_name: str = option("kube-scheduler", "that Lease, in kube-system")
-    identity: str = option("", "who holds the Lease; empty: this host and the listen address")
-    tls_ca: Path | None = option(None, "authority of the API server's certificate, PEM")
-    tls_cert: Path | None = option(None, "our certificate, PEM")
-    tls_key: Path | None = option(None, "our private key, PEM")
+    listen: str = option("127.0.0.1:10259", "address for /metrics and /healthz (HTTPS) and gRPC")
+    apiserver: str = option("127.0.0.1:6444", "API server gRPC address, host:port")
+    scheduler_name: str = option("default-scheduler", "schedule pods with this spec.schedulerName")
+    config: Path | None = option(None, "KubeSchedulerConfiguration file")
+    binds_max: int = option(64, "maximum number of concurrent bindings")
+    leader_elect: bool = option(True, "use leader election, so that only one replica is active")
+    lease_name: str = option("kube-scheduler", "name of the leader election Lease in kube-system")
+    identity: str = option(
+        "", "holder identity in the leader election Lease; if empty, host name and --listen"
+    )
+    tls_ca: Path | None = option(
+        None, "CA certificate that verifies the API server and clients (PEM)"
+    )
+    tls_cert: Path | None = option(None, "TLS certificate of this component (PEM)")
+    tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
         """Refuse limits that make no sense: ValueError."""

@@ -16,48 +16,51 @@ REQUEST_BYTES_CEILING = 32 << 20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """One member of the store."""
+    """A member of the store: an etcd-compatible key-value server, replicated with Raft."""
 
-    listen: str = option("127.0.0.1:2379", "where clients speak the etcd v3 API")
-    peer_listen: str = option("127.0.0.1:2380", "where the other members speak to us")
+    listen: str = option("127.0.0.1:2379", "address for clients of the etcd v3 API")
+    peer_listen: str = option("127.0.0.1:2380", "address for Raft traffic from other members")
     metrics_listen: str = option(
-        "", "where /metrics, /health, /livez and /readyz are answered, in the clear; empty: nowhere"
+        "", "plain HTTP address for /metrics, /health, /livez and /readyz; empty disables it"
     )
-    name: str = option("store-1", "our name in --initial-cluster")
+    name: str = option("store-1", "name of this member in --initial-cluster")
     initial_cluster: tuple[str, ...] = option(
-        ("store-1=127.0.0.1:2380",), "every member as name=host:port of its peer listener"
+        ("store-1=127.0.0.1:2380",), "all members, as name=host:port of each peer address"
     )
     initial_cluster_token: str = option(
-        "", "tells a new cluster from others of the same members; known to a used directory"
+        "", "distinguishes clusters with the same members; used only at the first start"
     )
     initial_cluster_state: str = option(
-        "new", "existing: we were added to a cluster that runs already, and join it now"
+        "new", "new, or existing to join a running cluster after `member add`"
     )
     advertise_client_urls: tuple[str, ...] = option(
-        (), "where clients reach us, told to them by every member; empty: what --listen says"
+        (), "client URLs shown in the member list; if empty, derived from --listen"
     )
-    data_dir: Path = option(Path("store-data"), "log and snapshots; made if absent")
+    data_dir: Path = option(
+        Path("store-data"), "directory for the Raft log and snapshots; created if missing"
+    )
     auto_compaction_mode: str = option(
-        "periodic", "what --auto-compaction-retention counts: periodic (time) or revision"
+        "periodic", "unit of --auto-compaction-retention: periodic (time) or revision"
     )
     auto_compaction_retention: str = option(
-        "0", "forget older history: a duration, or hours as a number; or revisions; 0: never"
+        "0",
+        "history to keep: a duration, a number of hours, or of revisions; 0 disables compaction",
     )
     watch_progress_notify_interval: str = option(
-        "5s", "how often a quiet watcher that wants it hears how far it is"
+        "5s", "interval of progress notifications on idle watches"
     )
-    auth_token_ttl: int = option(300, "seconds after which a token that is not used is forgotten")
+    auth_token_ttl: int = option(300, "seconds after which an unused auth token expires")
     quota_backend_bytes: int = option(
-        0, "refuse what would make the keys and their history larger; 0: 2 GiB; below: never"
+        0, "size limit for keys and their history; 0 means 2 GiB, negative means no limit"
     )
-    max_request_bytes: int = option(REQUEST_BYTES_MAX, "refuse requests that are larger")
-    max_txn_ops: int = option(TXN_OPERATIONS_MAX, "refuse transactions that do more")
+    max_request_bytes: int = option(REQUEST_BYTES_MAX, "maximum size of a request")
+    max_txn_ops: int = option(TXN_OPERATIONS_MAX, "maximum number of operations in a transaction")
     unsafe_no_fsync: bool = option(
-        False, "do not wait for the disk: a crash of the machine loses acknowledged writes"
+        False, "disable fsync; a host crash can lose acknowledged writes"
     )
-    tls_ca: Path | None = option(None, "authority that signs members and clients")
-    tls_cert: Path | None = option(None, "our certificate, for peers and clients")
-    tls_key: Path | None = option(None, "its key")
+    tls_ca: Path | None = option(None, "CA certificate that verifies members and clients (PEM)")
+    tls_cert: Path | None = option(None, "TLS certificate for members and clients (PEM)")
+    tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
         """Refuse a cluster that we are no part of, and limits that make no sense."""

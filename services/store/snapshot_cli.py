@@ -29,7 +29,7 @@ SAVE_S = 3_600.0
 
 def main(argv: Sequence[str]) -> int:
     """Do one thing; return the exit code: 0 done, 1 not done, 2 wrong usage."""
-    arguments = _parser().parse_args(argv)
+    arguments = build_parser().parse_args(argv)
     try:
         text: str = arguments.run(arguments)
     except (BrokenBackup, WrongDirectory, OSError, ValueError) as error:
@@ -42,29 +42,40 @@ def main(argv: Sequence[str]) -> int:
     return 0
 
 
-def _parser() -> argparse.ArgumentParser:
+def build_parser() -> argparse.ArgumentParser:
+    """Return the parser of the subcommands; docs/cli.md is generated from it."""
     parser = argparse.ArgumentParser(
-        prog=PROGRAM, description="Backups of the store.", allow_abbrev=False
+        prog=PROGRAM, description="Back up and restore the store.", allow_abbrev=False
     )
     commands = parser.add_subparsers(required=True, metavar="save | status | restore")
-    save = commands.add_parser("save", help="save what a member knows to a file")
-    save.add_argument("--endpoint", default="127.0.0.1:2379", help="a member")
-    for name in ("ca", "cert", "key"):
-        save.add_argument(f"--tls-{name}", type=Path, help="as the member's own flag")
-    status = commands.add_parser("status", help="check a file, and say what it holds")
-    status.add_argument("--json", action="store_true", help="for programs")
-    restore = commands.add_parser("restore", help="make a member's data directory of a file")
-    restore.add_argument("--name", required=True, help="the member")
-    restore.add_argument("--initial-cluster", required=True, help="all members, as at their start")
-    restore.add_argument("--data-dir", required=True, type=Path, help="made: must not exist")
-    restore.add_argument("--initial-cluster-token", default="", help="of the new cluster")
-    restore.add_argument("--tls", action="store_true", help="the members will have certificates")
-    restore.add_argument("--bump-revision", type=int, default=0, help="go on so much later")
+    save = commands.add_parser("save", help="Save a snapshot of a running member to a file.")
+    save.add_argument(
+        "--endpoint", default="127.0.0.1:2379", help="address of the member (default %(default)s)"
+    )
+    for name, what in (
+        ("ca", "CA certificate"),
+        ("cert", "client certificate"),
+        ("key", "private key"),
+    ):
+        save.add_argument(f"--tls-{name}", type=Path, metavar="PATH", help=f"{what} (PEM)")
+    status = commands.add_parser(
+        "status", help="Verify a snapshot; print hash, revision, keys and size."
+    )
+    status.add_argument("--json", action="store_true", help="print JSON")
+    restore = commands.add_parser(
+        "restore", help="Create a member's data directory from a snapshot."
+    )
+    restore.add_argument("--name", required=True, help="name of the member to restore")
+    restore.add_argument("--initial-cluster", required=True, help="all members, as name=host:port")
+    restore.add_argument("--data-dir", required=True, type=Path, help="new directory to create")
+    restore.add_argument("--initial-cluster-token", default="", help="token of the new cluster")
+    restore.add_argument("--tls", action="store_true", help="the members will use TLS")
+    restore.add_argument("--bump-revision", type=int, default=0, help="add this to the revision")
     restore.add_argument(
-        "--mark-compacted", action="store_true", help="let whoever watched before read anew"
+        "--mark-compacted", action="store_true", help="compact, so that existing watchers relist"
     )
     for command, run in ((save, _save), (status, _status), (restore, _restore)):
-        command.add_argument("file", type=Path)
+        command.add_argument("file", type=Path, metavar="FILE", help="snapshot file")
         command.set_defaults(run=run)
     return parser
 

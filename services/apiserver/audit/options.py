@@ -10,20 +10,24 @@ from ..storage.encryption.options import EncryptionOptions
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuditOptions(EncryptionOptions):
-    """Flags that say what is written down of requests."""
+    """Audit logging flags."""
 
     audit_policy_file: Path | None = option(
-        None, "which requests are written down, a Policy of audit.k8s.io/v1; without it none"
+        None, "audit Policy file (audit.k8s.io/v1); if unset, nothing is audited"
     )
-    audit_log_path: str = option("", "a file for audit events, a line of JSON each; - is stdout")
-    audit_log_maxsize: int = option(100, "megabytes after which the file is put aside; 0: never")
-    audit_log_maxage: int = option(366, "days that old files are kept; 0: for ever")
-    audit_log_maxbackup: int = option(100, "how many old files are kept; 0: all")
-    audit_log_compress: bool = option(False, "whether old files are compressed")
-    audit_webhook_config_file: Path | None = option(
-        None, "a webhook for audit events, a file in the form of a kubeconfig"
+    audit_log_path: str = option("", "audit log file (JSON lines); - means stdout")
+    audit_log_maxsize: int = option(
+        100, "size in megabytes at which the audit log is rotated; 0 means never"
     )
-    audit_webhook_batch_buffer_size: int = option(10_000, "events kept until they are sent")
-    audit_webhook_batch_max_size: int = option(400, "events sent at once")
-    audit_webhook_batch_max_wait: str = option("30s", "how long an event waits for others")
-    audit_webhook_initial_backoff: str = option("10s", "how long until a failed try is repeated")
+    audit_log_maxage: int = option(366, "days to keep rotated audit logs; 0 means no limit")
+    audit_log_maxbackup: int = option(100, "number of rotated audit logs to keep; 0 means all")
+    audit_log_compress: bool = option(False, "compress rotated audit logs with gzip")
+    audit_webhook_config_file: Path | None = option(None, "kubeconfig file of the audit webhook")
+    audit_webhook_batch_buffer_size: int = option(10_000, "maximum number of buffered audit events")
+    audit_webhook_batch_max_size: int = option(400, "maximum number of audit events in a batch")
+    audit_webhook_batch_max_wait: str = option(
+        "30s", "maximum delay before a partial batch is sent"
+    )
+    audit_webhook_initial_backoff: str = option(
+        "10s", "delay before the first retry of a failed batch"
+    )

@@ -12,25 +12,24 @@ DEFAULT_MODES = ("Node", "RBAC")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuthorizationOptions(AuthenticationOptions):
-    """Flags that say who decides about requests."""
+    """Authorization flags."""
 
     authorization_mode: tuple[str, ...] = option(
         (),
-        "who decides, in order: AlwaysAllow, AlwaysDeny, Node, RBAC, Webhook; comma-separated; by "
-        "default Node,RBAC",
+        "authorizers, in order: AlwaysAllow, AlwaysDeny, Node, RBAC, Webhook; if empty, Node,RBAC",
     )
     authorization_config: Path | None = option(
-        None, "an AuthorizationConfiguration that says more about them, YAML; instead of all others"
+        None, "AuthorizationConfiguration file; replaces the other --authorization flags"
     )
     authorization_webhook_config_file: Path | None = option(
-        None, "where the webhook is, and who we are to it, in the form of a kubeconfig"
+        None, "kubeconfig file of the authorization webhook"
     )
     authorization_webhook_version: str = option(
-        "v1beta1", "version of the SubjectAccessReviews that it is sent: v1 or v1beta1"
+        "v1beta1", "SubjectAccessReview version sent to the webhook: v1 or v1beta1"
     )
     authorization_webhook_cache_authorized_ttl: str = option(
-        "5m0s", "how long we remember what it allows; 0s: not at all"
+        "5m0s", "how long to cache the webhook's allow responses; 0s disables caching"
     )
     authorization_webhook_cache_unauthorized_ttl: str = option(
-        "30s", "how long we remember what it does not allow; 0s: not at all"
+        "30s", "how long to cache the webhook's deny responses; 0s disables caching"
     )

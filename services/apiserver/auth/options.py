@@ -8,59 +8,66 @@ from pybernetes.machinery.dataclass import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuthenticationOptions:
-    """Flags that say who callers are."""
+    """Authentication flags."""
 
     anonymous_auth: bool | None = option(
         None,
-        "whether requests without credentials come from system:anonymous; by default only those "
-        "for health and version do",
+        "treat requests without credentials as system:anonymous; if unset, only for the health"
+        " and version endpoints",
     )
     enable_bootstrap_token_auth: bool = option(
-        True, "whether Secrets of type bootstrap.kubernetes.io/token in kube-system are tokens"
+        True,
+        "authenticate bootstrap tokens (Secrets of type bootstrap.kubernetes.io/token in"
+        " kube-system)",
     )
     requestheader_client_ca_file: Path | None = option(
         None,
-        "authority of proxies that say in headers for whom they ask, PEM; without it nobody may",
+        "CA certificate of authenticating proxies (PEM); if unset, their headers are not trusted",
     )
     requestheader_allowed_names: tuple[str, ...] = option(
-        (), "common names of such proxies; by default all that this authority knows"
+        (), "allowed common names of authenticating proxies; if empty, any signed by their CA"
     )
     requestheader_username_headers: tuple[str, ...] = option(
-        ("x-remote-user",), "headers with the user's name, first choice first"
+        ("x-remote-user",), "request headers with the user name, in order of preference"
     )
-    requestheader_uid_headers: tuple[str, ...] = option((), "headers with the user's UID")
+    requestheader_uid_headers: tuple[str, ...] = option((), "request headers with the user's UID")
     requestheader_group_headers: tuple[str, ...] = option(
-        ("x-remote-group",), "headers with the user's groups"
+        ("x-remote-group",), "request headers with the user's groups"
     )
     requestheader_extra_headers_prefix: tuple[str, ...] = option(
-        ("x-remote-extra-",), "beginnings of headers with whatever else is known of the user"
+        ("x-remote-extra-",), "prefixes of request headers with extra user attributes"
     )
     authentication_config: Path | None = option(
-        None,
-        "issuers of tokens, and where anonymous requests are taken: an AuthenticationConfiguration",
+        None, "AuthenticationConfiguration file: JWT issuers and anonymous access"
     )
     oidc_issuer_url: str = option(
-        "", "an OpenID Connect issuer of tokens; several are set by authentication_config"
+        "", "OIDC issuer URL; for several issuers use --authentication-config"
     )
-    oidc_client_id: str = option("", "for whom its tokens are meant")
-    oidc_ca_file: Path | None = option(None, "authority of its server, PEM")
-    oidc_username_claim: str = option("sub", "the claim with the user's name")
+    oidc_client_id: str = option("", "OIDC client ID, the required token audience")
+    oidc_ca_file: Path | None = option(None, "CA certificate that verifies the OIDC issuer (PEM)")
+    oidc_username_claim: str = option("sub", "OIDC claim with the user name")
     oidc_username_prefix: str = option(
         "",
-        "what is put before the name; by default, unless that is an e-mail address, the issuer and "
-        "#; - is nothing",
+        "prefix for OIDC user names; if empty, ISSUER# unless the claim is email; - means no"
+        " prefix",
     )
-    oidc_groups_claim: str = option("", "the claim with the user's groups")
-    oidc_groups_prefix: str = option("", "what is put before each group")
-    oidc_required_claim: tuple[str, ...] = option((), "claims that tokens must have: key=value,...")
-    oidc_signing_algs: tuple[str, ...] = option(("RS256",), "how tokens may be signed")
+    oidc_groups_claim: str = option("", "OIDC claim with the user's groups")
+    oidc_groups_prefix: str = option("", "prefix for OIDC group names")
+    oidc_required_claim: tuple[str, ...] = option(
+        (), "claims that OIDC tokens must have, as key=value"
+    )
+    oidc_signing_algs: tuple[str, ...] = option(
+        ("RS256",), "accepted signing algorithms of OIDC tokens"
+    )
     authentication_token_webhook_config_file: Path | None = option(
-        None, "a webhook that knows tokens, a file in the form of a kubeconfig"
+        None, "kubeconfig file of the token authentication webhook"
     )
     authentication_token_webhook_version: str = option(
-        "v1beta1", "version of the TokenReview that it is sent: v1 or v1beta1"
+        "v1beta1", "TokenReview version sent to the webhook: v1 or v1beta1"
     )
-    authentication_token_webhook_cache_ttl: str = option("2m0s", "how long its answers are good")
+    authentication_token_webhook_cache_ttl: str = option(
+        "2m0s", "how long to cache the token webhook's responses"
+    )
 
     @property
     def knows_others(self) -> bool:

@@ -8,17 +8,17 @@ from ..audit.options import AuditOptions
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FlowControlOptions(AuditOptions):
-    """Flags that say how many requests are served at once."""
+    """API Priority and Fairness flags."""
 
     enable_priority_and_fairness: bool = option(
         True,
-        "whether requests wait by priority, and fairly, when there are too many; otherwise those "
-        "beyond the next two limits are refused",
+        "queue excess requests with API Priority and Fairness; if false, requests over the"
+        " in-flight limits are rejected",
     )
     max_requests_inflight: int = option(
-        400, "reads served at once; with priority and fairness the two are one limit"
+        400, "maximum concurrent read requests; Priority and Fairness uses the sum of both limits"
     )
-    max_mutating_requests_inflight: int = option(200, "other requests served at once")
+    max_mutating_requests_inflight: int = option(200, "maximum concurrent mutating requests")
 
     @property
     def seats(self) -> int:

@@ -8,12 +8,14 @@ from pybernetes.machinery.dataclass import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """Pretends that there are nodes, and that they run their pods."""
+    """Simulated nodes, which report pods as running but start no containers."""
 
-    nodes: int | None = option(None, "how many there are, beside those of the file")
-    config: Path | None = option(None, "file (YAML): groups of nodes, and what pods do")
-    listen: str = option("127.0.0.1:10251", "gRPC: the agent of all nodes")
-    apiserver: str = option("127.0.0.1:6444", "the API server's gRPC listener, host:port")
-    tls_ca: Path | None = option(None, "authority of the cluster (PEM)")
-    tls_cert: Path | None = option(None, "our certificate (PEM)")
-    tls_key: Path | None = option(None, "our private key (PEM)")
+    nodes: int | None = option(None, "number of nodes in addition to those in --config")
+    config: Path | None = option(None, "YAML file with node groups and pod behavior")
+    listen: str = option("127.0.0.1:10251", "gRPC address of the agent for all simulated nodes")
+    apiserver: str = option("127.0.0.1:6444", "API server gRPC address, host:port")
+    tls_ca: Path | None = option(
+        None, "CA certificate that verifies the API server and clients (PEM)"
+    )
+    tls_cert: Path | None = option(None, "TLS certificate of this component (PEM)")
+    tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")

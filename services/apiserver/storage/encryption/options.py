@@ -10,11 +10,11 @@ from ...auth.authorization_options import AuthorizationOptions
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EncryptionOptions(AuthorizationOptions):
-    """Flags that say what the store sees as cipher text only."""
+    """Flags for encryption at rest."""
 
     encryption_provider_config: Path | None = option(
-        None, "which resources are encrypted in the store, and how: an EncryptionConfiguration"
+        None, "EncryptionConfiguration file for encryption at rest"
     )
     encryption_provider_config_automatic_reload: bool = option(
-        False, "whether that file is read again when it changes"
+        False, "reload the EncryptionConfiguration file when it changes"
     )

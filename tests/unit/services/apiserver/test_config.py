@@ -1,0 +1,70 @@
+import pytest
+
+from pybernetes.component.config import ConfigError, parse
+from pybernetes.services.apiserver.config import Config
+
+
+def read(flags: str = "", **environ: str) -> Config:
+    variables = {f"PYBERNETES_APISERVER_{name}": value for name, value in environ.items()}
+    return parse(Config, "pybernetes-apiserver", flags.split(), variables)
+
+
+@pytest.mark.parametrize(
+    ("theirs", "ours", "value"),
+    [
+        ("client-ca-file", "tls-ca", "a.pem"),
+        ("tls-cert-file", "tls-cert", "a.pem"),
+        ("tls-private-key-file", "tls-key", "a.pem"),
+        ("etcd-cafile", "etcd-ca", "a.pem"),
+        ("etcd-certfile", "etcd-cert", "a.pem"),
+        ("etcd-keyfile", "etcd-key", "a.pem"),
+        ("token-auth-file", "token-file", "a.csv"),
+        ("service-account-signing-key-file", "service-account-key", "a.pem"),
+        ("service-cluster-ip-range", "service-cidr", "10.0.0.0/24"),
+        ("service-node-port-range", "node-port-range", "20000-20100"),
+    ],
+)
+def test_kube_apiservers_flag_names_are_aliases(theirs: str, ours: str, value: str) -> None:
+    expected = read(f"--{ours}={value}")
+    assert expected != read()
+    assert read(f"--{theirs}={value}") == read(f"--{theirs} {value}") == expected
+    for flag in (theirs, ours):
+        assert read(**{flag.replace("-", "_").upper(): value}) == expected
+
+
+def test_kube_apiservers_value_formats_are_understood() -> None:
+    config = read(
+        "--bind-address=0.0.0.0 --secure-port=8443 --etcd-compaction-interval=1m30s"
+        " --etcd-servers=https://a:2379,https://b:2379/ --etcd-cafile=ca.pem"
+        " --service-node-port-range=20000+100"
+    )
+    assert (config.listen, config.advertise_port) == ("0.0.0.0:8443", 8443)
+    assert config.compaction_interval_s == 90
+    assert config.etcd_servers == ("a:2379", "b:2379")
+    assert config.node_ports == (20_000, 20_100)
+    assert read("--bind-address=::1").listen == "[::1]:6443"
+    assert read("--secure-port=8443 --advertise-port=443").advertise_port == 443
+    assert read("--service-node-port-range=20000").node_ports == (20_000, 20_000)
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        ("--etcd-servers=https://a:2379", "https requires --etcd-ca"),
+        ("--etcd-servers=http://a:2379 --etcd-cafile=a", "http cannot be used with --etcd-ca"),
+        ("--service-cluster-ip-range=10.0.0.0/16,fd00::/108", "dual-stack is not supported"),
+        ("--service-cluster-ip-range=ten", "--service-cidr: Invalid value: 'ten'"),
+        ("--service-node-port-range=a-b", "--node-port-range: Invalid value: 'a-b'"),
+        ("--secure-port=0", "--secure-port: Invalid value: 0"),
+        ("--bind-address=here", "--bind-address: Invalid value: 'here'"),
+        ("--etcd-compaction-interval=-1s", "--etcd-compaction-interval: Invalid value: '-1s'"),
+    ],
+)
+def test_an_invalid_value_is_rejected_with_its_flag(flags: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        read(flags)
+
+
+def test_a_variable_and_its_alias_must_agree() -> None:
+    with pytest.raises(ConfigError, match="TOKEN_FILE and .*TOKEN_AUTH_FILE are the same setting"):
+        read(TOKEN_FILE="a", TOKEN_AUTH_FILE="b")
