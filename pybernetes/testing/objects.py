@@ -53,6 +53,8 @@ class FakeObjects:
         """What `Discover` answers."""
         self.answers: dict[str, Json] = {}
         """What other servers answer, by path and query."""
+        self.bookmarks_after = 0
+        """Watches send no bookmark until RequestProgress has been called so many times."""
         self.watchers: set[asyncio.Event] = set()
         self.broken = asyncio.Event()
         self._faults: dict[str, deque[errors.ApiError]] = {}
@@ -167,7 +169,7 @@ class _Servicer(pb_grpc.ObjectsServicer):
     async def Watch(self, request: pb.WatchRequest, context: Any) -> AsyncIterator[pb.WatchEvent]:
         where = self._fake.admit("Watch", request.ref)
         selection = _selection(request.selection)
-        seen = int(request.resource_version or self._store.revision)
+        told = seen = int(request.resource_version or self._store.revision)
         changed = asyncio.Event()
         broken = self._fake.broken
         self._fake.watchers.add(changed)
@@ -175,10 +177,11 @@ class _Servicer(pb_grpc.ObjectsServicer):
             while not broken.is_set():
                 changed.clear()
                 news = [*self._store.events(where, selection, seen)]
-                told, seen = news[-1][0] if news else seen, self._store.revision
+                told, seen = news[-1][0] if news else told, self._store.revision
                 for _, type_, tree in news:
                     yield pb.WatchEvent(type=type_, object=orjson.dumps(tree))
-                if told < seen and request.allow_bookmarks:
+                if told < seen and request.allow_bookmarks and not self._fake.bookmarks_after:
+                    told = seen
                     yield pb.WatchEvent(type="BOOKMARK", object=_bookmark(seen))
                 await changed.wait()
             raise errors.Unavailable("the watch was broken by the test")
@@ -229,7 +232,11 @@ class _Servicer(pb_grpc.ObjectsServicer):
     async def RequestProgress(
         self, request: pb.RequestProgressRequest, context: Any
     ) -> pb.RequestProgressReply:
-        """Watches of this server always say at once how far they are."""
+        """Watches of this server say at once how far they are, unless a test holds that back."""
+        if self._fake.bookmarks_after:
+            self._fake.bookmarks_after -= 1
+            for watcher in self._fake.watchers:
+                watcher.set()
         return pb.RequestProgressReply(resource_version=str(self._store.revision))
 
     async def Ask(self, request: pb.AskRequest, context: Any) -> pb.ObjectReply:

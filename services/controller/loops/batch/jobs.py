@@ -19,6 +19,8 @@ from .orphan_pods import orphan_pods
 
 GATHER_S = 0.05
 """What happens to pods that run side by side is gathered for so long, and written at once."""
+RETRIES_BEFORE_ASKING_AGAIN = 3
+"""A watch that broke has lost the bookmark that was requested, and the next is a minute away."""
 
 
 class JobLoop:
@@ -58,6 +60,8 @@ class JobLoop:
         if self._written_before is None:
             self._written_before = int(await self._parts.client.request_progress())
         if min(self._jobs.revision, self._caches.pods.revision) < self._written_before:
+            if self._loop.queue.retries(key) >= RETRIES_BEFORE_ASKING_AGAIN:
+                await self._parts.client.request_progress()
             raise errors.Conflict("the caches are older than our term")
         owner = self._jobs.get(*key)
         if owner is None:

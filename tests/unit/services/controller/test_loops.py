@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet
+from pybernetes.api.batch_v1 import Job
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import (
     ConfigMap,
@@ -257,3 +258,16 @@ async def test_one_refused_pod_is_enough_for_a_pass(fake: FakeObjects) -> None:
     async with running(fake, leader_elect=False, controllers=("replicaset",)):
         await until(lambda: bool(fake.get(ReplicaSet, "web", "default").status.conditions))
         assert fake.calls.count(("Create", "pods", "")) <= 3  # the first two passes, or one more
+
+
+async def test_jobs_run_although_the_first_requested_bookmark_is_lost(fake: FakeObjects) -> None:
+    """As when the API server is killed just after the controller has started."""
+    fake.bookmarks_after = 2
+    fake.put(Deployment, web(replicas=1), "default")
+    async with running(fake):
+        await until(lambda: len(fake.list(Pod, "default")) == 1)  # the pod cache has synced
+        template = web()["spec"]["template"] | {"metadata": {"labels": {"app": "job"}}}
+        spec = {"selector": {"matchLabels": {"app": "job"}}, "template": template}
+        spec |= {"parallelism": 1, "completions": 1, "backoffLimit": 6}
+        fake.put(Job, {"metadata": {"name": "once"}, "spec": spec}, "default")
+        await until(lambda: len(fake.list(Pod, "default")) == 2)
