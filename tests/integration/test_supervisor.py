@@ -90,6 +90,7 @@ def test_polling_the_status_leaks_no_descriptors(shared):
 def test_services_keep_their_settings_when_the_supervisor_dies_during_up(tmp_path):
     cluster = LocalCluster(tmp_path / "c", runtime="fake")
     settings = {"PYBERNETES_NODEAGENT_REGISTER_NODE": "false"}  # so `up` waits until the kill
+    settings["PYBERNETES_TRANSPORT"] = "grpcio"
     env = {**os.environ, **settings}
     try:
         with subprocess.Popen(cluster.up_command, env=env, stdout=subprocess.PIPE) as up:
@@ -97,6 +98,7 @@ def test_services_keep_their_settings_when_the_supervisor_dies_during_up(tmp_pat
             faults.kill(cluster.spec, "supervisor")
             assert up.wait() == 1
         assert launch.read(cluster.spec).settings.items() >= settings.items()
+        assert cluster.spec.transport == "grpcio"
     finally:
         cluster.down()
 

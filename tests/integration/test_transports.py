@@ -55,6 +55,7 @@ def test_one_port_serves_health_metrics_and_grpc(
     assert found.status == found.SERVING
 
 
+@on_grpcio
 def test_the_demo_passes(transport_cluster: LocalCluster) -> None:
     assert "The guestbook stays at" in run(sys.executable, DEMO, transport_cluster.kubeconfig)
 

@@ -12,7 +12,6 @@ import pytest
 
 from pybernetes.cluster import leftovers
 from pybernetes.cluster.spec import save
-from pybernetes.component.rpc_pair import VARIABLE, Pair
 from pybernetes.testing.local_cluster import (
     PYBERNETES,
     LocalCluster,
@@ -172,16 +171,6 @@ def test_a_cluster_ends_with_its_owner(tmp_path: Path) -> None:
     assert "there is no such process" in failing(
         "up", f"--data-dir={cluster.data_dir}", "--owner=-1"
     )
-
-
-def test_a_whole_cluster_runs_on_grpc_aio(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv(VARIABLE, Pair.GRPCIO)
-    with running(LocalCluster(tmp_path / "c")) as cluster:
-        command = ("--command", "--", "sh", "-c", "echo started; exec sleep 900")
-        cluster.kubectl("run", "sleeper", "--image=none", *command)
-        cluster.kubectl("wait", "pod/sleeper", "--for=condition=Ready", "--timeout=60s")
-        assert cluster.kubectl("logs", "sleeper") == "started\n"
-        assert cluster.kubectl("exec", "sleeper", "--", "echo", "told") == "told\n"
 
 
 def test_a_taken_port_is_named(tmp_path: Path) -> None:
