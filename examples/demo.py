@@ -75,6 +75,20 @@ class Api:
                 if seen and counts == {spec["replicas"]}:
                     return
 
+    async def replace_pod(self, name: str) -> None:
+        """Delete a StatefulSet's pod, and return once its successor is ready."""
+        path = f"/api/v1/namespaces/{NAMESPACE}/pods"
+        query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
+        forever = aiohttp.ClientTimeout(total=None)
+        async with self.http.get(path, params=query, timeout=forever) as answer:
+            old = json.loads(await answer.content.readline())["object"]["metadata"]["uid"]
+            await self.delete_pod(name)
+            async for line in answer.content:
+                pod = json.loads(line)["object"]
+                conditions = {x["type"]: x["status"] for x in pod["status"].get("conditions", ())}
+                if pod["metadata"]["uid"] != old and conditions.get("Ready") == "True":
+                    return
+
     async def node_address(self) -> str:
         """Return where this cluster alone answers: 127.0.0.1 may lead to another one's Service."""
         async with self.http.get("/api/v1/nodes") as answer:
@@ -119,6 +133,16 @@ async def entries(url: str) -> list[str]:
         return found
 
 
+async def reachable(url: str) -> None:
+    """Return once the guestbook reaches its database: Services lag a moment behind their pods."""
+    while True:
+        try:
+            await entries(url)
+            return
+        except aiohttp.ClientConnectionError:
+            await asyncio.sleep(0.1)
+
+
 async def ask(url: str, times: int) -> Counter[str]:
     """Ask the Service who answers, each time on a new connection."""
     pods: Counter[str] = Counter()
@@ -141,6 +165,7 @@ async def main(kubeconfig: Path) -> None:
             await api.rolled_out(kind, name)
             print(f"{kind} {name} successfully rolled out")
         url = f"http://{await api.node_address()}:{PORT}"
+        await reachable(url)
         await sign(url, "Hello from the demo")
         print(f"{url}/ says: {await entries(url)}")
         pods = await ask(url, 60)
@@ -153,8 +178,8 @@ async def main(kubeconfig: Path) -> None:
         print("three replicas are available again:", dict(await ask(url, 60)))
         if can_mount:
             print("deleting the database's pod ...")
-            await api.delete_pod("guestbook-db-0")
-            await api.rolled_out("statefulset", "guestbook-db")
+            await api.replace_pod("guestbook-db-0")
+            await reachable(url)
             print("its successor has kept all entries:", await entries(url))
         print(f"\nThe guestbook stays at {url}/ ; `make down` stops the cluster.")
 

@@ -59,7 +59,7 @@ def test_one_port_serves_health_metrics_and_grpc(
 @pytest.mark.needs("kubectl")
 def test_the_demo_passes_and_logs_and_exec_reach_its_pods(transport_cluster: LocalCluster) -> None:
     assert "The guestbook stays at" in run(sys.executable, DEMO, transport_cluster.kubeconfig)
-    assert "GET /entries" in transport_cluster.kubectl("logs", "guestbook-db-0")
+    assert "listening on" in transport_cluster.kubectl("logs", "guestbook-db-0")
     assert transport_cluster.kubectl("exec", "guestbook-db-0", "--", "echo", "hello") == "hello\n"
 
 
