@@ -11,8 +11,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
+from pybernetes.component import yaml_text
 from pybernetes.component.files import replace_file
 from pybernetes.component.tls import TlsFiles
+from pybernetes.machinery import yaml_values
 from pybernetes.machinery.dataclass import dataclass
 
 VARIABLE = "KUBECONFIG"
@@ -92,15 +94,13 @@ def replace_certificate(path: Path, user: str, cert: bytes, key: bytes) -> None:
 
     Raises KubeconfigError, OSError.
     """
-    import yaml
-
     tree = _tree(path)
     entry = _entry(path, tree, "user", user)
     assert isinstance(entry, dict)
     for name, pem in (("client-certificate", cert), ("client-key", key)):
         entry.pop(name, None)
         entry[f"{name}-data"] = base64.b64encode(pem).decode()
-    replace_file(path.resolve(), yaml.safe_dump(tree, sort_keys=False).encode())
+    replace_file(path.resolve(), yaml_values.dump(tree).encode())
 
 
 def node_settings(path: Path) -> Mapping[str, str]:
@@ -116,14 +116,10 @@ def _node_settings(cluster: Mapping[str, Any]) -> Mapping[str, str]:
 
 
 def _tree(path: Path) -> Mapping[str, Any]:
-    import yaml  # services hardly ever read a kubeconfig, and start without it
-
     try:
-        tree = yaml.safe_load(path.read_text())
-    except OSError as error:
-        raise KubeconfigError(f"{path}: {error.strerror or error}") from None
-    except yaml.YAMLError as error:
-        raise KubeconfigError(f"{path}: not YAML: {error}") from None
+        tree = yaml_text.read(path, strict=False)
+    except ValueError as error:
+        raise KubeconfigError(f"{path}: {error}") from None
     if not isinstance(tree, Mapping):
         raise KubeconfigError(f"{path}: expected an object")
     return tree

@@ -1,27 +1,32 @@
-"""Settings that users write in YAML, and mistakes told in one line, as logs need them."""
+"""Configuration files in YAML or JSON, read as the API server reads a request body."""
 
 from pathlib import Path
 from typing import Any
 
+from pybernetes.machinery import yaml_values
 
-def read(file: Path) -> Any:
-    """Return what is in a file. Raises ValueError, which does not name the file."""
+
+def read(file: Path, *, strict: bool = True) -> Any:
+    """Return the value in a file. Raises ValueError, which names the line but not the file."""
     try:
-        text = file.read_text()
+        raw = file.read_bytes()
     except OSError as error:
         raise ValueError(error.strerror or str(error)) from error
-    return parse(text)
+    return parse(raw, strict=strict)
 
 
-def parse(text: str) -> Any:
-    """Return what a text says. Raises ValueError, which names the line."""
-    import yaml  # most programs have no such file, and start without it
+def parse(text: str | bytes, *, strict: bool = True) -> Any:
+    """Return the value in a text. Raises ValueError, with one line that names the place.
 
+    If `strict`, a key may appear only once in a mapping.
+    """
     try:
-        return yaml.safe_load(text)
-    except yaml.MarkedYAMLError as error:
-        mark = error.problem_mark
-        place = f"line {mark.line + 1}, column {mark.column + 1}: " if mark is not None else ""
-        raise ValueError(f"not YAML: {place}{error.problem}") from error
-    except yaml.YAMLError as error:
-        raise ValueError(f"not YAML: {' '.join(str(error).split())}") from error
+        raw = yaml_values.utf8(text)
+        found = [each for each in yaml_values.documents(raw) if each[1] is not None]
+    except yaml_values.YamlError as error:
+        raise ValueError(f"not YAML: {str(error).removeprefix('yaml: ')}") from None
+    if len(found) > 1:
+        raise ValueError(f"line {found[1][0]}: expected a single document, but found another")
+    if strict and (repeated := yaml_values.duplicates(raw)):
+        raise ValueError(repeated.splitlines()[1].strip())
+    return found[0][1] if found else None

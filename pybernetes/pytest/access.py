@@ -69,6 +69,10 @@ class Access:
             raise LookupError(f'the server doesn\'t have a resource type "{name}"')
         return self._resources[wanted]
 
+    def forget_resources(self) -> None:
+        """Discover resources again: a CRD may have changed the scope or names of a kind."""
+        self._resources.clear()
+
     async def read(self, path: str, query: dict[str, str]) -> bytes:
         """Return what the server answers to a GET. Raises ApiError."""
         import aiohttp  # takes a while to load, and most tests need none of it

@@ -3,9 +3,9 @@
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.component import yaml_text
+from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.machinery.service_accounts import groups_of, user_of
 
@@ -58,11 +58,11 @@ def _certified(authority: Path, directory: Path, name: str, namespace: str) -> J
 def _derived(kubeconfig: Path, path: Path, namespace: str, user: Json | None) -> Path:
     if path.exists():
         return path
-    tree: Any = yaml.safe_load(kubeconfig.read_text())
+    tree: Any = yaml_text.read(kubeconfig, strict=False)
     (context,) = (each for each in tree["contexts"] if each["name"] == tree["current-context"])
     context["context"]["namespace"] = namespace
     if user is not None:
         tree["users"] = [{"name": context["context"]["user"], "user": user}]
     path.touch(mode=0o600)
-    path.write_text(yaml.safe_dump(tree, sort_keys=False))
+    path.write_text(yaml_values.dump(tree), "utf-8")
     return path

@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-import yaml
 
+from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json
 
 Manifest = Mapping[str, Any] | msgspec.Struct | str | PathLike[str]
@@ -16,19 +16,33 @@ Manifest = Mapping[str, Any] | msgspec.Struct | str | PathLike[str]
 SUFFIXES = (".yaml", ".yml", ".json")
 """Of the files that count in a folder. As kubectl."""
 
+_TEXT = "a text"
+
 
 def objects(manifest: Manifest) -> Iterator[Json]:
-    """Yield the objects of a manifest, Lists taken apart. Raises ValueError for what is none."""
-    for source, tree in _trees(manifest):
-        if tree is None:
-            continue
-        if not isinstance(tree, Mapping) or not tree.get("kind") or not tree.get("apiVersion"):
-            raise ValueError(f"{source}: not an object: apiVersion and kind must be set")
-        if tree["kind"].endswith("List") and isinstance(tree.get("items"), list):
-            for item in tree["items"]:
-                yield from objects(item)
-        else:
-            yield dict(tree)
+    """Yield the objects of a manifest; a List yields its items.
+
+    Raises ValueError, with file and line, before the first object if any part is invalid.
+    """
+    trees = [(source, tree) for source, tree in _trees(manifest) if tree is not None]
+    if not trees:
+        raise ValueError(f"{_TEXT if _is_text(manifest) else manifest}: no objects to apply")
+    yield from [each for source, tree in trees for each in _flattened(source, tree)]
+
+
+def _flattened(source: str, tree: Any) -> Iterator[Json]:
+    names = [tree.get("kind"), tree.get("apiVersion")] if isinstance(tree, Mapping) else [None]
+    if not all(name and isinstance(name, str) for name in names):
+        raise ValueError(f"{source}: not an object: apiVersion and kind must be set")
+    if tree["kind"].endswith("List") and isinstance(tree.get("items"), list):
+        for item in tree["items"]:
+            yield from _flattened(source, item)
+    else:
+        yield dict(tree)
+
+
+def _is_text(manifest: Manifest) -> bool:
+    return isinstance(manifest, str) and "\n" in manifest
 
 
 def _trees(manifest: Manifest) -> Iterator[tuple[str, Any]]:
@@ -38,13 +52,19 @@ def _trees(manifest: Manifest) -> Iterator[tuple[str, Any]]:
         yield type(manifest).__name__, names | msgspec.to_builtins(manifest)
     elif isinstance(manifest, Mapping):
         yield "a mapping", manifest
-    elif isinstance(manifest, str) and "\n" in manifest:
-        for tree in yaml.safe_load_all(manifest):
-            yield "a text", tree
+    elif _is_text(manifest):
+        yield from _documents(_TEXT, str(manifest))
     else:
         for file in _files(Path(manifest)):
-            for tree in yaml.safe_load_all(file.read_text()):
-                yield str(file), tree
+            yield from _documents(str(file), file.read_bytes())
+
+
+def _documents(source: str, text: str | bytes) -> list[tuple[str, Any]]:
+    try:
+        found = yaml_values.documents(yaml_values.utf8(text))
+    except yaml_values.YamlError as error:
+        raise ValueError(f"{source}: {error}") from None
+    return [(f"{source}: line {line}", tree) for line, tree in found]
 
 
 def _files(path: Path) -> list[Path]:

@@ -24,6 +24,7 @@ from .manifests import Manifest, objects
 WAIT_S = 30.0
 KUBECTL_S = 120.0
 PORTS_OF_ROOT = 1024
+CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
 
 
 class CommandError(AssertionError):
@@ -47,7 +48,8 @@ class Namespace:
 
         A manifest is a tree, a Struct of `pybernetes.api`, YAML as a text of several lines, or the
         path of a file or folder of it. Objects that name no namespace go into this one; those that
-        are elsewhere, or in none, are deleted after the test if it made them.
+        are elsewhere, or in none, are deleted after the test if it made them. A CRD is
+        established when this returns.
         """
         stored = []
         access = await self.cluster.access()
@@ -67,15 +69,26 @@ class Namespace:
                         resource, name, tree, namespace, patch_type=PatchType.APPLY
                     )
                 )
+                if (resource.group, resource.plural) == CRDS:
+                    established = waiting.test_of("Established")
+                    await waiting.wait(
+                        access.client, resource, name, "", established, "Established", WAIT_S
+                    )
+                    access.forget_resources()
         return stored
 
     async def _note_stray(
         self, client: ObjectsClient, resource: Resource, name: str, namespace: str
     ) -> None:
-        try:
-            await client.get_raw(resource, name, namespace)
-        except errors.NotFound:
-            self._strays.append((resource, name, namespace))
+        """Remember an object that this test creates; wait if an earlier one is being deleted."""
+        with suppress(errors.NotFound):
+            metadata = (await client.get_raw(resource, name, namespace))["metadata"]
+            if not metadata.get("deletionTimestamp"):
+                return
+            gone = waiting.test_of("delete")
+            why = "deleted (an earlier test left it; do finalizers block it?)"
+            await waiting.wait(client, resource, name, namespace, gone, why, WAIT_S)
+        self._strays.append((resource, name, namespace))
 
     async def get(self, kind: Any, name: str) -> Any:
         """Return an object. Raises NotFound."""

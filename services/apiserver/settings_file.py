@@ -23,7 +23,7 @@ def load(
     or a list of one of these.
     """
     try:
-        tree = yaml_text.parse(file.read_text())
+        tree = yaml_text.parse(file.read_bytes())
     except OSError as error:
         raise ValueError(f'unable to read {kind} "{file}": {error.strerror or error}') from None
     except ValueError as error:

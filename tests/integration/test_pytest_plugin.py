@@ -96,6 +96,26 @@ def test_two_clusters_at_once(pyb_factory):
             assert "a" not in [each["metadata"]["name"] for each in there.list("configmaps")]
 
 
+CRD = '''
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: widgets.example.com}
+spec:
+  group: example.com
+  scope: %s
+  names: {plural: widgets, kind: Widget}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+---
+{apiVersion: example.com/v1, kind: Widget, metadata: {name: a}}
+'''
+
+
+@pytest.mark.parametrize("scope", ["Namespaced", "Namespaced", "Cluster"] * 3)
+def test_a_crd_in_each_test(pyb: Pyb, scope):
+    pyb.apply(CRD % scope)
+    assert [each["metadata"]["name"] for each in pyb.list("widgets")] == ["a"]
+
+
 def test_what_never_comes(pyb: Pyb):
     pyb.apply(WEB.replace("python3", "no-such-program"))
     pyb.wait("deployment", "web", "Available", timeout_s=2)
@@ -113,7 +133,7 @@ def test_tests_have_clusters_without_root(pytester: pytest.Pytester) -> None:
     (pytester.path / "pytest.ini").write_text(SETTINGS)
     (pytester.path / "test_it.py").write_text(WEB + RUN)
     run = pytester.run(*without_privileges(), sys.executable, "-m", "pytest", "--pyb-failures=left")
-    run.assert_outcomes(passed=4, failed=1)
+    run.assert_outcomes(passed=13, failed=1)
     run.stdout.fnmatch_lines(
         [
             "*AssertionError: Deployment web in namespace test-what-never-comes-*:"

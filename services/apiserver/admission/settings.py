@@ -5,13 +5,12 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
+from pybernetes.component import yaml_text
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from ..auth.authz import Authorizers
 from ..auth.rbac import Rbac
-from ..wire import yaml_bodies
-from ..wire.yaml_bodies import YamlError
 from .policy_settings import PolicySettings
 from .webhook_settings import WebhookSettings
 
@@ -60,8 +59,8 @@ def read_configurations(path: Path | None) -> dict[str, Json]:
 
 def _load(path: Path) -> Json:
     try:
-        tree: Any = yaml_bodies.load(path.read_bytes())
-    except (OSError, YamlError) as error:
+        tree: Any = yaml_text.parse(path.read_bytes())
+    except (OSError, ValueError) as error:
         raise ValueError(
             f'unable to read admission control configuration from "{path}" [{error}]'
         ) from None

@@ -9,6 +9,7 @@ from typing import Any, Protocol
 import orjson
 
 from pybernetes.component.clock import Clock
+from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import wire
 
@@ -20,7 +21,7 @@ from ..core.auth.grants import Access
 from ..http.messages import Answer, Request, Response, Upgrade
 from ..http.negotiate import body_type
 from ..request_notes import RequestNotes
-from ..wire import protobuf, yaml_bodies
+from ..wire import protobuf
 from .current import CURRENT
 
 AUTHORIZATION = "authorization.k8s.io"
@@ -176,7 +177,7 @@ def value_of(body: bytes, media_type: str) -> Any:
         if body.startswith(protobuf.MAGIC):
             return protobuf.decode_any(body)
         if "yaml" in media_type:
-            return yaml_bodies.load(body)
+            return yaml_values.load(body)
         return orjson.loads(body)
     except (ValueError, wire.WireError):
         return None

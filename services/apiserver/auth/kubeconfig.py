@@ -10,6 +10,7 @@ import ssl
 from pathlib import Path
 from typing import Any
 
+from pybernetes.component import yaml_text
 from pybernetes.component.remote import Remote
 from pybernetes.component.trust import client_context
 from pybernetes.machinery.resource import Json
@@ -55,14 +56,10 @@ def _context(file: Path, cluster: Json, user: Json) -> ssl.SSLContext:
 
 
 def _read(file: Path) -> Json:
-    import yaml  # most servers need none
-
     try:
-        tree = yaml.safe_load(file.read_text())
-    except OSError as error:
-        raise ValueError(f"{file}: {error.strerror or error}") from None
-    except yaml.YAMLError as error:
-        raise ValueError(f"{file}: not YAML: {error}") from None
+        tree = yaml_text.read(file, strict=False)
+    except ValueError as error:
+        raise ValueError(f"{file}: {error}") from None
     if not isinstance(tree, dict):
         raise ValueError(f"{file}: expected an object")
     return tree

@@ -7,6 +7,7 @@ from datetime import datetime
 import msgspec
 import orjson
 
+from pybernetes.machinery import yaml_values
 from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json
@@ -267,10 +268,7 @@ async def yaml_list(listed: Listed, served: ResourceType) -> bytes:
 
 
 def _yaml(tree: Json) -> str:
-    import yaml  # loaded with the first answer that is YAML
-
-    text: str = yaml.dump(tree, Dumper=yaml.CSafeDumper, sort_keys=True, allow_unicode=True)
-    return text.rstrip("\n")
+    return yaml_values.dump(tree, sort_keys=True).rstrip("\n")
 
 
 def response(raw: bytes, form: Form, status: int = 200) -> Response:

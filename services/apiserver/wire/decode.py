@@ -12,18 +12,19 @@ from typing import Any
 
 import orjson
 
+from pybernetes.machinery import yaml_values
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, BadRequest, UnsupportedMediaType, invalid
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.machinery.yaml_values import YamlError
 from pybernetes.schema import scheme
 from pybernetes.schema.normalise import Problem, normalise
 from pybernetes.schema.types import Type
 from pybernetes.schema.wire import WireError
 
-from . import json_bodies, protobuf, yaml_bodies
+from . import json_bodies, protobuf
 from .json_bodies import JsonError
-from .yaml_bodies import YamlError
 
 JSON_TYPE = "application/json"
 YAML_TYPE = "application/yaml"
@@ -112,7 +113,7 @@ def parse(body: bytes, media_type: str = JSON_TYPE) -> Any:
             case "application/json":
                 value = json_bodies.load(body)
             case "application/yaml":
-                value = yaml_bodies.load(body)
+                value = yaml_values.load(body)
             case _:
                 raise unsupported(READABLE)
         json_bodies.check(value, len(body))
@@ -278,11 +279,11 @@ def _read_json(body: bytes, validation: FieldValidation) -> tuple[Any, bytes, Se
 
 
 def _read_yaml(body: bytes, validation: FieldValidation) -> tuple[Any, bytes, Sequence[str]]:
-    value = yaml_bodies.load(body)
+    value = yaml_values.load(body)
     text = json_bodies.check(value, len(body))
     if validation is FieldValidation.IGNORE:
         return value, text, ()
-    repeated = yaml_bodies.duplicates(body)
+    repeated = yaml_values.duplicates(body)
     return value, text, [repeated] if repeated else ()
 
 

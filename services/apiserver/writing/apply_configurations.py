@@ -4,9 +4,10 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go 
 staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/{versioncheck,structuredmerge}.go.
 """
 
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, yaml_values
 from pybernetes.machinery.errors import BadRequest, Unexplained
 from pybernetes.machinery.resource import Json
+from pybernetes.machinery.yaml_values import YamlError
 from pybernetes.schema import typed
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
@@ -14,10 +15,9 @@ from pybernetes.schema.types import Type
 from ..core import trees
 from ..core.writing import meta
 from ..core.writing.patch_errors import converted
-from ..wire import json_bodies, protobuf, yaml_bodies
+from ..wire import json_bodies, protobuf
 from ..wire.decode import Decoded, FieldValidation, read
 from ..wire.json_bodies import JsonError
-from ..wire.yaml_bodies import YamlError
 
 
 def configuration(body: bytes, type_: Type, validation: FieldValidation) -> Decoded:
@@ -34,7 +34,7 @@ def configuration(body: bytes, type_: Type, validation: FieldValidation) -> Deco
         )
     if is_protobuf or validation is FieldValidation.IGNORE:
         return Decoded(config)
-    repeated = yaml_bodies.duplicates(body)
+    repeated = yaml_values.duplicates(body)
     if repeated and validation is FieldValidation.STRICT:
         raise BadRequest(f"error strict decoding YAML: error converting YAML to JSON: {repeated}")
     return Decoded(config, [line.strip() for line in repeated.splitlines()[1:]])
@@ -42,7 +42,7 @@ def configuration(body: bytes, type_: Type, validation: FieldValidation) -> Deco
 
 def _read(body: bytes) -> Json:
     try:
-        value = yaml_bodies.load(body)
+        value = yaml_values.load(body)
         json_bodies.check(value, len(body))
     except (YamlError, JsonError) as error:
         raise BadRequest(f"error decoding YAML: error converting YAML to JSON: {error}") from None

@@ -14,6 +14,7 @@ import msgspec
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.component import yaml_text
 from pybernetes.machinery import device_claims
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.dra import v1_pb2 as pb
@@ -176,14 +177,12 @@ def _drivers_of(claim: ResourceClaim) -> Iterator[str]:
 
 def _files() -> Iterator[Json]:
     """Yield what vendors say of their devices. Raises ConfigError for what nobody can read."""
-    import yaml  # most nodes have no such devices
-
     for folder in CDI:
         for path in sorted(folder.iterdir()) if folder.is_dir() else ():
             if path.suffix in (".json", ".yaml", ".yml"):
                 try:
-                    found = yaml.safe_load(path.read_text())
-                except (OSError, ValueError, yaml.YAMLError) as error:
+                    found = yaml_text.read(path, strict=False)
+                except ValueError as error:
                     raise ConfigError(f"{cdi.FAILED}: {path}: {error}") from error
                 if isinstance(found, dict):
                     yield found

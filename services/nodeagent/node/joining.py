@@ -24,6 +24,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.config import ConfigError
 from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
+from pybernetes.machinery import yaml_values
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.signers import PREVIOUS_CERTIFICATE
 
@@ -157,8 +158,6 @@ def _hosts(config: Config) -> tuple[str, ...]:
 
 def _write_kubeconfig(path: Path, access: TokenAccess, certificate: Path) -> None:
     """Note where the cluster is, and who we are there. Blocks."""
-    import yaml
-
     files = {"client-certificate": str(certificate), "client-key": str(certificate)}
     settings = {"name": kubeconfigs.NODE_SETTINGS, "extension": dict(access.node_settings)}
     cluster = {
@@ -174,4 +173,4 @@ def _write_kubeconfig(path: Path, access: TokenAccess, certificate: Path) -> Non
         "contexts": [{"name": "node", "context": {"cluster": "cluster", "user": "node"}}],
         "current-context": "node",
     }
-    write(path, yaml.safe_dump(tree, sort_keys=False).encode())
+    write(path, yaml_values.dump(tree).encode())

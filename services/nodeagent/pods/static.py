@@ -4,6 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.component import yaml_text
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.resource import Json
 
@@ -50,14 +51,9 @@ def _read_all(files: set[Path], node_name: str) -> list[Pod]:
 
 
 def _tree(file: Path) -> Json:
-    import yaml
-
     if file.stat().st_size > FILE_BYTES_MAX:
         raise ValueError(f"larger than {FILE_BYTES_MAX} bytes")
-    try:
-        tree = yaml.safe_load(file.read_bytes())
-    except yaml.YAMLError as error:
-        raise ValueError(str(error)) from error
+    tree = yaml_text.parse(file.read_bytes(), strict=False)
     if not isinstance(tree, dict):
         raise ValueError(f"expected a pod, got {type(tree).__name__}")
     return tree

@@ -31,7 +31,7 @@ def kind(group: str, name: str) -> Type:
 def test_yaml_is_read_as_kubernetes_reads_it() -> None:
     tree = parse(b"day: 2026-01-01\nyes: true\nn: 3\n", "application/yaml")
     assert tree["day"] == "2026-01-01"
-    assert tree["n"] == 3
+    assert (tree["true"], tree["false"]) == (True, 3)
 
 
 def test_bodies_that_are_no_objects_are_refused() -> None:

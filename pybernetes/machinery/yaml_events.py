@@ -8,13 +8,20 @@ import codecs
 import math
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import islice
 from typing import Any, Final
 
 import yaml
 
-from .json_bodies import DUPLICATES_MAX
-from .yaml_bodies import ALIASED_CHARS_MAX, DEPTH_MAX, DIRECTIVES_MAX, NODES_MAX, YamlError
+from .yaml_values import (
+    ALIASED_CHARS_MAX,
+    DEPTH_MAX,
+    DIRECTIVES_MAX,
+    DUPLICATES_MAX,
+    NODES_MAX,
+    YamlError,
+)
 
 _INT_MIN: Final = -(1 << 63)
 _INT_MAX: Final = (1 << 64) - 1
@@ -26,11 +33,20 @@ _ENDS: Final = (yaml.SequenceEndEvent, yaml.MappingEndEvent)
 
 
 class _Loader(yaml.CSafeLoader):
-    """Reads plain scalars as Kubernetes does: `=`, dates and numbers to base 60 are text."""
+    """Reads plain scalars as Kubernetes does: `=`, dates and base 60 are text; `y` is true."""
+
+    bool_values = yaml.CSafeLoader.bool_values | {"y": True, "n": False}
+
+
+class _Dumper(yaml.CSafeDumper):
+    """Quotes every string that `_Loader` or PyYAML would read as something else."""
 
 
 _TAG: Final = "tag:yaml.org,2002:"
 _PLAIN: Final = {
+    f"{_TAG}bool": re.compile(
+        r"([yYnN]|yes|Yes|YES|no|No|NO|true|True|TRUE|false|False|FALSE|on|On|ON|off|Off|OFF)$"
+    ),
     f"{_TAG}int": re.compile(r"[-+]?(0b[0-1_]+|0o?[0-7_]*|0x[0-9a-fA-F_]+|[1-9][0-9_]*)$"),
     f"{_TAG}float": re.compile(
         r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?$|[-+]?\.(inf|Inf|INF)$|\.(nan|NaN|NAN)$"
@@ -44,7 +60,10 @@ _Loader.yaml_implicit_resolvers = {
     ]
     for first, resolvers in yaml.CSafeLoader.yaml_implicit_resolvers.items()
 }
-
+_Dumper.yaml_implicit_resolvers = {
+    first: [*resolvers, *_Loader.yaml_implicit_resolvers[first]]
+    for first, resolvers in yaml.CSafeDumper.yaml_implicit_resolvers.items()
+}
 
 _PATTERNS: Final = {
     tag: pattern for known in _Loader.yaml_implicit_resolvers.values() for tag, pattern in known
@@ -59,9 +78,29 @@ _DIRECTIVE: Final = re.compile(rb"[\r\n\x85\xa8\xa9]%TAG[ \t]")
 
 def load(text: bytes) -> Any:
     """Return the value in a text, as JSON would have it. Raises YamlError."""
+    with _reported(text):
+        return _Builder(text).only_document()
+
+
+def documents(text: bytes) -> list[tuple[int, Any]]:
+    """Return the first line and the value of each document. Raises YamlError."""
+    with _reported(text):
+        return list(_Builder(text).documents())
+
+
+def dump(value: Any, *, sort_keys: bool) -> str:
+    """Return a value as YAML."""
+    return str(yaml.dump(value, Dumper=_Dumper, sort_keys=sort_keys, allow_unicode=True))
+
+
+@contextmanager
+def _reported(text: bytes) -> Iterator[None]:
     try:
         _check_directives(text)
-        return _Builder(text).document()
+        yield
+    except yaml.reader.ReaderError as error:
+        line = text.count(b"\n", 0, error.position) + 1
+        raise YamlError(f"yaml: line {line}: {error.reason}") from None
     except (yaml.YAMLError, ValueError) as error:
         raise YamlError(f"yaml: {_worded(error)}") from None
 
@@ -74,7 +113,7 @@ def _check_directives(text: bytes) -> None:
 
 
 class _Builder:
-    """Builds the JSON value of one document. Raises YamlError at the first limit exceeded."""
+    """Builds the JSON value of documents. Raises YamlError at the first limit exceeded."""
 
     def __init__(self, text: bytes) -> None:
         self._loader: Any = _Loader(text)
@@ -82,7 +121,20 @@ class _Builder:
         self._anchors: dict[str, Any] = {}
         self._nodes = self._aliased_chars = 0
 
-    def document(self) -> Any:
+    def documents(self) -> Iterator[tuple[int, Any]]:
+        """Yield each document; the limit on nodes applies to each, that on aliases to all."""
+        self._next()  # the start of the stream
+        while not isinstance(self._next(), yaml.StreamEndEvent):
+            self._anchors, self._nodes, first = {}, 0, self._next()
+            try:
+                yield _line(first), self._value(first, 0)
+            except YamlError as error:
+                if str(error).startswith("line "):
+                    raise
+                raise YamlError(f"in the document at line {_line(first)}: {error}") from None
+            self._next()  # the end of the document
+
+    def only_document(self) -> Any:
         self._next()  # the start of the stream
         if isinstance(self._next(), yaml.StreamEndEvent):
             return None

@@ -9,7 +9,7 @@ import yaml
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from pybernetes.services.apiserver.wire.yaml_bodies import NODES_MAX, YamlError, duplicates, load
+from pybernetes.machinery.yaml_values import NODES_MAX, YamlError, duplicates, load
 
 JSON: st.SearchStrategy[Any] = st.recursive(
     st.none()
@@ -62,8 +62,8 @@ def test_what_yaml_writes_is_read_back(value: Any) -> None:
         (b"a: &x [1]\nb: *x", {"a": [1], "b": [1]}),
         (b"", None),
         (b"a: [!!str 1, !!int '2', !!float 3, !!null ~, <<]", {"a": ["1", 2, 3.0, None, "<<"]}),
-        (b"- &a {x: 1, y: 1}\n- {y: 2, <<: *a}", [{"x": 1, "y": 1}, {"x": 1, "y": 2}]),
-        (b"<<: [{x: 1}, {x: 2, y: 2}]", {"x": 1, "y": 2}),
+        (b"- &a {x: 1, z: 1}\n- {z: 2, <<: *a}", [{"x": 1, "z": 1}, {"x": 1, "z": 2}]),
+        (b"<<: [{x: 1}, {x: 2, z: 2}]", {"x": 1, "z": 2}),
         ("a: ü".encode("utf-16"), {"a": "ü"}),
     ],
 )
@@ -72,9 +72,9 @@ def test_values_are_as_json_has_them(text: bytes, value: Any) -> None:
 
 
 def test_an_alias_is_a_copy() -> None:
-    found = load(b"a: &x {n: 1}\nb: *x")
-    found["a"]["n"] = 2
-    assert found["b"]["n"] == 1
+    found = load(b"a: &x {k: 1}\nb: *x")
+    found["a"]["k"] = 2
+    assert found["b"]["k"] == 1
 
 
 @pytest.mark.parametrize(
