@@ -14,7 +14,7 @@ from .meta_v1 import Condition, LabelSelector, ListMeta, ObjectMeta
 class ApplyConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Changes an object by applying a part of one to it."""
+    """Mutates an object by merging a partial object into it."""
 
     expression: str = ""
 
@@ -22,7 +22,7 @@ class ApplyConfiguration(
 class AuditAnnotation(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Adds to the audit record of a request."""
+    """Adds an annotation to the audit event of a request."""
 
     key: str = ""
     value_expression: str = ""
@@ -31,7 +31,7 @@ class AuditAnnotation(
 class ExpressionWarning(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A doubt about one expression."""
+    """A type checking warning for one expression."""
 
     field_ref: str = ""
     warning: str = ""
@@ -40,7 +40,7 @@ class ExpressionWarning(
 class JSONPatch(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Changes an object by a JSON patch."""
+    """Mutates an object with a JSON Patch."""
 
     expression: str = ""
 
@@ -48,7 +48,7 @@ class JSONPatch(
 class MatchCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A condition on requests."""
+    """A CEL condition that a request must meet."""
 
     name: str = ""
     expression: str = ""
@@ -57,7 +57,7 @@ class MatchCondition(
 class NamedRuleWithOperations(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A rule that may be narrowed down to some names."""
+    """Matches operations on resources, optionally restricted to certain object names."""
 
     resource_names: tuple[str, ...] = ()
     operations: tuple[str, ...] = ()
@@ -70,7 +70,7 @@ class NamedRuleWithOperations(
 class MatchResources(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which requests are meant."""
+    """Selects the requests that a policy applies to."""
 
     namespace_selector: LabelSelector | None = None
     object_selector: LabelSelector | None = None
@@ -82,7 +82,7 @@ class MatchResources(
 class ParamKind(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The kind of the parameters."""
+    """The API version and kind of a policy's parameter objects."""
 
     api_version: str = ""
     kind: str = ""
@@ -91,7 +91,7 @@ class ParamKind(
 class Variable(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A value that has a name."""
+    """A named CEL expression."""
 
     name: str = ""
     expression: str = ""
@@ -100,7 +100,7 @@ class Variable(
 class Mutation(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One change of an object."""
+    """One mutation of an object."""
 
     patch_type: str = ""
     apply_configuration: ApplyConfiguration | None = None
@@ -110,7 +110,7 @@ class Mutation(
 class MutatingAdmissionPolicySpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which requests, and how their objects are changed."""
+    """The requests that a policy matches and the mutations it applies."""
 
     param_kind: ParamKind | None = None
     match_constraints: MatchResources | None = None
@@ -124,7 +124,7 @@ class MutatingAdmissionPolicySpec(
 class MutatingAdmissionPolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Changes objects on their way in, by expressions."""
+    """Mutates objects during admission, using CEL expressions."""
 
     resource: ClassVar[Resource] = Resource(
         "admissionregistration.k8s.io", "v1", "MutatingAdmissionPolicy", "mutatingadmissionpolicies", False
@@ -138,7 +138,7 @@ class MutatingAdmissionPolicy(
 class ParamRef(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which object, or objects, are the parameters."""
+    """Selects the objects that a policy uses as parameters."""
 
     name: str = ""
     namespace: str = ""
@@ -149,7 +149,7 @@ class ParamRef(
 class MutatingAdmissionPolicyBindingSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which policy, with which parameters, for what."""
+    """The policy to bind, its parameters and the requests it applies to."""
 
     policy_name: str = ""
     param_ref: ParamRef | None = None
@@ -159,7 +159,7 @@ class MutatingAdmissionPolicyBindingSpec(
 class MutatingAdmissionPolicyBinding(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Puts a MutatingAdmissionPolicy into force."""
+    """Activates a MutatingAdmissionPolicy and supplies its parameters."""
 
     resource: ClassVar[Resource] = Resource(
         "admissionregistration.k8s.io", "v1", "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings", False
@@ -195,7 +195,7 @@ class MutatingAdmissionPolicyList(
 class ServiceReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Names a service."""
+    """References a Service and one of its ports."""
 
     namespace: str = ""
     name: str = ""
@@ -206,7 +206,7 @@ class ServiceReference(
 class WebhookClientConfig(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where a webhook is."""
+    """How the API server connects to a webhook."""
 
     url: str | None = None
     service: ServiceReference | None = None
@@ -216,7 +216,7 @@ class WebhookClientConfig(
 class RuleWithOperations(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is done with which resources."""
+    """Matches operations on resources."""
 
     operations: tuple[str, ...] = ()
     api_groups: tuple[str, ...] = ()
@@ -228,7 +228,7 @@ class RuleWithOperations(
 class MutatingWebhook(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A service that is asked about requests, and may change their objects."""
+    """An admission webhook that can modify the objects in requests."""
 
     name: str = ""
     client_config: WebhookClientConfig = WebhookClientConfig()
@@ -247,7 +247,7 @@ class MutatingWebhook(
 class MutatingWebhookConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Webhooks that may change objects on their way in."""
+    """Registers admission webhooks that can modify objects."""
 
     resource: ClassVar[Resource] = Resource(
         "admissionregistration.k8s.io", "v1", "MutatingWebhookConfiguration", "mutatingwebhookconfigurations", False
@@ -272,7 +272,7 @@ class MutatingWebhookConfigurationList(
 class Rule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which resources."""
+    """Matches resources by API group, version, name and scope."""
 
     api_groups: tuple[str, ...] = ()
     api_versions: tuple[str, ...] = ()
@@ -283,7 +283,7 @@ class Rule(
 class TypeChecking(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What was found wrong with the types in expressions."""
+    """Results of type checking a policy's CEL expressions."""
 
     expression_warnings: tuple[ExpressionWarning, ...] = ()
 
@@ -291,7 +291,7 @@ class TypeChecking(
 class Validation(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Something that must hold."""
+    """A CEL check that a request must pass."""
 
     expression: str = ""
     message: str = ""
@@ -302,7 +302,7 @@ class Validation(
 class ValidatingAdmissionPolicySpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which requests, and what must hold."""
+    """The requests that a policy matches and the validations it runs."""
 
     param_kind: ParamKind | None = None
     match_constraints: MatchResources | None = None
@@ -316,7 +316,7 @@ class ValidatingAdmissionPolicySpec(
 class ValidatingAdmissionPolicyStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What was found about the policy."""
+    """Observed state of a ValidatingAdmissionPolicy."""
 
     observed_generation: int = 0
     type_checking: TypeChecking | None = None
@@ -326,7 +326,7 @@ class ValidatingAdmissionPolicyStatus(
 class ValidatingAdmissionPolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Refuses objects on their way in, by expressions."""
+    """Validates requests during admission, using CEL expressions."""
 
     resource: ClassVar[Resource] = Resource(
         "admissionregistration.k8s.io", "v1", "ValidatingAdmissionPolicy", "validatingadmissionpolicies", False
@@ -341,7 +341,7 @@ class ValidatingAdmissionPolicy(
 class ValidatingAdmissionPolicyBindingSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which policy, with which parameters, for what, and what then."""
+    """The policy to bind, its parameters, the requests it applies to and how it is enforced."""
 
     policy_name: str = ""
     param_ref: ParamRef | None = None
@@ -352,7 +352,7 @@ class ValidatingAdmissionPolicyBindingSpec(
 class ValidatingAdmissionPolicyBinding(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Puts a ValidatingAdmissionPolicy into force."""
+    """Activates a ValidatingAdmissionPolicy and supplies its parameters."""
 
     resource: ClassVar[Resource] = Resource(
         "admissionregistration.k8s.io", "v1", "ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings", False
@@ -388,7 +388,7 @@ class ValidatingAdmissionPolicyList(
 class ValidatingWebhook(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A service that is asked about requests, and may refuse them."""
+    """An admission webhook that can reject requests."""
 
     name: str = ""
     client_config: WebhookClientConfig = WebhookClientConfig()
@@ -406,7 +406,7 @@ class ValidatingWebhook(
 class ValidatingWebhookConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Webhooks that may refuse objects on their way in."""
+    """Registers admission webhooks that can reject requests."""
 
     resource: ClassVar[Resource] = Resource(
         "admissionregistration.k8s.io", "v1", "ValidatingWebhookConfiguration", "validatingwebhookconfigurations", False

@@ -15,7 +15,7 @@ from .meta_v1 import ListMeta, ObjectMeta, Status
 class ConversionRequest(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks a webhook to convert objects."""
+    """A request to a conversion webhook."""
 
     uid: str = ""
     desired_api_version: str = ""
@@ -25,7 +25,7 @@ class ConversionRequest(
 class ConversionResponse(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a webhook has converted."""
+    """The response of a conversion webhook."""
 
     uid: str = ""
     converted_objects: tuple[Any, ...] = ()
@@ -35,7 +35,7 @@ class ConversionResponse(
 class ConversionReview(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A request to convert, and the answer."""
+    """The request to a conversion webhook and its response."""
 
     request: ConversionRequest | None = None
     response: ConversionResponse | None = None
@@ -44,7 +44,7 @@ class ConversionReview(
 class CustomResourceColumnDefinition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A column of kubectl's table."""
+    """A printer column, shown by kubectl get."""
 
     name: str = ""
     type: str = ""
@@ -57,7 +57,7 @@ class CustomResourceColumnDefinition(
 class ServiceReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Names a service."""
+    """References a Service and one of its ports."""
 
     namespace: str = ""
     name: str = ""
@@ -68,7 +68,7 @@ class ServiceReference(
 class WebhookClientConfig(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where a webhook is."""
+    """How the API server connects to a webhook."""
 
     url: str | None = None
     service: ServiceReference | None = None
@@ -78,7 +78,7 @@ class WebhookClientConfig(
 class WebhookConversion(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A webhook that converts objects."""
+    """Configures a conversion webhook."""
 
     client_config: WebhookClientConfig | None = None
     conversion_review_versions: tuple[str, ...] = ()
@@ -87,7 +87,7 @@ class WebhookConversion(
 class CustomResourceConversion(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How objects get from one version to another."""
+    """How custom resources are converted between versions."""
 
     strategy: str = ""
     webhook: WebhookConversion | None = None
@@ -96,7 +96,7 @@ class CustomResourceConversion(
 class CustomResourceDefinitionNames(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What the resource is called."""
+    """The names under which a custom resource is served."""
 
     plural: str = ""
     singular: str = ""
@@ -109,7 +109,7 @@ class CustomResourceDefinitionNames(
 class ExternalDocumentation(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where there is more to read."""
+    """A link to external documentation."""
 
     description: str = ""
     url: str = ""
@@ -118,7 +118,7 @@ class ExternalDocumentation(
 class ValidationRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A rule in CEL."""
+    """A CEL validation rule."""
 
     rule: str = ""
     message: str = ""
@@ -131,7 +131,7 @@ class ValidationRule(
 class JSONSchemaProps(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A schema, much as in OpenAPI v3."""
+    """A JSON schema, based on OpenAPI v3."""
 
     id: str = ""
     schema: str = field(default="", name="$schema")
@@ -182,7 +182,7 @@ class JSONSchemaProps(
 class CustomResourceValidation(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What objects look like."""
+    """The validation schema of a custom resource."""
 
     open_apiv3_schema: JSONSchemaProps | None = None
 
@@ -190,14 +190,14 @@ class CustomResourceValidation(
 class CustomResourceSubresourceStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Says that status has its own endpoint."""
+    """Enables the status subresource."""
 
 
 
 class CustomResourceSubresourceScale(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where the numbers of a scale stand."""
+    """Maps the scale subresource to fields of a custom resource."""
 
     spec_replicas_path: str = ""
     status_replicas_path: str = ""
@@ -207,7 +207,7 @@ class CustomResourceSubresourceScale(
 class CustomResourceSubresources(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The subresources of a version."""
+    """The subresources of one version of a custom resource."""
 
     status: CustomResourceSubresourceStatus | None = None
     scale: CustomResourceSubresourceScale | None = None
@@ -216,7 +216,7 @@ class CustomResourceSubresources(
 class SelectableField(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A field that field selectors may name."""
+    """A field that can be used in field selectors."""
 
     json_path: str = ""
 
@@ -224,7 +224,7 @@ class SelectableField(
 class CustomResourceDefinitionVersion(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One version of the resource."""
+    """One API version of a custom resource."""
 
     name: str = ""
     served: bool = False
@@ -240,7 +240,7 @@ class CustomResourceDefinitionVersion(
 class CustomResourceDefinitionSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The resource and its versions."""
+    """Desired state of a CRD: the group, names, scope and versions of its resource."""
 
     group: str = ""
     names: CustomResourceDefinitionNames = CustomResourceDefinitionNames()
@@ -253,7 +253,7 @@ class CustomResourceDefinitionSpec(
 class CustomResourceDefinitionCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about the definition."""
+    """A status condition of a CRD."""
 
     type: str = ""
     status: str = ""
@@ -266,7 +266,7 @@ class CustomResourceDefinitionCondition(
 class CustomResourceDefinitionStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What became of the definition."""
+    """Observed state of a CRD."""
 
     conditions: tuple[CustomResourceDefinitionCondition, ...] = ()
     accepted_names: CustomResourceDefinitionNames = CustomResourceDefinitionNames()
@@ -277,7 +277,7 @@ class CustomResourceDefinitionStatus(
 class CustomResourceDefinition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Defines a resource of your own."""
+    """A CustomResourceDefinition (CRD) adds a custom resource type to the API."""
 
     resource: ClassVar[Resource] = Resource(
         "apiextensions.k8s.io", "v1", "CustomResourceDefinition", "customresourcedefinitions", False

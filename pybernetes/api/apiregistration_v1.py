@@ -15,7 +15,7 @@ from .meta_v1 import ListMeta, ObjectMeta
 class ServiceReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Names a service."""
+    """References a Service and one of its ports."""
 
     namespace: str = ""
     name: str = ""
@@ -25,7 +25,7 @@ class ServiceReference(
 class APIServiceSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The group, the version and its server."""
+    """An API group version and the Service that serves it."""
 
     service: ServiceReference | None = None
     group: str = ""
@@ -39,7 +39,7 @@ class APIServiceSpec(
 class APIServiceCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about an APIService."""
+    """A status condition of an APIService."""
 
     type: str = ""
     status: str = ""
@@ -51,7 +51,7 @@ class APIServiceCondition(
 class APIServiceStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Whether it can be reached."""
+    """Observed availability of an APIService."""
 
     conditions: tuple[APIServiceCondition, ...] = ()
 
@@ -59,7 +59,7 @@ class APIServiceStatus(
 class APIService(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Says who serves a version of an API group: this server, or a service behind it."""
+    """Registers the server for an API group version: the API server itself or an aggregated API server."""
 
     resource: ClassVar[Resource] = Resource(
         "apiregistration.k8s.io", "v1", "APIService", "apiservices", False

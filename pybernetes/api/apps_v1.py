@@ -16,7 +16,7 @@ from .meta_v1 import LabelSelector, ListMeta, ObjectMeta
 class ControllerRevision(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One past or present state of a StatefulSet or DaemonSet, kept for roll-backs."""
+    """A snapshot of a StatefulSet's or DaemonSet's template, kept for rollbacks."""
 
     resource: ClassVar[Resource] = Resource(
         "apps", "v1", "ControllerRevision", "controllerrevisions", True
@@ -42,7 +42,7 @@ class ControllerRevisionList(
 class RollingUpdateDaemonSet(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many nodes a rolling update works on at once."""
+    """Limits how many nodes a DaemonSet updates at the same time."""
 
     max_unavailable: int | str | None = None
     max_surge: int | str | None = None
@@ -51,7 +51,7 @@ class RollingUpdateDaemonSet(
 class DaemonSetUpdateStrategy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How existing pods are replaced."""
+    """How existing pods are replaced when the template changes."""
 
     type: str = ""
     rolling_update: RollingUpdateDaemonSet | None = None
@@ -60,7 +60,7 @@ class DaemonSetUpdateStrategy(
 class DaemonSetSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which pods run where, and how they are updated."""
+    """Desired state of a DaemonSet: its pod template and update strategy."""
 
     selector: LabelSelector | None = None
     template: PodTemplateSpec = PodTemplateSpec()
@@ -72,7 +72,7 @@ class DaemonSetSpec(
 class DaemonSetCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about the object."""
+    """A status condition of the object."""
 
     type: str = ""
     status: str = ""
@@ -84,7 +84,7 @@ class DaemonSetCondition(
 class DaemonSetStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How far the pods are."""
+    """Observed pod counts and rollout progress."""
 
     current_number_scheduled: int = 0
     number_misscheduled: int = 0
@@ -101,7 +101,7 @@ class DaemonSetStatus(
 class DaemonSet(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Runs one pod on every node that matches, and follows nodes as they come and go."""
+    """Runs one pod on every eligible node, including nodes that join the cluster later."""
 
     resource: ClassVar[Resource] = Resource(
         "apps", "v1", "DaemonSet", "daemonsets", True
@@ -127,7 +127,7 @@ class DaemonSetList(
 class RollingUpdateDeployment(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many pods a rolling update may be short of or above the wanted number."""
+    """Limits how far a rolling update may go below or above the desired number of replicas."""
 
     max_unavailable: int | str | None = None
     max_surge: int | str | None = None
@@ -136,7 +136,7 @@ class RollingUpdateDeployment(
 class DeploymentStrategy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A way of replacing old pods: step by step, or all at once."""
+    """How a Deployment replaces old pods: gradually or all at once."""
 
     type: str = ""
     rolling_update: RollingUpdateDeployment | None = None
@@ -145,7 +145,7 @@ class DeploymentStrategy(
 class DeploymentSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many pods, what they look like, and how a change is rolled out."""
+    """Desired state of a Deployment: replicas, pod template and rollout strategy."""
 
     replicas: int | None = None
     selector: LabelSelector | None = None
@@ -160,7 +160,7 @@ class DeploymentSpec(
 class DeploymentCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about the object."""
+    """A status condition of the object."""
 
     type: str = ""
     status: str = ""
@@ -173,7 +173,7 @@ class DeploymentCondition(
 class DeploymentStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How far the roll-out is."""
+    """Observed replica counts and rollout progress of a Deployment."""
 
     observed_generation: int = 0
     replicas: int = 0
@@ -189,7 +189,7 @@ class DeploymentStatus(
 class Deployment(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Keeps a number of equal pods running, and replaces them step by step when their template changes."""
+    """Keeps a set number of identical pods running and rolls out changes to their template."""
 
     resource: ClassVar[Resource] = Resource(
         "apps", "v1", "Deployment", "deployments", True
@@ -215,7 +215,7 @@ class DeploymentList(
 class ReplicaSetSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many pods, and what they look like."""
+    """Desired number of replicas, their selector and their pod template."""
 
     replicas: int | None = None
     min_ready_seconds: int = 0
@@ -226,7 +226,7 @@ class ReplicaSetSpec(
 class ReplicaSetCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about the object."""
+    """A status condition of the object."""
 
     type: str = ""
     status: str = ""
@@ -238,7 +238,7 @@ class ReplicaSetCondition(
 class ReplicaSetStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many pods there are, and how they are."""
+    """Observed replica counts and conditions."""
 
     replicas: int = 0
     fully_labeled_replicas: int = 0
@@ -252,7 +252,7 @@ class ReplicaSetStatus(
 class ReplicaSet(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Keeps a number of equal pods running. Made by Deployments; rarely written by hand."""
+    """Keeps a set number of identical pods running. Usually created by a Deployment."""
 
     resource: ClassVar[Resource] = Resource(
         "apps", "v1", "ReplicaSet", "replicasets", True
@@ -278,7 +278,7 @@ class ReplicaSetList(
 class RollingUpdateStatefulSetStrategy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which pods a rolling update touches."""
+    """Parameters of a StatefulSet's rolling update."""
 
     partition: int | None = None
     max_unavailable: int | str | None = None
@@ -287,7 +287,7 @@ class RollingUpdateStatefulSetStrategy(
 class StatefulSetUpdateStrategy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How existing pods are replaced."""
+    """How existing pods are replaced when the template changes."""
 
     type: str = ""
     rolling_update: RollingUpdateStatefulSetStrategy | None = None
@@ -296,7 +296,7 @@ class StatefulSetUpdateStrategy(
 class StatefulSetPersistentVolumeClaimRetentionPolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What becomes of the pods' claims."""
+    """Whether the PVCs created from volumeClaimTemplates are retained or deleted."""
 
     when_deleted: str = ""
     when_scaled: str = ""
@@ -305,7 +305,7 @@ class StatefulSetPersistentVolumeClaimRetentionPolicy(
 class StatefulSetOrdinals(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How pods are numbered."""
+    """How the ordinals of a StatefulSet's pods are assigned."""
 
     start: int = 0
 
@@ -313,7 +313,7 @@ class StatefulSetOrdinals(
 class StatefulSetSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many pods, what they look like, and what storage each gets."""
+    """Desired state of a StatefulSet: replicas, pod template and PVC templates."""
 
     replicas: int | None = None
     selector: LabelSelector | None = None
@@ -331,7 +331,7 @@ class StatefulSetSpec(
 class StatefulSetCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about the object."""
+    """A status condition of the object."""
 
     type: str = ""
     status: str = ""
@@ -343,7 +343,7 @@ class StatefulSetCondition(
 class StatefulSetStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How far the pods are."""
+    """Observed pod counts and rollout progress."""
 
     observed_generation: int = 0
     replicas: int = 0

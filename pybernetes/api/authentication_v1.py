@@ -15,7 +15,7 @@ from .meta_v1 import ObjectMeta
 class BoundObjectReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The object a token lives and dies with."""
+    """References the object that a token is bound to. Deleting the object invalidates the token."""
 
     kind: str = ""
     api_version: str = ""
@@ -26,7 +26,7 @@ class BoundObjectReference(
 class UserInfo(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """An identity."""
+    """The identity of an authenticated user."""
 
     username: str = ""
     uid: str = ""
@@ -37,7 +37,7 @@ class UserInfo(
 class SelfSubjectReviewStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Who you are."""
+    """Result of a SelfSubjectReview."""
 
     user_info: UserInfo = UserInfo()
 
@@ -45,7 +45,7 @@ class SelfSubjectReviewStatus(
 class SelfSubjectReview(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Tells you who the server thinks you are."""
+    """Returns the identity that the API server has authenticated the client as."""
 
     resource: ClassVar[Resource] = Resource(
         "authentication.k8s.io", "v1", "SelfSubjectReview", "selfsubjectreviews", False
@@ -59,7 +59,7 @@ class SelfSubjectReview(
 class TokenRequestSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What token is wanted."""
+    """Parameters of the requested token."""
 
     audiences: tuple[str, ...] = ()
     expiration_seconds: int | None = None
@@ -69,7 +69,7 @@ class TokenRequestSpec(
 class TokenRequestStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The token."""
+    """The issued token and its expiration time."""
 
     token: str = ""
     expiration_timestamp: datetime | None = None
@@ -78,7 +78,7 @@ class TokenRequestStatus(
 class TokenRequest(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks for a token of a ServiceAccount."""
+    """Requests a token for a ServiceAccount."""
 
     api_version: str = field(default_factory=lambda: "authentication.k8s.io/v1")
     kind: str = field(default_factory=lambda: "TokenRequest")
@@ -90,7 +90,7 @@ class TokenRequest(
 class TokenReviewSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The question."""
+    """The token to authenticate and its expected audiences."""
 
     token: str = ""
     audiences: tuple[str, ...] = ()
@@ -99,7 +99,7 @@ class TokenReviewSpec(
 class TokenReviewStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The answer."""
+    """Result of a TokenReview."""
 
     authenticated: bool = False
     user: UserInfo = UserInfo()
@@ -110,7 +110,7 @@ class TokenReviewStatus(
 class TokenReview(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks whom a token belongs to."""
+    """Authenticates a token and returns the user it belongs to."""
 
     resource: ClassVar[Resource] = Resource(
         "authentication.k8s.io", "v1", "TokenReview", "tokenreviews", False

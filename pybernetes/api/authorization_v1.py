@@ -14,7 +14,7 @@ from .meta_v1 import FieldSelectorRequirement, LabelSelectorRequirement, ObjectM
 class FieldSelectorAttributes(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The selector of a request, for authorization."""
+    """The field selector of the request to authorize."""
 
     raw_selector: str = ""
     requirements: tuple[FieldSelectorRequirement, ...] = ()
@@ -23,7 +23,7 @@ class FieldSelectorAttributes(
 class LabelSelectorAttributes(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The selector of a request, for authorization."""
+    """The label selector of the request to authorize."""
 
     raw_selector: str = ""
     requirements: tuple[LabelSelectorRequirement, ...] = ()
@@ -32,7 +32,7 @@ class LabelSelectorAttributes(
 class ResourceAttributes(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A request for a resource."""
+    """Describes a request for a resource."""
 
     namespace: str = ""
     verb: str = ""
@@ -48,7 +48,7 @@ class ResourceAttributes(
 class NonResourceAttributes(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A request for a path that is no resource."""
+    """Describes a request for a non-resource URL."""
 
     path: str = ""
     verb: str = ""
@@ -57,7 +57,7 @@ class NonResourceAttributes(
 class SubjectAccessReviewSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The question: who, and what."""
+    """The user and the access to check."""
 
     resource_attributes: ResourceAttributes | None = None
     non_resource_attributes: NonResourceAttributes | None = None
@@ -70,7 +70,7 @@ class SubjectAccessReviewSpec(
 class SubjectAccessReviewStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The answer."""
+    """The authorization decision."""
 
     allowed: bool = False
     denied: bool = False
@@ -81,7 +81,7 @@ class SubjectAccessReviewStatus(
 class LocalSubjectAccessReview(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks whether somebody may do something in one namespace."""
+    """Checks whether a user or group may perform an action in one namespace."""
 
     resource: ClassVar[Resource] = Resource(
         "authorization.k8s.io", "v1", "LocalSubjectAccessReview", "localsubjectaccessreviews", True
@@ -96,7 +96,7 @@ class LocalSubjectAccessReview(
 class NonResourceRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Something that may be done with paths."""
+    """Verbs that are allowed on non-resource URLs."""
 
     verbs: tuple[str, ...] = ()
     non_resource_urls: tuple[str, ...] = ()
@@ -105,7 +105,7 @@ class NonResourceRule(
 class ResourceRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Something that may be done with resources."""
+    """Verbs that are allowed on resources."""
 
     verbs: tuple[str, ...] = ()
     api_groups: tuple[str, ...] = ()
@@ -116,7 +116,7 @@ class ResourceRule(
 class SelfSubjectAccessReviewSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The question: exactly one member is set."""
+    """The access to check. Exactly one field is set."""
 
     resource_attributes: ResourceAttributes | None = None
     non_resource_attributes: NonResourceAttributes | None = None
@@ -125,7 +125,7 @@ class SelfSubjectAccessReviewSpec(
 class SelfSubjectAccessReview(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks whether you may do something."""
+    """Checks whether the current user may perform an action."""
 
     resource: ClassVar[Resource] = Resource(
         "authorization.k8s.io", "v1", "SelfSubjectAccessReview", "selfsubjectaccessreviews", False
@@ -140,7 +140,7 @@ class SelfSubjectAccessReview(
 class SelfSubjectRulesReviewSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The question."""
+    """Parameters of a SelfSubjectRulesReview."""
 
     namespace: str = ""
 
@@ -148,7 +148,7 @@ class SelfSubjectRulesReviewSpec(
 class SubjectRulesReviewStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The answer."""
+    """The actions that a user may perform in a namespace."""
 
     resource_rules: tuple[ResourceRule, ...] = ()
     non_resource_rules: tuple[NonResourceRule, ...] = ()
@@ -159,7 +159,7 @@ class SubjectRulesReviewStatus(
 class SelfSubjectRulesReview(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks what you may do in a namespace."""
+    """Lists the actions that the current user may perform in a namespace."""
 
     resource: ClassVar[Resource] = Resource(
         "authorization.k8s.io", "v1", "SelfSubjectRulesReview", "selfsubjectrulesreviews", False
@@ -174,7 +174,7 @@ class SelfSubjectRulesReview(
 class SubjectAccessReview(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks whether somebody may do something."""
+    """Checks whether a user or group may perform an action."""
 
     resource: ClassVar[Resource] = Resource(
         "authorization.k8s.io", "v1", "SubjectAccessReview", "subjectaccessreviews", False

@@ -16,7 +16,7 @@ from .meta_v1 import ListMeta, ObjectMeta
 class EvictionRequirement(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A condition for evicting a pod."""
+    """A requirement for evicting a pod."""
 
     resources: tuple[str, ...] = ()
     change_requirement: str = ""
@@ -25,7 +25,7 @@ class EvictionRequirement(
 class PodUpdatePolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What happens to pods that ask for something else than is recommended."""
+    """How a VPA updates pods whose requests differ from its recommendation."""
 
     update_mode: str | None = None
     min_replicas: int | None = None
@@ -35,7 +35,7 @@ class PodUpdatePolicy(
 class ContainerResourcePolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Bounds for one container."""
+    """Bounds on the recommendations for one container."""
 
     container_name: str = ""
     mode: str | None = None
@@ -48,7 +48,7 @@ class ContainerResourcePolicy(
 class PodResourcePolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Bounds for each container."""
+    """Per-container bounds on a VPA's recommendations."""
 
     container_policies: tuple[ContainerResourcePolicy, ...] = ()
 
@@ -56,7 +56,7 @@ class PodResourcePolicy(
 class VerticalPodAutoscalerRecommenderSelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Names a program that computes recommendations."""
+    """Selects a recommender by name."""
 
     name: str = ""
 
@@ -64,7 +64,7 @@ class VerticalPodAutoscalerRecommenderSelector(
 class VerticalPodAutoscalerSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Whose pods are sized, and how."""
+    """Desired state of a VPA: the target workload and its update and resource policies."""
 
     target_ref: CrossVersionObjectReference | None = None
     update_policy: PodUpdatePolicy | None = None
@@ -75,7 +75,7 @@ class VerticalPodAutoscalerSpec(
 class RecommendedContainerResources(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What one container should ask for."""
+    """Recommended resource requests for one container."""
 
     container_name: str = ""
     target: dict[str, str] = {}
@@ -87,7 +87,7 @@ class RecommendedContainerResources(
 class RecommendedPodResources(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What the containers of a pod should ask for."""
+    """Recommended resource requests for the containers of a pod."""
 
     container_recommendations: tuple[RecommendedContainerResources, ...] = ()
 
@@ -95,7 +95,7 @@ class RecommendedPodResources(
 class VerticalPodAutoscalerCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about an autoscaler."""
+    """A status condition of a VPA."""
 
     type: str = ""
     status: str = ""
@@ -107,7 +107,7 @@ class VerticalPodAutoscalerCondition(
 class VerticalPodAutoscalerStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What was computed."""
+    """Observed state of a VPA."""
 
     recommendation: RecommendedPodResources | None = None
     conditions: tuple[VerticalPodAutoscalerCondition, ...] = ()
@@ -116,7 +116,7 @@ class VerticalPodAutoscalerStatus(
 class VerticalPodAutoscaler(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Gives the containers of a workload what they have been seen to need."""
+    """A VerticalPodAutoscaler (VPA) sets the resource requests of a workload's containers from their observed usage."""
 
     resource: ClassVar[Resource] = Resource(
         "autoscaling.k8s.io", "v1", "VerticalPodAutoscaler", "verticalpodautoscalers", True
@@ -142,7 +142,7 @@ class VerticalPodAutoscalerList(
 class VerticalPodAutoscalerCheckpointSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a checkpoint is about."""
+    """Identifies the VPA and container of a checkpoint."""
 
     vpa_object_name: str = ""
     container_name: str = ""
@@ -151,7 +151,7 @@ class VerticalPodAutoscalerCheckpointSpec(
 class HistogramCheckpoint(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A histogram whose samples count less the older they are."""
+    """A saved histogram in which the weight of a sample decays with age."""
 
     reference_timestamp: datetime | None = None
     bucket_weights: dict[str, int] = {}
@@ -161,7 +161,7 @@ class HistogramCheckpoint(
 class VerticalPodAutoscalerCheckpointStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What was learnt about a container."""
+    """The saved usage history of a container."""
 
     last_update_time: datetime | None = None
     version: str = ""
@@ -175,7 +175,7 @@ class VerticalPodAutoscalerCheckpointStatus(
 class VerticalPodAutoscalerCheckpoint(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What was learnt about one container of a workload, for whoever goes on after a restart."""
+    """The usage history of one container, saved so that the recommender can resume after a restart."""
 
     resource: ClassVar[Resource] = Resource(
         "autoscaling.k8s.io", "v1", "VerticalPodAutoscalerCheckpoint", "verticalpodautoscalercheckpoints", True

@@ -15,7 +15,7 @@ from .meta_v1 import LabelSelector, ListMeta, ObjectMeta
 class MetricTarget(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a number should be."""
+    """The target value of a metric."""
 
     type: str = ""
     value: str | None = None
@@ -26,7 +26,7 @@ class MetricTarget(
 class ContainerResourceMetricSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is measured, and the value."""
+    """Scales on the resource usage of one container in each pod."""
 
     name: str = ""
     target: MetricTarget = MetricTarget()
@@ -36,7 +36,7 @@ class ContainerResourceMetricSource(
 class MetricValueStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a number is."""
+    """The current value of a metric."""
 
     value: str | None = None
     average_value: str | None = None
@@ -46,7 +46,7 @@ class MetricValueStatus(
 class ContainerResourceMetricStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is measured, and the value."""
+    """Current resource usage of one container in each pod."""
 
     name: str = ""
     current: MetricValueStatus = MetricValueStatus()
@@ -56,7 +56,7 @@ class ContainerResourceMetricStatus(
 class CrossVersionObjectReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Points to an object of the same namespace."""
+    """References an object in the same namespace."""
 
     kind: str = ""
     name: str = ""
@@ -66,7 +66,7 @@ class CrossVersionObjectReference(
 class MetricIdentifier(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which number is measured."""
+    """Identifies a metric by name and labels."""
 
     name: str = ""
     selector: LabelSelector | None = None
@@ -75,7 +75,7 @@ class MetricIdentifier(
 class ExternalMetricSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is measured, and the value."""
+    """Scales on a metric from outside the cluster."""
 
     metric: MetricIdentifier = MetricIdentifier()
     target: MetricTarget = MetricTarget()
@@ -84,7 +84,7 @@ class ExternalMetricSource(
 class ExternalMetricStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is measured, and the value."""
+    """Current value of a metric from outside the cluster."""
 
     metric: MetricIdentifier = MetricIdentifier()
     current: MetricValueStatus = MetricValueStatus()
@@ -93,7 +93,7 @@ class ExternalMetricStatus(
 class HPAScalingPolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How much the number may change in a time."""
+    """Limits how much the number of replicas may change within a period."""
 
     type: str = ""
     value: int = 0
@@ -103,7 +103,7 @@ class HPAScalingPolicy(
 class HPAScalingRules(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How fast the number may change in one direction."""
+    """Limits how fast an HPA scales in one direction."""
 
     stabilization_window_seconds: int | None = None
     select_policy: str | None = None
@@ -114,7 +114,7 @@ class HPAScalingRules(
 class ObjectMetricSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is measured, and the value."""
+    """Scales on a metric that describes one object."""
 
     described_object: CrossVersionObjectReference = CrossVersionObjectReference()
     target: MetricTarget = MetricTarget()
@@ -124,7 +124,7 @@ class ObjectMetricSource(
 class PodsMetricSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is measured, and the value."""
+    """Scales on a per-pod metric, averaged across the pods."""
 
     metric: MetricIdentifier = MetricIdentifier()
     target: MetricTarget = MetricTarget()
@@ -133,7 +133,7 @@ class PodsMetricSource(
 class ResourceMetricSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is measured, and the value."""
+    """Scales on the pods' usage of a resource, such as CPU or memory."""
 
     name: str = ""
     target: MetricTarget = MetricTarget()
@@ -142,7 +142,7 @@ class ResourceMetricSource(
 class MetricSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One measurement; the member that type names is set."""
+    """A metric to scale on. Set the field that matches type."""
 
     type: str = ""
     object: ObjectMetricSource | None = None
@@ -155,7 +155,7 @@ class MetricSpec(
 class HorizontalPodAutoscalerBehavior(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How fast the number may change."""
+    """Limits how fast an HPA scales up and down."""
 
     scale_up: HPAScalingRules | None = None
     scale_down: HPAScalingRules | None = None
@@ -164,7 +164,7 @@ class HorizontalPodAutoscalerBehavior(
 class HorizontalPodAutoscalerSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is scaled, between which numbers, and by what."""
+    """Desired state of an HPA: the workload to scale, replica limits and target metrics."""
 
     scale_target_ref: CrossVersionObjectReference = CrossVersionObjectReference()
     min_replicas: int | None = None
@@ -176,7 +176,7 @@ class HorizontalPodAutoscalerSpec(
 class ObjectMetricStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is measured, and the value."""
+    """Current value of a metric that describes one object."""
 
     metric: MetricIdentifier = MetricIdentifier()
     current: MetricValueStatus = MetricValueStatus()
@@ -186,7 +186,7 @@ class ObjectMetricStatus(
 class PodsMetricStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is measured, and the value."""
+    """Current value of a per-pod metric, averaged across the pods."""
 
     metric: MetricIdentifier = MetricIdentifier()
     current: MetricValueStatus = MetricValueStatus()
@@ -195,7 +195,7 @@ class PodsMetricStatus(
 class ResourceMetricStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is measured, and the value."""
+    """The pods' current usage of a resource, such as CPU or memory."""
 
     name: str = ""
     current: MetricValueStatus = MetricValueStatus()
@@ -204,7 +204,7 @@ class ResourceMetricStatus(
 class MetricStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One measurement; the member that type names is set."""
+    """The current value of one metric. The field that matches type is set."""
 
     type: str = ""
     object: ObjectMetricStatus | None = None
@@ -217,7 +217,7 @@ class MetricStatus(
 class HorizontalPodAutoscalerCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about an autoscaler."""
+    """A status condition of an HPA."""
 
     type: str = ""
     status: str = ""
@@ -229,7 +229,7 @@ class HorizontalPodAutoscalerCondition(
 class HorizontalPodAutoscalerStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What was measured and decided."""
+    """Observed state of an HPA: current metrics and replica counts."""
 
     observed_generation: int | None = None
     last_scale_time: datetime | None = None
@@ -242,7 +242,7 @@ class HorizontalPodAutoscalerStatus(
 class HorizontalPodAutoscaler(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Changes the number of pods of a workload as the load changes."""
+    """A HorizontalPodAutoscaler (HPA) adjusts the number of replicas of a workload to its load."""
 
     resource: ClassVar[Resource] = Resource(
         "autoscaling", "v2", "HorizontalPodAutoscaler", "horizontalpodautoscalers", True

@@ -26,7 +26,7 @@ class PodFailurePolicyOnExitCodesRequirement(
 class PodFailurePolicyOnPodConditionsPattern(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Matches pods that have a condition."""
+    """Matches pods that have a certain condition."""
 
     type: str = ""
     status: str = ""
@@ -35,7 +35,7 @@ class PodFailurePolicyOnPodConditionsPattern(
 class PodFailurePolicyRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One rule: what matches, and what it means."""
+    """An action to take when a failed pod matches certain exit codes or conditions."""
 
     action: str = ""
     on_exit_codes: PodFailurePolicyOnExitCodesRequirement | None = None
@@ -45,7 +45,7 @@ class PodFailurePolicyRule(
 class PodFailurePolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a failed pod means."""
+    """How a Job handles failed pods."""
 
     rules: tuple[PodFailurePolicyRule, ...] = ()
 
@@ -53,7 +53,7 @@ class PodFailurePolicy(
 class SuccessPolicyRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One way to succeed."""
+    """One criterion for the success of an Indexed Job."""
 
     succeeded_indexes: str | None = None
     succeeded_count: int | None = None
@@ -62,7 +62,7 @@ class SuccessPolicyRule(
 class SuccessPolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """When a Job counts as succeeded early."""
+    """Rules that let a Job succeed before all of its indexes have."""
 
     rules: tuple[SuccessPolicyRule, ...] = ()
 
@@ -70,7 +70,7 @@ class SuccessPolicy(
 class JobSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How often a pod must succeed, how many run at once, and what happens on failure."""
+    """Desired state of a Job: pod template, completions, parallelism and failure handling."""
 
     parallelism: int | None = None
     completions: int | None = None
@@ -93,7 +93,7 @@ class JobSpec(
 class JobTemplateSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a Job that is made looks like."""
+    """Metadata and spec for the Jobs created from a template."""
 
     metadata: ObjectMeta = ObjectMeta()
     spec: JobSpec = JobSpec()
@@ -102,7 +102,7 @@ class JobTemplateSpec(
 class CronJobSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """When Jobs are made, and what they look like."""
+    """Desired state of a CronJob: its schedule and Job template."""
 
     schedule: str = ""
     time_zone: str | None = None
@@ -117,7 +117,7 @@ class CronJobSpec(
 class CronJobStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What ran last, and what runs now."""
+    """Observed state of a CronJob."""
 
     active: tuple[ObjectReference, ...] = ()
     last_schedule_time: datetime | None = None
@@ -127,7 +127,7 @@ class CronJobStatus(
 class CronJob(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Makes a Job at the times a cron expression names."""
+    """Creates Jobs on a cron schedule."""
 
     resource: ClassVar[Resource] = Resource(
         "batch", "v1", "CronJob", "cronjobs", True
@@ -153,7 +153,7 @@ class CronJobList(
 class JobCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about a Job."""
+    """A status condition of a Job."""
 
     type: str = ""
     status: str = ""
@@ -166,7 +166,7 @@ class JobCondition(
 class UncountedTerminatedPods(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Pods that have ended and are not counted yet."""
+    """Terminated pods that are not yet counted in the Job's status."""
 
     succeeded: tuple[str, ...] = ()
     failed: tuple[str, ...] = ()
@@ -175,7 +175,7 @@ class UncountedTerminatedPods(
 class JobStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How far the Job is."""
+    """Observed state of a Job."""
 
     conditions: tuple[JobCondition, ...] = ()
     start_time: datetime | None = None
@@ -193,7 +193,7 @@ class JobStatus(
 class Job(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Runs pods until enough of them have succeeded."""
+    """Runs pods until a set number of them complete successfully."""
 
     resource: ClassVar[Resource] = Resource(
         "batch", "v1", "Job", "jobs", True

@@ -15,7 +15,7 @@ from .meta_v1 import ListMeta, ObjectMeta
 class CertificateSigningRequestSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is asked for, and who asks."""
+    """The certificate request and the identity of the requester."""
 
     request: str = ""
     signer_name: str = ""
@@ -30,7 +30,7 @@ class CertificateSigningRequestSpec(
 class CertificateSigningRequestCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One decision, or a failure."""
+    """The approval, denial or failure of a CSR."""
 
     type: str = ""
     status: str = ""
@@ -43,7 +43,7 @@ class CertificateSigningRequestCondition(
 class CertificateSigningRequestStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The decision and its outcome."""
+    """The approval state of a CSR and the issued certificate."""
 
     conditions: tuple[CertificateSigningRequestCondition, ...] = ()
     certificate: str = ""
@@ -52,7 +52,7 @@ class CertificateSigningRequestStatus(
 class CertificateSigningRequest(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks a signer for a certificate; somebody approves it, then the signer answers in the status."""
+    """A CertificateSigningRequest (CSR) requests a certificate. After it is approved, the signer writes the certificate to its status."""
 
     resource: ClassVar[Resource] = Resource(
         "certificates.k8s.io", "v1", "CertificateSigningRequest", "certificatesigningrequests", False

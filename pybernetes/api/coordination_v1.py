@@ -15,7 +15,7 @@ from .meta_v1 import ListMeta, ObjectMeta
 class LeaseSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Who holds it and until when."""
+    """The holder and duration of a Lease."""
 
     holder_identity: str | None = None
     lease_duration_seconds: int | None = None
@@ -29,7 +29,7 @@ class LeaseSpec(
 class Lease(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A claim that ends unless it is renewed; for elections and heartbeats."""
+    """A lock that expires unless it is renewed. Used for leader election and heartbeats."""
 
     resource: ClassVar[Resource] = Resource(
         "coordination.k8s.io", "v1", "Lease", "leases", True

@@ -15,7 +15,7 @@ from .meta_v1 import Condition, LabelSelector, ListMeta, ObjectMeta
 class AWSElasticBlockStoreVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk of AWS."""
+    """An AWS Elastic Block Store (EBS) volume."""
 
     volume_id: str = ""
     fs_type: str = ""
@@ -26,7 +26,7 @@ class AWSElasticBlockStoreVolumeSource(
 class NodeSelectorRequirement(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One rule."""
+    """A requirement on one label or field of a node."""
 
     key: str = ""
     operator: str = ""
@@ -36,7 +36,7 @@ class NodeSelectorRequirement(
 class NodeSelectorTerm(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rules that must all hold."""
+    """A set of requirements that must all match."""
 
     match_expressions: tuple[NodeSelectorRequirement, ...] = ()
     match_fields: tuple[NodeSelectorRequirement, ...] = ()
@@ -45,7 +45,7 @@ class NodeSelectorTerm(
 class NodeSelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Picks nodes."""
+    """Selects nodes by labels and fields."""
 
     node_selector_terms: tuple[NodeSelectorTerm, ...] = ()
 
@@ -53,7 +53,7 @@ class NodeSelector(
 class PreferredSchedulingTerm(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A preference and how much it counts."""
+    """A weighted scheduling preference."""
 
     weight: int = 0
     preference: NodeSelectorTerm = NodeSelectorTerm()
@@ -62,7 +62,7 @@ class PreferredSchedulingTerm(
 class NodeAffinity(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rules about the node."""
+    """Rules that restrict or rank the nodes a pod can be scheduled on."""
 
     required_during_scheduling_ignored_during_execution: NodeSelector | None = None
     preferred_during_scheduling_ignored_during_execution: tuple[PreferredSchedulingTerm, ...] = ()
@@ -71,7 +71,7 @@ class NodeAffinity(
 class PodAffinityTerm(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Some pods, and what counts as the same place."""
+    """Selects a set of pods and the topology domain for an affinity or anti-affinity rule."""
 
     label_selector: LabelSelector | None = None
     namespaces: tuple[str, ...] = ()
@@ -84,7 +84,7 @@ class PodAffinityTerm(
 class WeightedPodAffinityTerm(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A preference and how much it counts."""
+    """A weighted scheduling preference."""
 
     weight: int = 0
     pod_affinity_term: PodAffinityTerm = PodAffinityTerm()
@@ -93,7 +93,7 @@ class WeightedPodAffinityTerm(
 class PodAffinity(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rules about other pods."""
+    """Rules that schedule a pod in the same topology domain as certain other pods."""
 
     required_during_scheduling_ignored_during_execution: tuple[PodAffinityTerm, ...] = ()
     preferred_during_scheduling_ignored_during_execution: tuple[WeightedPodAffinityTerm, ...] = ()
@@ -102,7 +102,7 @@ class PodAffinity(
 class PodAntiAffinity(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rules about other pods."""
+    """Rules that keep a pod out of the topology domains of certain other pods."""
 
     required_during_scheduling_ignored_during_execution: tuple[PodAffinityTerm, ...] = ()
     preferred_during_scheduling_ignored_during_execution: tuple[WeightedPodAffinityTerm, ...] = ()
@@ -111,7 +111,7 @@ class PodAntiAffinity(
 class Affinity(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a pod wants to be near to or away from."""
+    """Scheduling rules of a pod: node affinity, pod affinity and pod anti-affinity."""
 
     node_affinity: NodeAffinity | None = None
     pod_affinity: PodAffinity | None = None
@@ -121,7 +121,7 @@ class Affinity(
 class AppArmorProfile(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which profile confines a container."""
+    """Selects the AppArmor profile that confines a container."""
 
     type: str = ""
     localhost_profile: str | None = None
@@ -139,7 +139,7 @@ class AttachedVolume(
 class AzureDiskVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk of Azure."""
+    """An Azure data disk."""
 
     disk_name: str = ""
     disk_uri: str = ""
@@ -152,7 +152,7 @@ class AzureDiskVolumeSource(
 class AzureFilePersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A file share of Azure."""
+    """An Azure Files share."""
 
     secret_name: str = ""
     share_name: str = ""
@@ -163,7 +163,7 @@ class AzureFilePersistentVolumeSource(
 class AzureFileVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A file share of Azure."""
+    """An Azure Files share."""
 
     secret_name: str = ""
     share_name: str = ""
@@ -173,7 +173,7 @@ class AzureFileVolumeSource(
 class ObjectReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Points to an object."""
+    """References an API object."""
 
     kind: str = ""
     namespace: str = ""
@@ -187,7 +187,7 @@ class ObjectReference(
 class Binding(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Puts a pod on a node; posted by schedulers."""
+    """Assigns a pod to a node. Schedulers create Bindings."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "Binding", "bindings", True
@@ -201,7 +201,7 @@ class Binding(
 class SecretReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Points to a Secret."""
+    """References a Secret by name and namespace."""
 
     name: str = ""
     namespace: str = ""
@@ -210,7 +210,7 @@ class SecretReference(
 class CSIPersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Storage of a CSI driver."""
+    """A persistent volume provided by a CSI driver."""
 
     driver: str = ""
     volume_handle: str = ""
@@ -227,7 +227,7 @@ class CSIPersistentVolumeSource(
 class LocalObjectReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Points to an object of the same namespace."""
+    """References an object in the same namespace."""
 
     name: str = ""
 
@@ -235,7 +235,7 @@ class LocalObjectReference(
 class CSIVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Storage of a CSI driver that lives as long as the pod."""
+    """An inline ephemeral volume, provided by a CSI driver and deleted with the pod."""
 
     driver: str = ""
     read_only: bool | None = None
@@ -247,7 +247,7 @@ class CSIVolumeSource(
 class Capabilities(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Linux capabilities."""
+    """Linux capabilities to add to or drop from a container."""
 
     add: tuple[str, ...] = ()
     drop: tuple[str, ...] = ()
@@ -256,7 +256,7 @@ class Capabilities(
 class CephFSPersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A Ceph file system; no longer supported."""
+    """A CephFS volume. No longer supported."""
 
     monitors: tuple[str, ...] = ()
     path: str = ""
@@ -269,7 +269,7 @@ class CephFSPersistentVolumeSource(
 class CephFSVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A Ceph file system; no longer supported."""
+    """A CephFS volume. No longer supported."""
 
     monitors: tuple[str, ...] = ()
     path: str = ""
@@ -282,7 +282,7 @@ class CephFSVolumeSource(
 class CinderPersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk of OpenStack."""
+    """An OpenStack Cinder volume."""
 
     volume_id: str = ""
     fs_type: str = ""
@@ -293,7 +293,7 @@ class CinderPersistentVolumeSource(
 class CinderVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk of OpenStack."""
+    """An OpenStack Cinder volume."""
 
     volume_id: str = ""
     fs_type: str = ""
@@ -304,7 +304,7 @@ class CinderVolumeSource(
 class ClientIPConfig(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Settings of affinity by address."""
+    """Settings for ClientIP session affinity."""
 
     timeout_seconds: int | None = None
 
@@ -312,7 +312,7 @@ class ClientIPConfig(
 class ClusterTrustBundleProjection(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Certificates of cluster trust bundles as one file."""
+    """Projects the certificates of ClusterTrustBundles into one file."""
 
     name: str | None = None
     signer_name: str | None = None
@@ -324,7 +324,7 @@ class ClusterTrustBundleProjection(
 class ComponentCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about a component."""
+    """A health condition of a control plane component."""
 
     type: str = ""
     status: str = ""
@@ -335,7 +335,7 @@ class ComponentCondition(
 class ComponentStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Health of a control plane component; no longer kept up to date."""
+    """Health of a control plane component. Deprecated."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "ComponentStatus", "componentstatuses", False
@@ -360,7 +360,7 @@ class ComponentStatusList(
 class ConfigMap(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Configuration as keys and values."""
+    """Stores non-confidential configuration as key-value pairs."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "ConfigMap", "configmaps", True
@@ -376,7 +376,7 @@ class ConfigMap(
 class ConfigMapEnvSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The object whose keys become variables."""
+    """Selects a ConfigMap whose keys become environment variables."""
 
     name: str = ""
     optional: bool | None = None
@@ -385,7 +385,7 @@ class ConfigMapEnvSource(
 class ConfigMapKeySelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One key of an object."""
+    """Selects one key of a ConfigMap."""
 
     name: str = ""
     key: str = ""
@@ -406,7 +406,7 @@ class ConfigMapList(
 class ConfigMapNodeConfigSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """No longer used: a ConfigMap with a node's settings."""
+    """No longer used. Referenced a ConfigMap with a node's kubelet configuration."""
 
     namespace: str = ""
     name: str = ""
@@ -418,7 +418,7 @@ class ConfigMapNodeConfigSource(
 class KeyToPath(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One key as a file."""
+    """Maps a key to a file in a volume."""
 
     key: str = ""
     path: str = ""
@@ -428,7 +428,7 @@ class KeyToPath(
 class ConfigMapProjection(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The keys of an object as files."""
+    """Projects the keys of a ConfigMap as files."""
 
     name: str = ""
     items: tuple[KeyToPath, ...] = ()
@@ -438,7 +438,7 @@ class ConfigMapProjection(
 class ConfigMapVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The keys of a ConfigMap as files."""
+    """A volume that exposes the keys of a ConfigMap as files."""
 
     name: str = ""
     items: tuple[KeyToPath, ...] = ()
@@ -449,7 +449,7 @@ class ConfigMapVolumeSource(
 class ContainerPort(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A port a container listens on."""
+    """A port that a container listens on."""
 
     name: str = ""
     host_port: int = 0
@@ -461,7 +461,7 @@ class ContainerPort(
 class SecretEnvSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The object whose keys become variables."""
+    """Selects a Secret whose keys become environment variables."""
 
     name: str = ""
     optional: bool | None = None
@@ -470,7 +470,7 @@ class SecretEnvSource(
 class EnvFromSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """An object whose keys all become environment variables."""
+    """A ConfigMap or Secret whose keys all become environment variables."""
 
     prefix: str = ""
     config_map_ref: ConfigMapEnvSource | None = None
@@ -480,7 +480,7 @@ class EnvFromSource(
 class ObjectFieldSelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A field of the pod."""
+    """Selects a field of the pod."""
 
     api_version: str = ""
     field_path: str = ""
@@ -489,7 +489,7 @@ class ObjectFieldSelector(
 class ResourceFieldSelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A request or limit of a container."""
+    """Selects a resource request or limit of a container."""
 
     container_name: str = ""
     resource: str = ""
@@ -499,7 +499,7 @@ class ResourceFieldSelector(
 class SecretKeySelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One key of an object."""
+    """Selects one key of a Secret."""
 
     name: str = ""
     key: str = ""
@@ -509,7 +509,7 @@ class SecretKeySelector(
 class FileKeySelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One key in a file of variables."""
+    """Selects one key in an env file."""
 
     volume_name: str = ""
     path: str = ""
@@ -520,7 +520,7 @@ class FileKeySelector(
 class EnvVarSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where a variable's value comes from; exactly one member is set."""
+    """Source of an environment variable's value. Exactly one field is set."""
 
     field_ref: ObjectFieldSelector | None = None
     resource_field_ref: ResourceFieldSelector | None = None
@@ -532,7 +532,7 @@ class EnvVarSource(
 class EnvVar(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One environment variable."""
+    """An environment variable of a container."""
 
     name: str = ""
     value: str = ""
@@ -542,7 +542,7 @@ class EnvVar(
 class ResourceClaim(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A device claim used by a container."""
+    """References a ResourceClaim of the pod that a container uses."""
 
     name: str = ""
     request: str = ""
@@ -551,7 +551,7 @@ class ResourceClaim(
 class ResourceRequirements(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a container needs and what it may use."""
+    """Resource requests and limits, such as CPU and memory."""
 
     limits: dict[str, str] = {}
     requests: dict[str, str] = {}
@@ -561,7 +561,7 @@ class ResourceRequirements(
 class ContainerResizePolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a change of one resource needs."""
+    """Whether resizing one resource in place requires a container restart."""
 
     resource_name: str = ""
     restart_policy: str = ""
@@ -570,7 +570,7 @@ class ContainerResizePolicy(
 class ContainerRestartRuleOnExitCodes(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Exit codes."""
+    """Matches a container's exit code against a set of values."""
 
     operator: str = ""
     values: tuple[int, ...] = ()
@@ -579,7 +579,7 @@ class ContainerRestartRuleOnExitCodes(
 class ContainerRestartRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What to do when the container ends in a certain way."""
+    """An action to take when a container exits with certain exit codes."""
 
     action: str = ""
     exit_codes: ContainerRestartRuleOnExitCodes | None = None
@@ -588,7 +588,7 @@ class ContainerRestartRule(
 class VolumeMount(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where a volume appears in a container."""
+    """Mounts a volume of the pod at a path in a container."""
 
     name: str = ""
     read_only: bool = False
@@ -602,7 +602,7 @@ class VolumeMount(
 class VolumeDevice(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where a block device appears in a container."""
+    """Maps a raw block volume to a device path in a container."""
 
     name: str = ""
     device_path: str = ""
@@ -611,7 +611,7 @@ class VolumeDevice(
 class ExecAction(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A command run in the container."""
+    """Runs a command in the container."""
 
     command: tuple[str, ...] = ()
 
@@ -619,7 +619,7 @@ class ExecAction(
 class HTTPHeader(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One header."""
+    """An HTTP request header."""
 
     name: str = ""
     value: str = ""
@@ -628,7 +628,7 @@ class HTTPHeader(
 class HTTPGetAction(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """An HTTP GET."""
+    """Sends an HTTP GET request."""
 
     path: str = ""
     port: int | str | None = None
@@ -640,7 +640,7 @@ class HTTPGetAction(
 class TCPSocketAction(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A TCP connection."""
+    """Opens a TCP connection."""
 
     port: int | str | None = None
     host: str = ""
@@ -649,7 +649,7 @@ class TCPSocketAction(
 class GRPCAction(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A call of the gRPC health service."""
+    """Calls the standard gRPC health checking service."""
 
     port: int = 0
     service: str | None = None
@@ -658,7 +658,7 @@ class GRPCAction(
 class Probe(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How a container is checked."""
+    """A periodic liveness, readiness or startup check of a container."""
 
     exec: ExecAction | None = None
     http_get: HTTPGetAction | None = None
@@ -675,7 +675,7 @@ class Probe(
 class SleepAction(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A pause."""
+    """Waits for a fixed time."""
 
     seconds: int = 0
 
@@ -683,7 +683,7 @@ class SleepAction(
 class LifecycleHandler(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What an action does; exactly one member is set."""
+    """The action of a lifecycle hook. Exactly one field is set."""
 
     exec: ExecAction | None = None
     http_get: HTTPGetAction | None = None
@@ -694,7 +694,7 @@ class LifecycleHandler(
 class Lifecycle(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Actions around a container's life."""
+    """Lifecycle hooks and the stop signal of a container."""
 
     post_start: LifecycleHandler | None = None
     pre_stop: LifecycleHandler | None = None
@@ -704,7 +704,7 @@ class Lifecycle(
 class SELinuxOptions(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Parts of an SELinux label."""
+    """An SELinux context."""
 
     user: str = ""
     role: str = ""
@@ -715,7 +715,7 @@ class SELinuxOptions(
 class WindowsSecurityContextOptions(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Settings for containers on Windows."""
+    """Security settings for Windows containers."""
 
     gmsa_credential_spec_name: str | None = None
     gmsa_credential_spec: str | None = None
@@ -726,7 +726,7 @@ class WindowsSecurityContextOptions(
 class SeccompProfile(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which profile confines a container."""
+    """Selects the seccomp profile that filters a container's system calls."""
 
     type: str = ""
     localhost_profile: str | None = None
@@ -735,7 +735,7 @@ class SeccompProfile(
 class SecurityContext(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Security settings for one container; they go before those of the pod."""
+    """Security settings of one container. They override the pod's securityContext."""
 
     capabilities: Capabilities | None = None
     privileged: bool | None = None
@@ -754,7 +754,7 @@ class SecurityContext(
 class Container(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One container: its image, its command, and what it gets."""
+    """A container in a pod: its image, command, environment and resources."""
 
     name: str = ""
     image: str = ""
@@ -786,7 +786,7 @@ class Container(
 class ContainerExtendedResourceRequest(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which request of a claim stands for an extended resource of a container."""
+    """Maps an extended resource of a container to a request in a ResourceClaim."""
 
     container_name: str = ""
     resource_name: str = ""
@@ -796,7 +796,7 @@ class ContainerExtendedResourceRequest(
 class ContainerImage(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """An image on a node."""
+    """A container image that is present on a node."""
 
     names: tuple[str, ...] = ()
     size_bytes: int = 0
@@ -805,7 +805,7 @@ class ContainerImage(
 class ContainerStateWaiting(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A container that has not started."""
+    """Details of a container that is waiting to start."""
 
     reason: str = ""
     message: str = ""
@@ -814,7 +814,7 @@ class ContainerStateWaiting(
 class ContainerStateRunning(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A container that runs."""
+    """Details of a running container."""
 
     started_at: datetime | None = None
 
@@ -822,7 +822,7 @@ class ContainerStateRunning(
 class ContainerStateTerminated(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A container that has ended."""
+    """Details of a terminated container."""
 
     exit_code: int = 0
     signal: int = 0
@@ -836,7 +836,7 @@ class ContainerStateTerminated(
 class ContainerState(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a container is doing; exactly one member is set."""
+    """State of a container. Exactly one field is set."""
 
     waiting: ContainerStateWaiting | None = None
     running: ContainerStateRunning | None = None
@@ -846,7 +846,7 @@ class ContainerState(
 class ImageVolumeStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """About an image volume."""
+    """Status of an image volume."""
 
     image_ref: str = ""
 
@@ -854,7 +854,7 @@ class ImageVolumeStatus(
 class VolumeStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """More about a mounted volume."""
+    """Status that is specific to the type of a mounted volume."""
 
     image: ImageVolumeStatus | None = None
 
@@ -862,7 +862,7 @@ class VolumeStatus(
 class VolumeMountStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How a volume is mounted."""
+    """Status of a volume mount."""
 
     name: str = ""
     mount_path: str = ""
@@ -874,7 +874,7 @@ class VolumeMountStatus(
 class LinuxContainerUser(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Ids of a container's first process."""
+    """User and group IDs of a container's first process."""
 
     uid: int = 0
     gid: int = 0
@@ -884,7 +884,7 @@ class LinuxContainerUser(
 class ContainerUser(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """User a container runs as."""
+    """The user identity that a container runs as."""
 
     linux: LinuxContainerUser | None = None
 
@@ -892,7 +892,7 @@ class ContainerUser(
 class ResourceHealth(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How one device is."""
+    """Health of one allocated device."""
 
     resource_id: str = ""
     health: str = ""
@@ -902,7 +902,7 @@ class ResourceHealth(
 class ResourceStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How the devices of one resource are."""
+    """Health of the devices allocated for one resource."""
 
     name: str = ""
     resources: tuple[ResourceHealth, ...] = ()
@@ -911,7 +911,7 @@ class ResourceStatus(
 class ContainerStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How one container is."""
+    """Status of one container in a pod."""
 
     name: str = ""
     state: ContainerState = ContainerState()
@@ -933,7 +933,7 @@ class ContainerStatus(
 class DaemonEndpoint(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where one agent listens."""
+    """The endpoint of a daemon on a node."""
 
     port: int = field(default=0, name="Port")
 
@@ -941,7 +941,7 @@ class DaemonEndpoint(
 class DownwardAPIVolumeFile(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One field as a file."""
+    """A file that holds one downward API value."""
 
     path: str = ""
     field_ref: ObjectFieldSelector | None = None
@@ -952,7 +952,7 @@ class DownwardAPIVolumeFile(
 class DownwardAPIProjection(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Fields of the pod as files."""
+    """Exposes fields of the pod as files (the downward API)."""
 
     items: tuple[DownwardAPIVolumeFile, ...] = ()
 
@@ -960,7 +960,7 @@ class DownwardAPIProjection(
 class DownwardAPIVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Fields of the pod as files."""
+    """Exposes fields of the pod as files (the downward API)."""
 
     items: tuple[DownwardAPIVolumeFile, ...] = ()
     default_mode: int | None = None
@@ -969,7 +969,7 @@ class DownwardAPIVolumeSource(
 class EmptyDirVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A directory that is made with the pod and deleted with it."""
+    """A scratch directory that starts empty and is deleted with the pod."""
 
     medium: str = ""
     size_limit: str | None = None
@@ -978,7 +978,7 @@ class EmptyDirVolumeSource(
 class EndpointAddress(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One address."""
+    """The address of one endpoint."""
 
     ip: str = ""
     hostname: str = ""
@@ -989,7 +989,7 @@ class EndpointAddress(
 class EndpointPort(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One port of the addresses."""
+    """A port that the endpoints serve."""
 
     name: str = ""
     port: int = 0
@@ -1000,7 +1000,7 @@ class EndpointPort(
 class EndpointSubset(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Addresses that all have the same ports."""
+    """A group of addresses that serve the same ports."""
 
     addresses: tuple[EndpointAddress, ...] = ()
     not_ready_addresses: tuple[EndpointAddress, ...] = ()
@@ -1010,7 +1010,7 @@ class EndpointSubset(
 class Endpoints(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The addresses behind a service; older form of EndpointSlice."""
+    """The addresses behind a Service. Superseded by EndpointSlice."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "Endpoints", "endpoints", True
@@ -1035,7 +1035,7 @@ class EndpointsList(
 class EphemeralContainer(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A container added to a running pod for debugging; it is never restarted and has no guarantees."""
+    """A container added to a running pod for debugging. It is never restarted and has no resource guarantees."""
 
     name: str = ""
     image: str = ""
@@ -1068,7 +1068,7 @@ class EphemeralContainer(
 class EphemeralContainerCommon(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One container: its image, its command, and what it gets."""
+    """The fields that an ephemeral container shares with a regular container."""
 
     name: str = ""
     image: str = ""
@@ -1100,7 +1100,7 @@ class EphemeralContainerCommon(
 class VolumeResourceRequirements(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How much storage is needed."""
+    """Storage requests and limits of a volume."""
 
     limits: dict[str, str] = {}
     requests: dict[str, str] = {}
@@ -1109,7 +1109,7 @@ class VolumeResourceRequirements(
 class TypedLocalObjectReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Points to an object of any kind."""
+    """References an object of any kind in the same namespace."""
 
     api_group: str | None = None
     kind: str = ""
@@ -1119,7 +1119,7 @@ class TypedLocalObjectReference(
 class TypedObjectReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Points to an object of any kind."""
+    """References an object of any kind, optionally in another namespace."""
 
     api_group: str | None = None
     kind: str = ""
@@ -1130,7 +1130,7 @@ class TypedObjectReference(
 class PersistentVolumeClaimSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What storage is wanted."""
+    """The storage that a PVC requests."""
 
     access_modes: tuple[str, ...] = ()
     selector: LabelSelector | None = None
@@ -1146,7 +1146,7 @@ class PersistentVolumeClaimSpec(
 class PersistentVolumeClaimTemplate(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a claim that is made looks like."""
+    """Template from which a PVC is created."""
 
     metadata: ObjectMeta = ObjectMeta()
     spec: PersistentVolumeClaimSpec = PersistentVolumeClaimSpec()
@@ -1155,7 +1155,7 @@ class PersistentVolumeClaimTemplate(
 class EphemeralVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A claim made for this pod."""
+    """A generic ephemeral volume, backed by a PVC that is created for the pod."""
 
     volume_claim_template: PersistentVolumeClaimTemplate | None = None
 
@@ -1163,7 +1163,7 @@ class EphemeralVolumeSource(
 class EventSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Who reports an event."""
+    """The component that reported an event."""
 
     component: str = ""
     host: str = ""
@@ -1172,7 +1172,7 @@ class EventSource(
 class EventSeries(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Repetitions of an event."""
+    """Summarizes the occurrences of a recurring event."""
 
     count: int = 0
     last_observed_time: datetime | None = None
@@ -1181,7 +1181,7 @@ class EventSeries(
 class Event(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Something that happened to an object; kept for a while."""
+    """A report of something that happened to an object. Events expire after a while."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "Event", "events", True
@@ -1219,7 +1219,7 @@ class EventList(
 class FCVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk reached by Fibre Channel."""
+    """A Fibre Channel volume."""
 
     target_wwns: tuple[str, ...] = ()
     lun: int | None = None
@@ -1231,7 +1231,7 @@ class FCVolumeSource(
 class FlexPersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A volume of a FlexVolume driver."""
+    """A volume provided by a FlexVolume driver."""
 
     driver: str = ""
     fs_type: str = ""
@@ -1243,7 +1243,7 @@ class FlexPersistentVolumeSource(
 class FlexVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A volume of a FlexVolume driver."""
+    """A volume provided by a FlexVolume driver."""
 
     driver: str = ""
     fs_type: str = ""
@@ -1255,7 +1255,7 @@ class FlexVolumeSource(
 class FlockerVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A Flocker volume; no longer supported."""
+    """A Flocker volume. No longer supported."""
 
     dataset_name: str = ""
     dataset_uuid: str = ""
@@ -1264,7 +1264,7 @@ class FlockerVolumeSource(
 class GCEPersistentDiskVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk of Google Compute Engine."""
+    """A Google Compute Engine persistent disk."""
 
     pd_name: str = ""
     fs_type: str = ""
@@ -1275,7 +1275,7 @@ class GCEPersistentDiskVolumeSource(
 class GitRepoVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A git checkout; no longer supported."""
+    """A volume that holds a Git checkout. No longer supported."""
 
     repository: str = ""
     revision: str = ""
@@ -1285,7 +1285,7 @@ class GitRepoVolumeSource(
 class GlusterfsPersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A GlusterFS volume; no longer supported."""
+    """A GlusterFS volume. No longer supported."""
 
     endpoints: str = ""
     path: str = ""
@@ -1296,7 +1296,7 @@ class GlusterfsPersistentVolumeSource(
 class GlusterfsVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A GlusterFS volume; no longer supported."""
+    """A GlusterFS volume. No longer supported."""
 
     endpoints: str = ""
     path: str = ""
@@ -1306,7 +1306,7 @@ class GlusterfsVolumeSource(
 class HostAlias(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One line of /etc/hosts."""
+    """An entry in the pod's /etc/hosts file."""
 
     ip: str = ""
     hostnames: tuple[str, ...] = ()
@@ -1315,7 +1315,7 @@ class HostAlias(
 class HostIP(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """An IP address."""
+    """An IP address of the node that runs a pod."""
 
     ip: str = ""
 
@@ -1323,7 +1323,7 @@ class HostIP(
 class HostPathVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A file or directory of the node."""
+    """Mounts a file or directory from the node's filesystem."""
 
     path: str = ""
     type: str | None = None
@@ -1332,7 +1332,7 @@ class HostPathVolumeSource(
 class ISCSIPersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk reached by iSCSI."""
+    """An iSCSI volume."""
 
     target_portal: str = ""
     iqn: str = ""
@@ -1350,7 +1350,7 @@ class ISCSIPersistentVolumeSource(
 class ISCSIVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk reached by iSCSI."""
+    """An iSCSI volume."""
 
     target_portal: str = ""
     iqn: str = ""
@@ -1368,7 +1368,7 @@ class ISCSIVolumeSource(
 class ImageVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The files of an image."""
+    """A volume that exposes the files of an OCI image."""
 
     reference: str = ""
     pull_policy: str = ""
@@ -1377,7 +1377,7 @@ class ImageVolumeSource(
 class LimitRangeItem(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Limits for one type of object."""
+    """Resource constraints for one type of object."""
 
     type: str = ""
     max: dict[str, str] = {}
@@ -1390,7 +1390,7 @@ class LimitRangeItem(
 class LimitRangeSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The limits."""
+    """The constraints of a LimitRange."""
 
     limits: tuple[LimitRangeItem, ...] = ()
 
@@ -1398,7 +1398,7 @@ class LimitRangeSpec(
 class LimitRange(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Limits and defaults for what single objects of a namespace use."""
+    """Sets minimum, maximum and default resources for individual objects in a namespace."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "LimitRange", "limitranges", True
@@ -1423,7 +1423,7 @@ class LimitRangeList(
 class List(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Objects of any kind together."""
+    """A list of objects of any kind."""
 
     api_version: str = field(default_factory=lambda: "v1")
     kind: str = field(default_factory=lambda: "List")
@@ -1434,7 +1434,7 @@ class List(
 class PortStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """State of one port."""
+    """Status of one load balancer port."""
 
     port: int = 0
     protocol: str = ""
@@ -1455,7 +1455,7 @@ class LoadBalancerIngress(
 class LoadBalancerStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where the load balancer is reached."""
+    """Status of a load balancer."""
 
     ingress: tuple[LoadBalancerIngress, ...] = ()
 
@@ -1463,7 +1463,7 @@ class LoadBalancerStatus(
 class LocalVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk or directory of one node."""
+    """A disk or directory that is local to one node."""
 
     path: str = ""
     fs_type: str | None = None
@@ -1472,7 +1472,7 @@ class LocalVolumeSource(
 class ModifyVolumeStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How far a change of a volume's attributes is."""
+    """Progress of a change to a volume's VolumeAttributesClass."""
 
     target_volume_attributes_class_name: str = ""
     status: str = ""
@@ -1481,7 +1481,7 @@ class ModifyVolumeStatus(
 class NFSVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A share of an NFS server."""
+    """An NFS share."""
 
     server: str = ""
     path: str = ""
@@ -1491,7 +1491,7 @@ class NFSVolumeSource(
 class NamespaceSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Settings of a namespace."""
+    """Desired state of a namespace."""
 
     finalizers: tuple[str, ...] = ()
 
@@ -1499,7 +1499,7 @@ class NamespaceSpec(
 class NamespaceCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about the object."""
+    """A status condition of the object."""
 
     type: str = ""
     status: str = ""
@@ -1511,7 +1511,7 @@ class NamespaceCondition(
 class NamespaceStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """State of a namespace."""
+    """Observed state of a namespace."""
 
     phase: str = ""
     conditions: tuple[NamespaceCondition, ...] = ()
@@ -1520,7 +1520,7 @@ class NamespaceStatus(
 class Namespace(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Divides the cluster: names are unique within it, and rights and quotas apply to it."""
+    """A scope for object names, RBAC permissions and resource quotas."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "Namespace", "namespaces", False
@@ -1546,7 +1546,7 @@ class NamespaceList(
 class Taint(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Keeps pods off a node unless they tolerate it."""
+    """Marks a node so that it repels pods without a matching toleration."""
 
     key: str = ""
     value: str = ""
@@ -1557,7 +1557,7 @@ class Taint(
 class NodeConfigSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """No longer used: where a node's settings came from."""
+    """No longer used. Was the source of a node's kubelet configuration."""
 
     config_map: ConfigMapNodeConfigSource | None = None
 
@@ -1565,7 +1565,7 @@ class NodeConfigSource(
 class NodeSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Settings of a node."""
+    """Desired state of a node."""
 
     pod_cidr: str = ""
     pod_cidrs: tuple[str, ...] = ()
@@ -1579,7 +1579,7 @@ class NodeSpec(
 class NodeCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about a node."""
+    """A status condition of a node."""
 
     type: str = ""
     status: str = ""
@@ -1601,7 +1601,7 @@ class NodeAddress(
 class NodeDaemonEndpoints(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where the node's agents listen."""
+    """Endpoints of the daemons on a node."""
 
     kubelet_endpoint: DaemonEndpoint = DaemonEndpoint()
 
@@ -1609,7 +1609,7 @@ class NodeDaemonEndpoints(
 class NodeSwapStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A node's swap space."""
+    """Swap space of a node."""
 
     capacity: int | None = None
 
@@ -1617,7 +1617,7 @@ class NodeSwapStatus(
 class NodeSystemInfo(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A node's identity and versions."""
+    """Machine IDs and software versions of a node."""
 
     machine_id: str = ""
     system_uuid: str = ""
@@ -1635,7 +1635,7 @@ class NodeSystemInfo(
 class NodeConfigStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """No longer used: which settings a node had."""
+    """No longer used. Reported the state of a node's kubelet configuration."""
 
     assigned: NodeConfigSource | None = None
     active: NodeConfigSource | None = None
@@ -1646,7 +1646,7 @@ class NodeConfigStatus(
 class NodeRuntimeHandlerFeatures(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a way to run containers can do."""
+    """Features that a runtime handler supports."""
 
     recursive_read_only_mounts: bool | None = None
     user_namespaces: bool | None = None
@@ -1655,7 +1655,7 @@ class NodeRuntimeHandlerFeatures(
 class NodeRuntimeHandler(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One way to run containers on a node."""
+    """A runtime handler that is available on a node."""
 
     name: str = ""
     features: NodeRuntimeHandlerFeatures | None = None
@@ -1664,7 +1664,7 @@ class NodeRuntimeHandler(
 class NodeFeatures(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a node's container runtime can do."""
+    """Features that a node's container runtime supports."""
 
     supplemental_groups_policy: bool | None = None
 
@@ -1672,7 +1672,7 @@ class NodeFeatures(
 class NodeStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a node offers and how it is."""
+    """Observed state of a node: capacity, conditions, addresses and system information."""
 
     capacity: dict[str, str] = {}
     allocatable: dict[str, str] = {}
@@ -1708,7 +1708,7 @@ class Node(
 class NodeAllocatableResourceClaimStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a claim takes of the node's own resources."""
+    """The node allocatable resources that a ResourceClaim consumes."""
 
     resource_claim_name: str = ""
     containers: tuple[str, ...] = ()
@@ -1729,7 +1729,7 @@ class NodeList(
 class NodeProxyOptions(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Options for a proxied request."""
+    """Options of a request to the proxy subresource."""
 
     api_version: str = field(default_factory=lambda: "v1")
     kind: str = field(default_factory=lambda: "NodeProxyOptions")
@@ -1739,7 +1739,7 @@ class NodeProxyOptions(
 class RBDPersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A block device of Ceph; no longer supported."""
+    """A Ceph RBD block device. No longer supported."""
 
     monitors: tuple[str, ...] = ()
     image: str = ""
@@ -1754,7 +1754,7 @@ class RBDPersistentVolumeSource(
 class VsphereVirtualDiskVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk of vSphere."""
+    """A vSphere virtual disk."""
 
     volume_path: str = ""
     fs_type: str = ""
@@ -1765,7 +1765,7 @@ class VsphereVirtualDiskVolumeSource(
 class QuobyteVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A Quobyte volume; no longer supported."""
+    """A Quobyte volume. No longer supported."""
 
     registry: str = ""
     volume: str = ""
@@ -1778,7 +1778,7 @@ class QuobyteVolumeSource(
 class PhotonPersistentDiskVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A disk of Photon; no longer supported."""
+    """A Photon persistent disk. No longer supported."""
 
     pd_id: str = ""
     fs_type: str = ""
@@ -1797,7 +1797,7 @@ class PortworxVolumeSource(
 class ScaleIOPersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A ScaleIO volume; no longer supported."""
+    """A ScaleIO volume. No longer supported."""
 
     gateway: str = ""
     system: str = ""
@@ -1814,7 +1814,7 @@ class ScaleIOPersistentVolumeSource(
 class StorageOSPersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A StorageOS volume; no longer supported."""
+    """A StorageOS volume. No longer supported."""
 
     volume_name: str = ""
     volume_namespace: str = ""
@@ -1826,7 +1826,7 @@ class StorageOSPersistentVolumeSource(
 class VolumeNodeAffinity(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Nodes a volume can be reached from."""
+    """Restricts the nodes from which a volume can be accessed."""
 
     required: NodeSelector | None = None
 
@@ -1834,7 +1834,7 @@ class VolumeNodeAffinity(
 class PersistentVolumeSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What the storage is and who may use it."""
+    """Storage source, capacity and binding of a PersistentVolume."""
 
     capacity: dict[str, str] = {}
     gce_persistent_disk: GCEPersistentDiskVolumeSource | None = None
@@ -1872,7 +1872,7 @@ class PersistentVolumeSpec(
 class PersistentVolumeStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """State of the storage."""
+    """Observed state of a PersistentVolume."""
 
     phase: str = ""
     message: str = ""
@@ -1883,7 +1883,7 @@ class PersistentVolumeStatus(
 class PersistentVolume(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A piece of storage in the cluster."""
+    """A PersistentVolume (PV) is cluster storage that a PersistentVolumeClaim can bind to."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "PersistentVolume", "persistentvolumes", False
@@ -1898,7 +1898,7 @@ class PersistentVolume(
 class PersistentVolumeClaimCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about the object."""
+    """A status condition of the object."""
 
     type: str = ""
     status: str = ""
@@ -1911,7 +1911,7 @@ class PersistentVolumeClaimCondition(
 class PersistentVolumeClaimStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What the claim has got."""
+    """Observed state of a PVC."""
 
     phase: str = ""
     access_modes: tuple[str, ...] = ()
@@ -1926,7 +1926,7 @@ class PersistentVolumeClaimStatus(
 class PersistentVolumeClaim(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A request for storage."""
+    """A PersistentVolumeClaim (PVC) requests storage and is bound to a PersistentVolume."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "PersistentVolumeClaim", "persistentvolumeclaims", True
@@ -1952,7 +1952,7 @@ class PersistentVolumeClaimList(
 class PersistentVolumeClaimVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Storage that a claim has got."""
+    """Mounts the volume that a PersistentVolumeClaim (PVC) is bound to."""
 
     claim_name: str = ""
     read_only: bool = False
@@ -1972,7 +1972,7 @@ class PersistentVolumeList(
 class PersistentVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What the storage is; exactly one member is set."""
+    """The storage behind a PersistentVolume. Exactly one field is set."""
 
     gce_persistent_disk: GCEPersistentDiskVolumeSource | None = None
     aws_elastic_block_store: AWSElasticBlockStoreVolumeSource | None = None
@@ -2001,7 +2001,7 @@ class PersistentVolumeSource(
 class SecretVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The keys of a Secret as files."""
+    """A volume that exposes the keys of a Secret as files."""
 
     secret_name: str = ""
     items: tuple[KeyToPath, ...] = ()
@@ -2012,7 +2012,7 @@ class SecretVolumeSource(
 class RBDVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A block device of Ceph; no longer supported."""
+    """A Ceph RBD block device. No longer supported."""
 
     monitors: tuple[str, ...] = ()
     image: str = ""
@@ -2027,7 +2027,7 @@ class RBDVolumeSource(
 class SecretProjection(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The keys of an object as files."""
+    """Projects the keys of a Secret as files."""
 
     name: str = ""
     items: tuple[KeyToPath, ...] = ()
@@ -2037,7 +2037,7 @@ class SecretProjection(
 class ServiceAccountTokenProjection(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A token of the pod's ServiceAccount."""
+    """Projects a token of the pod's ServiceAccount."""
 
     audience: str = ""
     expiration_seconds: int | None = None
@@ -2047,7 +2047,7 @@ class ServiceAccountTokenProjection(
 class PodCertificateProjection(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A private key and a certificate chain made for the pod."""
+    """Projects a private key and a certificate chain issued for the pod."""
 
     signer_name: str = ""
     key_type: str = ""
@@ -2061,7 +2061,7 @@ class PodCertificateProjection(
 class VolumeProjection(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One source of a projected volume; exactly one member is set."""
+    """One source of a projected volume. Exactly one field is set."""
 
     secret: SecretProjection | None = None
     downward_api: DownwardAPIProjection | None = None
@@ -2074,7 +2074,7 @@ class VolumeProjection(
 class ProjectedVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Several sources in one directory."""
+    """A projected volume, which combines several sources in one directory."""
 
     sources: tuple[VolumeProjection, ...] = ()
     default_mode: int | None = None
@@ -2083,7 +2083,7 @@ class ProjectedVolumeSource(
 class ScaleIOVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A ScaleIO volume; no longer supported."""
+    """A ScaleIO volume. No longer supported."""
 
     gateway: str = ""
     system: str = ""
@@ -2100,7 +2100,7 @@ class ScaleIOVolumeSource(
 class StorageOSVolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A StorageOS volume; no longer supported."""
+    """A StorageOS volume. No longer supported."""
 
     volume_name: str = ""
     volume_namespace: str = ""
@@ -2150,7 +2150,7 @@ class Volume(
 class Sysctl(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One kernel parameter."""
+    """A kernel parameter to set."""
 
     name: str = ""
     value: str = ""
@@ -2179,7 +2179,7 @@ class PodSecurityContext(
 class Toleration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A taint the pod puts up with."""
+    """Allows a pod to run on nodes with a matching taint."""
 
     key: str = ""
     operator: str = ""
@@ -2191,7 +2191,7 @@ class Toleration(
 class PodDNSConfigOption(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One resolver option."""
+    """A DNS resolver option."""
 
     name: str = ""
     value: str | None = None
@@ -2200,7 +2200,7 @@ class PodDNSConfigOption(
 class PodDNSConfig(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Settings for resolving names."""
+    """DNS resolver settings of a pod."""
 
     nameservers: tuple[str, ...] = ()
     searches: tuple[str, ...] = ()
@@ -2210,7 +2210,7 @@ class PodDNSConfig(
 class PodReadinessGate(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A further condition for being ready."""
+    """An additional condition that must be True for a pod to be ready."""
 
     condition_type: str = ""
 
@@ -2218,7 +2218,7 @@ class PodReadinessGate(
 class TopologySpreadConstraint(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How evenly pods are spread."""
+    """Controls how evenly pods are spread across topology domains."""
 
     max_skew: int = 0
     topology_key: str = ""
@@ -2241,7 +2241,7 @@ class PodOS(
 class PodSchedulingGate(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Something the scheduler must wait for."""
+    """A gate that blocks scheduling of a pod until it is removed."""
 
     name: str = ""
 
@@ -2249,7 +2249,7 @@ class PodSchedulingGate(
 class PodResourceClaim(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A device claim of a pod; exactly one of the two sources is set."""
+    """A pod's reference to a ResourceClaim (DRA). Set exactly one of resourceClaimName and resourceClaimTemplateName."""
 
     name: str = ""
     resource_claim_name: str | None = None
@@ -2259,7 +2259,7 @@ class PodResourceClaim(
 class PodSchedulingGroup(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A group of pods that is scheduled as one."""
+    """References a group of pods that are scheduled together."""
 
     pod_group_name: str | None = None
 
@@ -2267,7 +2267,7 @@ class PodSchedulingGroup(
 class PodSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which containers run, with what, and where."""
+    """Desired state of a pod: its containers, volumes and scheduling constraints."""
 
     volumes: tuple[Volume, ...] = ()
     init_containers: tuple[Container, ...] = ()
@@ -2316,7 +2316,7 @@ class PodSpec(
 class PodCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about a pod."""
+    """A status condition of a pod."""
 
     type: str = ""
     observed_generation: int = 0
@@ -2330,7 +2330,7 @@ class PodCondition(
 class PodIP(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """An IP address."""
+    """An IP address of a pod."""
 
     ip: str = ""
 
@@ -2338,7 +2338,7 @@ class PodIP(
 class PodResourceClaimStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The claim that stands for an entry of resourceClaims."""
+    """The ResourceClaim that was generated for an entry in spec.resourceClaims."""
 
     name: str = ""
     resource_claim_name: str | None = None
@@ -2347,7 +2347,7 @@ class PodResourceClaimStatus(
 class PodExtendedResourceClaimStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The claim that was made for a pod's extended resources."""
+    """The ResourceClaim that was generated for a pod's extended resource requests."""
 
     request_mappings: tuple[ContainerExtendedResourceRequest, ...] = ()
     resource_claim_name: str = ""
@@ -2356,7 +2356,7 @@ class PodExtendedResourceClaimStatus(
 class PodStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where the pod runs and how its containers are."""
+    """Observed state of a pod and its containers."""
 
     observed_generation: int = 0
     phase: str = ""
@@ -2468,7 +2468,7 @@ class PodPortForwardOptions(
 class PodProxyOptions(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Options for a proxied request."""
+    """Options of a request to the proxy subresource."""
 
     api_version: str = field(default_factory=lambda: "v1")
     kind: str = field(default_factory=lambda: "PodProxyOptions")
@@ -2478,7 +2478,7 @@ class PodProxyOptions(
 class PodStatusResult(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The status of a pod without the rest."""
+    """The metadata and status of a pod, without its spec."""
 
     api_version: str = field(default_factory=lambda: "v1")
     kind: str = field(default_factory=lambda: "PodStatusResult")
@@ -2489,7 +2489,7 @@ class PodStatusResult(
 class PodTemplateSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What pods that are made look like."""
+    """Metadata and spec for the pods created from a template."""
 
     metadata: ObjectMeta = ObjectMeta()
     spec: PodSpec = PodSpec()
@@ -2498,7 +2498,7 @@ class PodTemplateSpec(
 class PodTemplate(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A template for pods, stored as an object."""
+    """A pod template stored as an API object."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "PodTemplate", "podtemplates", True
@@ -2523,7 +2523,7 @@ class PodTemplateList(
 class ProbeHandler(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a check does; exactly one member is set."""
+    """The action of a probe. Exactly one field is set."""
 
     exec: ExecAction | None = None
     http_get: HTTPGetAction | None = None
@@ -2534,7 +2534,7 @@ class ProbeHandler(
 class RangeAllocation(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which numbers of a range are taken; for internal use."""
+    """Records which values in a range are allocated. For internal use."""
 
     api_version: str = field(default_factory=lambda: "v1")
     kind: str = field(default_factory=lambda: "RangeAllocation")
@@ -2546,7 +2546,7 @@ class RangeAllocation(
 class ReplicationControllerSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many pods, and what they look like."""
+    """Desired number of replicas, their selector and their pod template."""
 
     replicas: int | None = None
     min_ready_seconds: int = 0
@@ -2557,7 +2557,7 @@ class ReplicationControllerSpec(
 class ReplicationControllerCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about the object."""
+    """A status condition of the object."""
 
     type: str = ""
     status: str = ""
@@ -2569,7 +2569,7 @@ class ReplicationControllerCondition(
 class ReplicationControllerStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many pods there are, and how they are."""
+    """Observed replica counts and conditions."""
 
     replicas: int = 0
     fully_labeled_replicas: int = 0
@@ -2582,7 +2582,7 @@ class ReplicationControllerStatus(
 class ReplicationController(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Keeps a number of equal pods running; older form of ReplicaSet."""
+    """Keeps a set number of identical pods running. Superseded by ReplicaSet."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "ReplicationController", "replicationcontrollers", True
@@ -2608,7 +2608,7 @@ class ReplicationControllerList(
 class ScopedResourceSelectorRequirement(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One rule about a scope."""
+    """A requirement on one quota scope."""
 
     scope_name: str = ""
     operator: str = ""
@@ -2618,7 +2618,7 @@ class ScopedResourceSelectorRequirement(
 class ScopeSelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rules that must all hold."""
+    """A set of requirements that must all match."""
 
     match_expressions: tuple[ScopedResourceSelectorRequirement, ...] = ()
 
@@ -2626,7 +2626,7 @@ class ScopeSelector(
 class ResourceQuotaSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The limits."""
+    """The hard limits of a ResourceQuota and the objects they apply to."""
 
     hard: dict[str, str] = {}
     scopes: tuple[str, ...] = ()
@@ -2636,7 +2636,7 @@ class ResourceQuotaSpec(
 class ResourceQuotaStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Limits in force, and what is used."""
+    """Enforced limits and current usage of a ResourceQuota."""
 
     hard: dict[str, str] = {}
     used: dict[str, str] = {}
@@ -2645,7 +2645,7 @@ class ResourceQuotaStatus(
 class ResourceQuota(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Limits what a namespace may use in all."""
+    """Limits the total resource usage and object counts of a namespace."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "ResourceQuota", "resourcequotas", True
@@ -2671,7 +2671,7 @@ class ResourceQuotaList(
 class Secret(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Confidential data as keys and values."""
+    """Stores confidential data, such as passwords and keys, as key-value pairs."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "Secret", "secrets", True
@@ -2699,7 +2699,7 @@ class SecretList(
 class SerializedReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A reference as an object of its own."""
+    """An object reference wrapped as an API object."""
 
     api_version: str = field(default_factory=lambda: "v1")
     kind: str = field(default_factory=lambda: "SerializedReference")
@@ -2709,7 +2709,7 @@ class SerializedReference(
 class ServicePort(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One port of a service."""
+    """A port that a Service exposes."""
 
     name: str = ""
     protocol: str = ""
@@ -2722,7 +2722,7 @@ class ServicePort(
 class SessionAffinityConfig(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Settings of sessionAffinity."""
+    """Settings for session affinity."""
 
     client_ip: ClientIPConfig | None = None
 
@@ -2730,7 +2730,7 @@ class SessionAffinityConfig(
 class ServiceSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which pods are behind the service, and how it is reached."""
+    """Desired state of a Service: the pods it selects and how it is exposed."""
 
     ports: tuple[ServicePort, ...] = ()
     selector: dict[str, str] = {}
@@ -2757,7 +2757,7 @@ class ServiceSpec(
 class ServiceStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How the service is reached from outside."""
+    """Observed state of a Service."""
 
     load_balancer: LoadBalancerStatus = LoadBalancerStatus()
     conditions: tuple[Condition, ...] = ()
@@ -2766,7 +2766,7 @@ class ServiceStatus(
 class Service(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One stable address for pods that come and go."""
+    """Exposes a changing set of pods under one stable IP address and DNS name."""
 
     resource: ClassVar[Resource] = Resource(
         "", "v1", "Service", "services", True
@@ -2819,7 +2819,7 @@ class ServiceList(
 class ServiceProxyOptions(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Options for a proxied request."""
+    """Options of a request to the proxy subresource."""
 
     api_version: str = field(default_factory=lambda: "v1")
     kind: str = field(default_factory=lambda: "ServiceProxyOptions")
@@ -2829,7 +2829,7 @@ class ServiceProxyOptions(
 class TopologySelectorLabelRequirement(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One rule about a place."""
+    """A requirement on one topology label."""
 
     key: str = ""
     values: tuple[str, ...] = ()
@@ -2838,7 +2838,7 @@ class TopologySelectorLabelRequirement(
 class TopologySelectorTerm(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rules about a place that must all hold."""
+    """A set of topology label requirements that must all match."""
 
     match_label_expressions: tuple[TopologySelectorLabelRequirement, ...] = ()
 
@@ -2846,7 +2846,7 @@ class TopologySelectorTerm(
 class VolumeSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a volume is; exactly one member is set."""
+    """The storage behind a volume. Exactly one field is set."""
 
     host_path: HostPathVolumeSource | None = None
     empty_dir: EmptyDirVolumeSource | None = None

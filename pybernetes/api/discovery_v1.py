@@ -15,7 +15,7 @@ from .meta_v1 import ListMeta, ObjectMeta
 class EndpointConditions(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Whether a backend can be used."""
+    """The readiness of an endpoint."""
 
     ready: bool | None = None
     serving: bool | None = None
@@ -25,7 +25,7 @@ class EndpointConditions(
 class ForZone(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A zone."""
+    """A zone whose clients should use an endpoint."""
 
     name: str = ""
 
@@ -33,7 +33,7 @@ class ForZone(
 class ForNode(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A node."""
+    """A node whose clients should use an endpoint."""
 
     name: str = ""
 
@@ -41,7 +41,7 @@ class ForNode(
 class EndpointHints(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Who should use a backend."""
+    """Hints about which clients should use an endpoint."""
 
     for_zones: tuple[ForZone, ...] = ()
     for_nodes: tuple[ForNode, ...] = ()
@@ -50,7 +50,7 @@ class EndpointHints(
 class Endpoint(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One backend."""
+    """One backend of a Service."""
 
     addresses: tuple[str, ...] = ()
     conditions: EndpointConditions = EndpointConditions()
@@ -65,7 +65,7 @@ class Endpoint(
 class EndpointPort(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One port of the backends."""
+    """A port that the endpoints serve."""
 
     name: str | None = None
     protocol: str | None = None
@@ -76,7 +76,7 @@ class EndpointPort(
 class EndpointSlice(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Some of the addresses behind a service."""
+    """A subset of the endpoints behind a Service."""
 
     resource: ClassVar[Resource] = Resource(
         "discovery.k8s.io", "v1", "EndpointSlice", "endpointslices", True

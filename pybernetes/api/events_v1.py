@@ -16,7 +16,7 @@ from .meta_v1 import ListMeta, ObjectMeta
 class EventSeries(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Repetitions of an event."""
+    """Summarizes the occurrences of a recurring event."""
 
     count: int = 0
     last_observed_time: datetime | None = None
@@ -25,7 +25,7 @@ class EventSeries(
 class Event(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Something that happened to an object; kept for a while."""
+    """A report of something that happened to an object. Events expire after a while."""
 
     resource: ClassVar[Resource] = Resource(
         "events.k8s.io", "v1", "Event", "events", True

@@ -15,7 +15,7 @@ from .meta_v1 import ListMeta, ObjectMeta
 class ExemptPriorityLevelConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The share of a level without limits."""
+    """Concurrency settings of a priority level that is exempt from limits."""
 
     nominal_concurrency_shares: int | None = None
     lendable_percent: int | None = None
@@ -24,7 +24,7 @@ class ExemptPriorityLevelConfiguration(
 class FlowDistinguisherMethod(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What makes a flow of its own."""
+    """How requests are divided into flows."""
 
     type: str = ""
 
@@ -32,7 +32,7 @@ class FlowDistinguisherMethod(
 class PriorityLevelConfigurationReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Names a priority level."""
+    """References a PriorityLevelConfiguration."""
 
     name: str = ""
 
@@ -40,7 +40,7 @@ class PriorityLevelConfigurationReference(
 class UserSubject(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A user."""
+    """Matches requests by user name."""
 
     name: str = ""
 
@@ -48,7 +48,7 @@ class UserSubject(
 class GroupSubject(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A group of users."""
+    """Matches requests by the user's group."""
 
     name: str = ""
 
@@ -56,7 +56,7 @@ class GroupSubject(
 class ServiceAccountSubject(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A service account."""
+    """Matches requests by ServiceAccount."""
 
     namespace: str = ""
     name: str = ""
@@ -65,7 +65,7 @@ class ServiceAccountSubject(
 class Subject(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One kind of caller."""
+    """A user, group or ServiceAccount whose requests are matched."""
 
     kind: str = ""
     user: UserSubject | None = None
@@ -76,7 +76,7 @@ class Subject(
 class ResourcePolicyRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is done with resources."""
+    """Matches requests for resources."""
 
     verbs: tuple[str, ...] = ()
     api_groups: tuple[str, ...] = ()
@@ -88,7 +88,7 @@ class ResourcePolicyRule(
 class NonResourcePolicyRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is done with paths that are no resources."""
+    """Matches requests for non-resource URLs."""
 
     verbs: tuple[str, ...] = ()
     non_resource_urls: tuple[str, ...] = ()
@@ -97,7 +97,7 @@ class NonResourcePolicyRule(
 class PolicyRulesWithSubjects(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Requests of certain callers that do certain things."""
+    """Matches requests by their subject and by what they access."""
 
     subjects: tuple[Subject, ...] = ()
     resource_rules: tuple[ResourcePolicyRule, ...] = ()
@@ -107,7 +107,7 @@ class PolicyRulesWithSubjects(
 class FlowSchemaSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which requests, and where they belong."""
+    """The requests that a FlowSchema matches and their priority level."""
 
     priority_level_configuration: PriorityLevelConfigurationReference = PriorityLevelConfigurationReference()
     matching_precedence: int = 0
@@ -118,7 +118,7 @@ class FlowSchemaSpec(
 class FlowSchemaCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about a schema."""
+    """A status condition of a FlowSchema."""
 
     type: str = ""
     status: str = ""
@@ -130,7 +130,7 @@ class FlowSchemaCondition(
 class FlowSchemaStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What was found about the schema."""
+    """Observed state of a FlowSchema."""
 
     conditions: tuple[FlowSchemaCondition, ...] = ()
 
@@ -138,7 +138,7 @@ class FlowSchemaStatus(
 class FlowSchema(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Sorts requests into a priority level by who sends them and what they do."""
+    """Assigns matching requests to a priority level in API Priority and Fairness (APF)."""
 
     resource: ClassVar[Resource] = Resource(
         "flowcontrol.apiserver.k8s.io", "v1", "FlowSchema", "flowschemas", False
@@ -164,7 +164,7 @@ class FlowSchemaList(
 class QueuingConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How requests wait."""
+    """Queue settings of a priority level."""
 
     queues: int = 0
     hand_size: int = 0
@@ -174,7 +174,7 @@ class QueuingConfiguration(
 class LimitResponse(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What happens to requests beyond the limit."""
+    """How to handle requests that exceed the concurrency limit."""
 
     type: str = ""
     queuing: QueuingConfiguration | None = None
@@ -183,7 +183,7 @@ class LimitResponse(
 class LimitedPriorityLevelConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The share of a level that has limits."""
+    """Concurrency settings of a limited priority level."""
 
     nominal_concurrency_shares: int | None = None
     limit_response: LimitResponse = LimitResponse()
@@ -194,7 +194,7 @@ class LimitedPriorityLevelConfiguration(
 class PriorityLevelConfigurationSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How much, and what then."""
+    """Desired state of a priority level."""
 
     type: str = ""
     limited: LimitedPriorityLevelConfiguration | None = None
@@ -204,7 +204,7 @@ class PriorityLevelConfigurationSpec(
 class PriorityLevelConfigurationCondition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about a level."""
+    """A status condition of a priority level."""
 
     type: str = ""
     status: str = ""
@@ -216,7 +216,7 @@ class PriorityLevelConfigurationCondition(
 class PriorityLevelConfigurationStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What was found about the level."""
+    """Observed state of a priority level."""
 
     conditions: tuple[PriorityLevelConfigurationCondition, ...] = ()
 
@@ -224,7 +224,7 @@ class PriorityLevelConfigurationStatus(
 class PriorityLevelConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A share of the server's capacity, and what happens when it is used up."""
+    """A priority level in API Priority and Fairness (APF): a share of the API server's concurrency, and how excess requests are handled."""
 
     resource: ClassVar[Resource] = Resource(
         "flowcontrol.apiserver.k8s.io", "v1", "PriorityLevelConfiguration", "prioritylevelconfigurations", False

@@ -12,7 +12,7 @@ from ._names import json_name
 class TypeMeta(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What an object is: its API version and its kind."""
+    """The API version and kind of an object."""
 
     kind: str = ""
     api_version: str = ""
@@ -21,7 +21,7 @@ class TypeMeta(
 class Unknown(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The envelope of an object in protobuf form: its type, then its bytes."""
+    """The envelope of a protobuf-encoded object: its type and its bytes."""
 
     type_meta: TypeMeta | None = None
     raw: str = ""
@@ -32,7 +32,7 @@ class Unknown(
 class GroupVersionForDiscovery(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One version of a group."""
+    """One version of an API group."""
 
     group_version: str = ""
     version: str = ""
@@ -41,7 +41,7 @@ class GroupVersionForDiscovery(
 class ServerAddressByClientCIDR(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Address to use for clients of one network."""
+    """The server address for clients in one CIDR."""
 
     client_cidr: str = ""
     server_address: str = ""
@@ -50,7 +50,7 @@ class ServerAddressByClientCIDR(
 class APIGroup(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One API group and the versions it is served in."""
+    """An API group and the versions it is served in."""
 
     api_version: str = field(default_factory=lambda: "meta.k8s.io/v1")
     kind: str = field(default_factory=lambda: "APIGroup")
@@ -73,7 +73,7 @@ class APIGroupList(
 class APIResource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One resource: its names, its scope, and what can be done with it."""
+    """Discovery information for one resource: its names, scope and verbs."""
 
     name: str = ""
     singular_name: str = ""
@@ -90,7 +90,7 @@ class APIResource(
 class APIResourceList(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The resources of one group and version."""
+    """The resources of one API group and version."""
 
     api_version: str = field(default_factory=lambda: "meta.k8s.io/v1")
     kind: str = field(default_factory=lambda: "APIResourceList")
@@ -101,7 +101,7 @@ class APIResourceList(
 class APIVersions(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The versions of the core group."""
+    """The API versions of the core group."""
 
     api_version: str = field(default_factory=lambda: "meta.k8s.io/v1")
     kind: str = field(default_factory=lambda: "APIVersions")
@@ -112,7 +112,7 @@ class APIVersions(
 class Condition(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One observation about an object."""
+    """A status condition of an object."""
 
     type: str = ""
     status: str = ""
@@ -137,7 +137,7 @@ class CreateOptions(
 class Preconditions(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What must hold for a request to be carried out."""
+    """Conditions that an object must meet for a request to proceed."""
 
     uid: str | None = None
     resource_version: str | None = None
@@ -161,7 +161,7 @@ class DeleteOptions(
 class FieldSelectorRequirement(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One rule about a field's value."""
+    """A requirement on the value of one field."""
 
     key: str = ""
     operator: str = ""
@@ -181,7 +181,7 @@ class GetOptions(
 class GroupVersionKind(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A kind, fully named."""
+    """Identifies a kind by API group, version and name."""
 
     group: str = ""
     version: str = ""
@@ -191,7 +191,7 @@ class GroupVersionKind(
 class GroupVersionResource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A resource, fully named."""
+    """Identifies a resource by API group, version and plural name."""
 
     group: str = ""
     version: str = ""
@@ -201,7 +201,7 @@ class GroupVersionResource(
 class LabelSelectorRequirement(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One rule about a label."""
+    """A requirement on one label."""
 
     key: str = ""
     operator: str = ""
@@ -211,7 +211,7 @@ class LabelSelectorRequirement(
 class LabelSelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Picks objects by their labels: every label and every rule must match. An empty selector picks everything, an absent one nothing."""
+    """Selects objects by label. All of matchLabels and matchExpressions must match. An empty selector selects everything; an unset selector selects nothing."""
 
     match_labels: dict[str, str] = {}
     match_expressions: tuple[LabelSelectorRequirement, ...] = ()
@@ -220,7 +220,7 @@ class LabelSelector(
 class ShardInfo(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which part of the objects a list covers."""
+    """Describes the shard that a list covers."""
 
     selector: str = ""
 
@@ -228,7 +228,7 @@ class ShardInfo(
 class ListMeta(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a list tells about itself."""
+    """Metadata of a list response."""
 
     self_link: str = ""
     resource_version: str = ""
@@ -240,7 +240,7 @@ class ListMeta(
 class List(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Objects of any kind together."""
+    """A list of objects of any kind."""
 
     api_version: str = field(default_factory=lambda: "meta.k8s.io/v1")
     kind: str = field(default_factory=lambda: "List")
@@ -271,7 +271,7 @@ class ListOptions(
 class ManagedFieldsEntry(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which fields one manager has set."""
+    """The set of fields that one field manager owns."""
 
     manager: str = ""
     operation: str = ""
@@ -285,7 +285,7 @@ class ManagedFieldsEntry(
 class OwnerReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Points to an object that owns this one, in the same namespace or without one."""
+    """References an owner of an object. The owner is in the same namespace or cluster-scoped."""
 
     api_version: str = ""
     kind: str = ""
@@ -298,7 +298,7 @@ class OwnerReference(
 class ObjectMeta(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What every stored object says about itself."""
+    """Metadata that every stored object has."""
 
     name: str = ""
     generate_name: str = ""
@@ -320,7 +320,7 @@ class ObjectMeta(
 class PartialObjectMetadata(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Any object, with its metadata only."""
+    """An object of any kind, reduced to its metadata."""
 
     api_version: str = field(default_factory=lambda: "meta.k8s.io/v1")
     kind: str = field(default_factory=lambda: "PartialObjectMetadata")
@@ -330,7 +330,7 @@ class PartialObjectMetadata(
 class PartialObjectMetadataList(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Objects of one kind, with their metadata only."""
+    """A list of objects of one kind, reduced to their metadata."""
 
     api_version: str = field(default_factory=lambda: "meta.k8s.io/v1")
     kind: str = field(default_factory=lambda: "PartialObjectMetadataList")
@@ -354,7 +354,7 @@ class PatchOptions(
 class StatusCause(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One reason for a failure."""
+    """One cause of a failure."""
 
     reason: str = ""
     message: str = ""
@@ -364,7 +364,7 @@ class StatusCause(
 class StatusDetails(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """More about an outcome."""
+    """Additional details of a Status."""
 
     name: str = ""
     group: str = ""
@@ -377,7 +377,7 @@ class StatusDetails(
 class Status(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The outcome of a request that does not answer with an object; mostly an error."""
+    """The response to a request that returns no object; usually an error."""
 
     api_version: str = field(default_factory=lambda: "meta.k8s.io/v1")
     kind: str = field(default_factory=lambda: "Status")
@@ -392,7 +392,7 @@ class Status(
 class TableOptions(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Options of a request for a table."""
+    """Options of a request for a Table."""
 
     api_version: str = field(default_factory=lambda: "meta.k8s.io/v1")
     kind: str = field(default_factory=lambda: "TableOptions")
@@ -414,7 +414,7 @@ class UpdateOptions(
 class WatchEvent(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One message of a watch."""
+    """One event in a watch stream."""
 
     type: str = ""
     object: Any = None

@@ -15,7 +15,7 @@ from .meta_v1 import ListMeta, ObjectMeta
 class NodeMetrics(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a node takes of its processors and memory, measured when asked for."""
+    """CPU and memory usage of a node, collected on demand."""
 
     resource: ClassVar[Resource] = Resource(
         "metrics.k8s.io", "v1beta1", "NodeMetrics", "nodes", False
@@ -42,7 +42,7 @@ class NodeMetricsList(
 class ContainerMetrics(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What one container takes."""
+    """CPU and memory usage of one container."""
 
     name: str = ""
     usage: dict[str, str] = {}
@@ -51,7 +51,7 @@ class ContainerMetrics(
 class PodMetrics(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What the containers of a pod take of processors and memory, measured when asked for."""
+    """CPU and memory usage of a pod's containers, collected on demand."""
 
     resource: ClassVar[Resource] = Resource(
         "metrics.k8s.io", "v1beta1", "PodMetrics", "pods", True

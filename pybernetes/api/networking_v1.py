@@ -15,7 +15,7 @@ from .meta_v1 import Condition, LabelSelector, ListMeta, ObjectMeta
 class ServiceBackendPort(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A port, by name or by number."""
+    """A Service port, identified by name or by number."""
 
     name: str = ""
     number: int = 0
@@ -24,7 +24,7 @@ class ServiceBackendPort(
 class IngressServiceBackend(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A port of a service."""
+    """A Service and port used as an Ingress backend."""
 
     name: str = ""
     port: ServiceBackendPort = ServiceBackendPort()
@@ -33,7 +33,7 @@ class IngressServiceBackend(
 class IngressBackend(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where requests go; exactly one member is set."""
+    """The destination of Ingress traffic. Exactly one field is set."""
 
     service: IngressServiceBackend | None = None
     resource: TypedLocalObjectReference | None = None
@@ -42,7 +42,7 @@ class IngressBackend(
 class HTTPIngressPath(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where requests for one path go."""
+    """Routes requests for one URL path to a backend."""
 
     path: str = ""
     path_type: str | None = None
@@ -52,7 +52,7 @@ class HTTPIngressPath(
 class HTTPIngressRuleValue(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rules by path."""
+    """HTTP routing rules by URL path."""
 
     paths: tuple[HTTPIngressPath, ...] = ()
 
@@ -60,7 +60,7 @@ class HTTPIngressRuleValue(
 class ParentReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Points to an object."""
+    """References an API object."""
 
     group: str = ""
     resource: str = ""
@@ -71,7 +71,7 @@ class ParentReference(
 class IPAddressSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Who has the address."""
+    """Identifies the owner of an IP address."""
 
     parent_ref: ParentReference | None = None
 
@@ -79,7 +79,7 @@ class IPAddressSpec(
 class IPAddress(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """An address of a service that is taken; kept by the server."""
+    """Records an IP address that is allocated to a Service. Maintained by the API server."""
 
     resource: ClassVar[Resource] = Resource(
         "networking.k8s.io", "v1", "IPAddress", "ipaddresses", False
@@ -104,7 +104,7 @@ class IPAddressList(
 class IPBlock(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A network."""
+    """A range of IP addresses, with optional exceptions."""
 
     cidr: str = ""
     except_: tuple[str, ...] = ()
@@ -113,7 +113,7 @@ class IPBlock(
 class IngressTLS(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A certificate and the hosts it is for."""
+    """A TLS certificate and the hosts it is served for."""
 
     hosts: tuple[str, ...] = ()
     secret_name: str = ""
@@ -122,7 +122,7 @@ class IngressTLS(
 class IngressRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rules for one host."""
+    """Routing rules for one host."""
 
     host: str = ""
     http: HTTPIngressRuleValue | None = None
@@ -131,7 +131,7 @@ class IngressRule(
 class IngressSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The rules."""
+    """Desired state of an Ingress: its class, routing rules and TLS settings."""
 
     ingress_class_name: str | None = None
     default_backend: IngressBackend | None = None
@@ -142,7 +142,7 @@ class IngressSpec(
 class IngressPortStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """State of one port."""
+    """Status of one load balancer port."""
 
     port: int = 0
     protocol: str = ""
@@ -162,7 +162,7 @@ class IngressLoadBalancerIngress(
 class IngressLoadBalancerStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where the load balancer is reached."""
+    """Status of a load balancer."""
 
     ingress: tuple[IngressLoadBalancerIngress, ...] = ()
 
@@ -170,7 +170,7 @@ class IngressLoadBalancerStatus(
 class IngressStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Where the rules are in force."""
+    """Observed state of an Ingress."""
 
     load_balancer: IngressLoadBalancerStatus = IngressLoadBalancerStatus()
 
@@ -178,7 +178,7 @@ class IngressStatus(
 class Ingress(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rules by which HTTP requests from outside reach services."""
+    """Routes HTTP requests from outside the cluster to Services by host and path."""
 
     resource: ClassVar[Resource] = Resource(
         "networking.k8s.io", "v1", "Ingress", "ingresses", True
@@ -193,7 +193,7 @@ class Ingress(
 class IngressClassParametersReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Points to an object with settings."""
+    """References an object that configures an IngressClass."""
 
     api_group: str | None = None
     kind: str = ""
@@ -205,7 +205,7 @@ class IngressClassParametersReference(
 class IngressClassSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The controller."""
+    """The controller and parameters of an IngressClass."""
 
     controller: str = ""
     parameters: IngressClassParametersReference | None = None
@@ -214,7 +214,7 @@ class IngressClassSpec(
 class IngressClass(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which controller carries out Ingresses."""
+    """Names the controller that implements a class of Ingresses."""
 
     resource: ClassVar[Resource] = Resource(
         "networking.k8s.io", "v1", "IngressClass", "ingressclasses", False
@@ -250,7 +250,7 @@ class IngressList(
 class IngressRuleValue(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What the rules are about."""
+    """The protocol-specific part of an Ingress rule."""
 
     http: HTTPIngressRuleValue | None = None
 
@@ -258,7 +258,7 @@ class IngressRuleValue(
 class NetworkPolicyPort(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A port or a range."""
+    """A port or port range to allow."""
 
     protocol: str | None = None
     port: int | str | None = None
@@ -268,7 +268,7 @@ class NetworkPolicyPort(
 class NetworkPolicyPeer(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The other end of allowed traffic."""
+    """A source or destination of allowed traffic."""
 
     pod_selector: LabelSelector | None = None
     namespace_selector: LabelSelector | None = None
@@ -278,7 +278,7 @@ class NetworkPolicyPeer(
 class NetworkPolicyIngressRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Traffic to pods that is allowed: from any of these to any of the ports."""
+    """Allows incoming traffic that matches both a source in from and a port in ports."""
 
     ports: tuple[NetworkPolicyPort, ...] = ()
     from_: tuple[NetworkPolicyPeer, ...] = ()
@@ -287,7 +287,7 @@ class NetworkPolicyIngressRule(
 class NetworkPolicyEgressRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Traffic from pods that is allowed: to any of these on any of the ports."""
+    """Allows outgoing traffic that matches both a destination in to and a port in ports."""
 
     ports: tuple[NetworkPolicyPort, ...] = ()
     to: tuple[NetworkPolicyPeer, ...] = ()
@@ -296,7 +296,7 @@ class NetworkPolicyEgressRule(
 class NetworkPolicySpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The pods, and what is allowed."""
+    """The pods that a NetworkPolicy applies to and the traffic it allows."""
 
     pod_selector: LabelSelector = LabelSelector()
     ingress: tuple[NetworkPolicyIngressRule, ...] = ()
@@ -307,7 +307,7 @@ class NetworkPolicySpec(
 class NetworkPolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which traffic some pods may have."""
+    """Restricts the network traffic to and from a set of pods."""
 
     resource: ClassVar[Resource] = Resource(
         "networking.k8s.io", "v1", "NetworkPolicy", "networkpolicies", True
@@ -332,7 +332,7 @@ class NetworkPolicyList(
 class ServiceCIDRSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The range."""
+    """The address ranges of a ServiceCIDR."""
 
     cidrs: tuple[str, ...] = ()
 
@@ -340,7 +340,7 @@ class ServiceCIDRSpec(
 class ServiceCIDRStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """State of the range."""
+    """Observed state of a ServiceCIDR."""
 
     conditions: tuple[Condition, ...] = ()
 
@@ -348,7 +348,7 @@ class ServiceCIDRStatus(
 class ServiceCIDR(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A range that addresses of services come from."""
+    """A range of IP addresses from which the cluster IPs of Services are allocated."""
 
     resource: ClassVar[Resource] = Resource(
         "networking.k8s.io", "v1", "ServiceCIDR", "servicecidrs", False

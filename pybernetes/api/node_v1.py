@@ -15,7 +15,7 @@ from .meta_v1 import ListMeta, ObjectMeta
 class Overhead(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What running a pod costs beside its containers."""
+    """Resources that a pod consumes in addition to its containers."""
 
     pod_fixed: dict[str, str] = {}
 
@@ -23,7 +23,7 @@ class Overhead(
 class Scheduling(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which nodes know a runtime class."""
+    """Scheduling constraints for the pods of a RuntimeClass."""
 
     node_selector: dict[str, str] = {}
     tolerations: tuple[Toleration, ...] = ()
@@ -32,7 +32,7 @@ class Scheduling(
 class RuntimeClass(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A way to run containers that pods can ask for by name."""
+    """A container runtime configuration that pods select with runtimeClassName."""
 
     resource: ClassVar[Resource] = Resource(
         "node.k8s.io", "v1", "RuntimeClass", "runtimeclasses", False

@@ -15,7 +15,7 @@ from .meta_v1 import Condition, DeleteOptions, LabelSelector, ListMeta, ObjectMe
 class Eviction(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks for a pod to be evicted; refused when a disruption budget forbids it."""
+    """Requests the eviction of a pod. It is rejected if it would violate a PodDisruptionBudget (PDB)."""
 
     api_version: str = field(default_factory=lambda: "policy/v1")
     kind: str = field(default_factory=lambda: "Eviction")
@@ -26,7 +26,7 @@ class Eviction(
 class PodDisruptionBudgetSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The pods and the limit."""
+    """The pods that a PDB protects and how many must remain available."""
 
     min_available: int | str | None = None
     selector: LabelSelector | None = None
@@ -37,7 +37,7 @@ class PodDisruptionBudgetSpec(
 class PodDisruptionBudgetStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many may go now."""
+    """Observed state of a PDB."""
 
     observed_generation: int = 0
     disrupted_pods: dict[str, datetime] = {}
@@ -51,7 +51,7 @@ class PodDisruptionBudgetStatus(
 class PodDisruptionBudget(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many pods of an application may be taken down on purpose at once."""
+    """A PodDisruptionBudget (PDB) limits how many pods of an application can be evicted voluntarily at the same time."""
 
     resource: ClassVar[Resource] = Resource(
         "policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets", True

@@ -14,7 +14,7 @@ from .meta_v1 import LabelSelector, ListMeta, ObjectMeta
 class AggregationRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Makes a role of other roles."""
+    """Builds a ClusterRole from the rules of other ClusterRoles."""
 
     cluster_role_selectors: tuple[LabelSelector, ...] = ()
 
@@ -22,7 +22,7 @@ class AggregationRule(
 class PolicyRule(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Something that may be done."""
+    """Allows a set of verbs on resources or non-resource URLs."""
 
     verbs: tuple[str, ...] = ()
     api_groups: tuple[str, ...] = ()
@@ -34,7 +34,7 @@ class PolicyRule(
 class ClusterRole(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rights in the whole cluster, or to be granted in namespaces."""
+    """A cluster-scoped set of RBAC permissions. A ClusterRoleBinding grants it cluster-wide; a RoleBinding grants it in one namespace."""
 
     resource: ClassVar[Resource] = Resource(
         "rbac.authorization.k8s.io", "v1", "ClusterRole", "clusterroles", False
@@ -49,7 +49,7 @@ class ClusterRole(
 class Subject(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Somebody who gets rights."""
+    """A user, group or ServiceAccount that a binding applies to."""
 
     kind: str = ""
     api_group: str = ""
@@ -60,7 +60,7 @@ class Subject(
 class RoleRef(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Points to a role."""
+    """References the role that a binding grants."""
 
     api_group: str = ""
     kind: str = ""
@@ -70,7 +70,7 @@ class RoleRef(
 class ClusterRoleBinding(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Grants a role in the whole cluster."""
+    """Grants the permissions of a ClusterRole across the whole cluster."""
 
     resource: ClassVar[Resource] = Resource(
         "rbac.authorization.k8s.io", "v1", "ClusterRoleBinding", "clusterrolebindings", False
@@ -107,7 +107,7 @@ class ClusterRoleList(
 class Role(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Rights within a namespace."""
+    """A set of RBAC permissions within one namespace."""
 
     resource: ClassVar[Resource] = Resource(
         "rbac.authorization.k8s.io", "v1", "Role", "roles", True
@@ -121,7 +121,7 @@ class Role(
 class RoleBinding(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Grants a role within a namespace."""
+    """Grants the permissions of a Role or ClusterRole within one namespace."""
 
     resource: ClassVar[Resource] = Resource(
         "rbac.authorization.k8s.io", "v1", "RoleBinding", "rolebindings", True

@@ -16,7 +16,7 @@ from .meta_v1 import Condition, ListMeta, ObjectMeta
 class NetworkDeviceData(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """About a network device."""
+    """Network details of an allocated device."""
 
     interface_name: str = ""
     ips: tuple[str, ...] = ()
@@ -26,7 +26,7 @@ class NetworkDeviceData(
 class AllocatedDeviceStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a driver says about an allocated device."""
+    """Status of an allocated device, reported by its driver."""
 
     driver: str = ""
     pool: str = ""
@@ -40,7 +40,7 @@ class AllocatedDeviceStatus(
 class DeviceToleration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Says that taints do not matter."""
+    """Allows a request to use devices with a matching taint."""
 
     key: str = ""
     operator: str = ""
@@ -52,7 +52,7 @@ class DeviceToleration(
 class DeviceRequestAllocationResult(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A device that a request was given."""
+    """One device allocated for a request."""
 
     request: str = ""
     driver: str = ""
@@ -69,7 +69,7 @@ class DeviceRequestAllocationResult(
 class OpaqueDeviceConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Parameters that only a driver understands."""
+    """Driver-specific configuration that the cluster does not interpret."""
 
     driver: str = ""
     parameters: Any = None
@@ -88,7 +88,7 @@ class DeviceAllocationConfiguration(
 class DeviceAllocationResult(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The devices of an allocation."""
+    """The allocated devices and their configuration."""
 
     results: tuple[DeviceRequestAllocationResult, ...] = ()
     config: tuple[DeviceAllocationConfiguration, ...] = ()
@@ -97,7 +97,7 @@ class DeviceAllocationResult(
 class AllocationResult(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a claim was given."""
+    """The resources allocated to a ResourceClaim."""
 
     devices: DeviceAllocationResult = DeviceAllocationResult()
     node_selector: NodeSelector | None = None
@@ -107,7 +107,7 @@ class AllocationResult(
 class CELDeviceSelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Chooses devices by an expression."""
+    """Selects devices with a CEL expression."""
 
     expression: str = ""
 
@@ -115,7 +115,7 @@ class CELDeviceSelector(
 class CapacityRequestPolicyRange(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A range of amounts."""
+    """A range of allowed capacity amounts."""
 
     min: str | None = None
     max: str | None = None
@@ -125,7 +125,7 @@ class CapacityRequestPolicyRange(
 class CapacityRequestPolicy(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How much of a capacity a request may take."""
+    """Restricts how much of a device's capacity one request may consume."""
 
     default: str | None = None
     valid_values: tuple[str, ...] = ()
@@ -135,7 +135,7 @@ class CapacityRequestPolicy(
 class CapacityRequirements(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How much of each capacity is needed."""
+    """The capacity required from each device."""
 
     requests: dict[str, str] = {}
 
@@ -143,7 +143,7 @@ class CapacityRequirements(
 class Counter(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Something that devices use up together."""
+    """An amount of a resource that several devices draw from."""
 
     value: str = ""
 
@@ -151,7 +151,7 @@ class Counter(
 class CounterSet(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Counters that devices share."""
+    """A named set of counters that devices share."""
 
     name: str = ""
     counters: dict[str, Counter] = {}
@@ -160,7 +160,7 @@ class CounterSet(
 class DeviceAttribute(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One value, of one type."""
+    """The value of a device attribute. Exactly one field is set."""
 
     int_: int | None = None
     bool_: bool | None = None
@@ -184,7 +184,7 @@ class DeviceCapacity(
 class DeviceCounterConsumption(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a device uses of a set of counters."""
+    """The amounts that a device consumes from a counter set."""
 
     counter_set: str = ""
     counters: dict[str, Counter] = {}
@@ -193,7 +193,7 @@ class DeviceCounterConsumption(
 class DeviceTaint(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Keeps claims away that do not tolerate it."""
+    """Marks a device so that it repels requests without a matching toleration."""
 
     key: str = ""
     value: str = ""
@@ -204,7 +204,7 @@ class DeviceTaint(
 class NodeAllocatableResourceMapping(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What of a node's resource a device uses."""
+    """How much of a node allocatable resource a device consumes."""
 
     capacity_key: str | None = None
     allocation_multiplier: str | None = None
@@ -213,7 +213,7 @@ class NodeAllocatableResourceMapping(
 class Device(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One device of a pool."""
+    """A device in a resource pool."""
 
     name: str = ""
     attributes: dict[str, DeviceAttribute] = {}
@@ -233,7 +233,7 @@ class Device(
 class DeviceSelector(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Chooses devices."""
+    """Selects devices."""
 
     cel: CELDeviceSelector | None = None
 
@@ -241,7 +241,7 @@ class DeviceSelector(
 class ExactDeviceRequest(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Devices of one class."""
+    """A request for devices of one DeviceClass."""
 
     device_class_name: str = ""
     selectors: tuple[DeviceSelector, ...] = ()
@@ -255,7 +255,7 @@ class ExactDeviceRequest(
 class DeviceSubRequest(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One alternative of a request."""
+    """One alternative in a request's firstAvailable list."""
 
     name: str = ""
     device_class_name: str = ""
@@ -269,7 +269,7 @@ class DeviceSubRequest(
 class DeviceRequest(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One kind of device that is asked for."""
+    """A request for one type of device."""
 
     name: str = ""
     exactly: ExactDeviceRequest | None = None
@@ -279,7 +279,7 @@ class DeviceRequest(
 class DeviceConstraint(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What must hold for the devices of several requests."""
+    """A constraint across the devices allocated for several requests."""
 
     requests: tuple[str, ...] = ()
     match_attribute: str | None = None
@@ -289,7 +289,7 @@ class DeviceConstraint(
 class DeviceClaimConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Configuration that a claim brings."""
+    """Device configuration specified in a ResourceClaim."""
 
     requests: tuple[str, ...] = ()
     opaque: OpaqueDeviceConfiguration | None = None
@@ -298,7 +298,7 @@ class DeviceClaimConfiguration(
 class DeviceClaim(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Devices that are asked for together."""
+    """Device requests that are allocated together."""
 
     requests: tuple[DeviceRequest, ...] = ()
     constraints: tuple[DeviceConstraint, ...] = ()
@@ -308,7 +308,7 @@ class DeviceClaim(
 class DeviceClassConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Configuration that a class brings."""
+    """Device configuration specified in a DeviceClass."""
 
     opaque: OpaqueDeviceConfiguration | None = None
 
@@ -316,7 +316,7 @@ class DeviceClassConfiguration(
 class DeviceClassSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Which devices belong to the class, and how they are configured."""
+    """The device selectors and configuration of a DeviceClass."""
 
     selectors: tuple[DeviceSelector, ...] = ()
     config: tuple[DeviceClassConfiguration, ...] = ()
@@ -326,7 +326,7 @@ class DeviceClassSpec(
 class DeviceClass(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A kind of device that claims can ask for by name."""
+    """A category of devices that ResourceClaims can request by name."""
 
     resource: ClassVar[Resource] = Resource(
         "resource.k8s.io", "v1", "DeviceClass", "deviceclasses", False
@@ -351,7 +351,7 @@ class DeviceClassList(
 class DeviceConfiguration(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How a device is to be configured."""
+    """Configuration of a device."""
 
     opaque: OpaqueDeviceConfiguration | None = None
 
@@ -359,7 +359,7 @@ class DeviceConfiguration(
 class ResourceClaimSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is asked for."""
+    """The devices that a ResourceClaim requests."""
 
     devices: DeviceClaim = DeviceClaim()
 
@@ -367,7 +367,7 @@ class ResourceClaimSpec(
 class ResourceClaimConsumerReference(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Who may use a claim."""
+    """References a consumer of a ResourceClaim, usually a pod."""
 
     api_group: str = ""
     resource: str = ""
@@ -378,7 +378,7 @@ class ResourceClaimConsumerReference(
 class ResourceClaimStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What was given, and to whom."""
+    """The allocation and consumers of a ResourceClaim."""
 
     allocation: AllocationResult | None = None
     reserved_for: tuple[ResourceClaimConsumerReference, ...] = ()
@@ -388,7 +388,7 @@ class ResourceClaimStatus(
 class ResourceClaim(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks for devices, for pods that name it."""
+    """Requests devices through Dynamic Resource Allocation (DRA) for the pods that reference it."""
 
     resource: ClassVar[Resource] = Resource(
         "resource.k8s.io", "v1", "ResourceClaim", "resourceclaims", True
@@ -414,7 +414,7 @@ class ResourceClaimList(
 class ResourceClaimTemplateSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The claim to make."""
+    """Metadata and spec for the ResourceClaims created from a template."""
 
     metadata: ObjectMeta = ObjectMeta()
     spec: ResourceClaimSpec = ResourceClaimSpec()
@@ -423,7 +423,7 @@ class ResourceClaimTemplateSpec(
 class ResourceClaimTemplate(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What ResourceClaims are made from, one for each pod."""
+    """A template from which one ResourceClaim is created for each pod."""
 
     resource: ClassVar[Resource] = Resource(
         "resource.k8s.io", "v1", "ResourceClaimTemplate", "resourceclaimtemplates", True
@@ -448,7 +448,7 @@ class ResourceClaimTemplateList(
 class ResourcePool(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A pool of devices, told in one or several slices."""
+    """A pool of devices, published in one or more ResourceSlices."""
 
     name: str = ""
     generation: int = 0
@@ -458,7 +458,7 @@ class ResourcePool(
 class ResourceSliceSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The devices, and where they are."""
+    """The devices in a ResourceSlice and the nodes that can access them."""
 
     driver: str = ""
     pool: ResourcePool = ResourcePool()
@@ -473,7 +473,7 @@ class ResourceSliceSpec(
 class ResourceSlice(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Devices of one driver that are to be had."""
+    """Publishes devices that a DRA driver makes available for allocation."""
 
     resource: ClassVar[Resource] = Resource(
         "resource.k8s.io", "v1", "ResourceSlice", "resourceslices", False

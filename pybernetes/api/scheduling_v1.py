@@ -14,7 +14,7 @@ from .meta_v1 import ListMeta, ObjectMeta
 class PriorityClass(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How important pods are, by name."""
+    """Maps a name to a pod priority, which is used for scheduling and preemption."""
 
     resource: ClassVar[Resource] = Resource(
         "scheduling.k8s.io", "v1", "PriorityClass", "priorityclasses", False

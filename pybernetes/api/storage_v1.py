@@ -16,7 +16,7 @@ from .meta_v1 import LabelSelector, ListMeta, ObjectMeta
 class TokenRequest(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A token a driver is given."""
+    """Parameters of a ServiceAccount token that is passed to a CSI driver."""
 
     audience: str = ""
     expiration_seconds: int | None = None
@@ -25,7 +25,7 @@ class TokenRequest(
 class CSIDriverSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a storage driver can do and needs."""
+    """The capabilities and requirements of a CSI driver."""
 
     attach_required: bool | None = None
     pod_info_on_mount: bool | None = None
@@ -43,7 +43,7 @@ class CSIDriverSpec(
 class CSIDriver(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What a storage driver can do and needs."""
+    """The capabilities and requirements of a CSI driver."""
 
     resource: ClassVar[Resource] = Resource(
         "storage.k8s.io", "v1", "CSIDriver", "csidrivers", False
@@ -68,7 +68,7 @@ class CSIDriverList(
 class VolumeNodeResources(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How many volumes fit."""
+    """The volume limit of a CSI driver on a node."""
 
     count: int | None = None
 
@@ -76,7 +76,7 @@ class VolumeNodeResources(
 class CSINodeDriver(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """One driver on a node."""
+    """A CSI driver installed on a node."""
 
     name: str = ""
     node_id: str = ""
@@ -87,7 +87,7 @@ class CSINodeDriver(
 class CSINodeSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The storage drivers of a node."""
+    """The CSI drivers installed on a node."""
 
     drivers: tuple[CSINodeDriver, ...] = ()
 
@@ -95,7 +95,7 @@ class CSINodeSpec(
 class CSINode(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The storage drivers of a node."""
+    """The CSI drivers installed on a node."""
 
     resource: ClassVar[Resource] = Resource(
         "storage.k8s.io", "v1", "CSINode", "csinodes", False
@@ -120,7 +120,7 @@ class CSINodeList(
 class CSIStorageCapacity(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How much room a storage class has in one part of the cluster."""
+    """The capacity that is available to a StorageClass in one topology segment."""
 
     resource: ClassVar[Resource] = Resource(
         "storage.k8s.io", "v1", "CSIStorageCapacity", "csistoragecapacities", True
@@ -148,7 +148,7 @@ class CSIStorageCapacityList(
 class StorageClass(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """A sort of storage that claims can ask for by name."""
+    """A type of storage that PVCs can request by name, and how its volumes are provisioned."""
 
     resource: ClassVar[Resource] = Resource(
         "storage.k8s.io", "v1", "StorageClass", "storageclasses", False
@@ -179,7 +179,7 @@ class StorageClassList(
 class VolumeAttachmentSource(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """The volume: exactly one member is set."""
+    """The volume to attach. Exactly one field is set."""
 
     persistent_volume_name: str | None = None
     inline_volume_spec: PersistentVolumeSpec | None = None
@@ -188,7 +188,7 @@ class VolumeAttachmentSource(
 class VolumeAttachmentSpec(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What is attached to what."""
+    """The volume, node and driver of a VolumeAttachment."""
 
     attacher: str = ""
     source: VolumeAttachmentSource = VolumeAttachmentSource()
@@ -198,7 +198,7 @@ class VolumeAttachmentSpec(
 class VolumeError(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """What went wrong."""
+    """An error from attaching or detaching a volume."""
 
     time: datetime | None = None
     message: str = ""
@@ -208,7 +208,7 @@ class VolumeError(
 class VolumeAttachmentStatus(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """How far it is."""
+    """Observed state of a VolumeAttachment."""
 
     attached: bool = False
     attachment_metadata: dict[str, str] = {}
@@ -219,7 +219,7 @@ class VolumeAttachmentStatus(
 class VolumeAttachment(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Asks for a volume to be attached to a node."""
+    """Requests that a volume be attached to a node."""
 
     resource: ClassVar[Resource] = Resource(
         "storage.k8s.io", "v1", "VolumeAttachment", "volumeattachments", False
@@ -245,7 +245,7 @@ class VolumeAttachmentList(
 class VolumeAttributesClass(
     Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False, rename=json_name
 ):
-    """Attributes of volumes that can change while they are used."""
+    """A named set of volume attributes that can be applied while a volume is in use."""
 
     resource: ClassVar[Resource] = Resource(
         "storage.k8s.io", "v1", "VolumeAttributesClass", "volumeattributesclasses", False

@@ -146,7 +146,7 @@ class _Resource:
                 method="get",
                 id=f"watch{self._names}{scope}{self._kind}{suffix}",
                 action=action,
-                description=f"Stream changes of {self._kind} objects; elder form of watch=true.",
+                description=f"Watch {self._kind} objects. Deprecated: use watch=true.",
                 tag=self._tag,
                 group_version_kind=_coordinates(self._served.type),
                 answer=self._scheme.types["meta.v1.WatchEvent"],
@@ -203,7 +203,7 @@ class _Resource:
                 method=method,
                 id=f"connect{self._names}{method.title()}{self._scope}{self._kind}{suffix}",
                 action="connect",
-                description=f"Connect to {name} of one {self._kind}.",
+                description=f"Connect to the {name} subresource of one {self._kind}.",
                 tag=self._tag,
                 group_version_kind=kind,
             )
@@ -222,7 +222,11 @@ class _Resource:
         """Return the operation of a verb; on a subresource if there is a suffix."""
         rule = _VERBS[verb]
         body = type_ or self._served.type
-        about = f" {suffix.lower()} of" if suffix and suffix != "ForAllNamespaces" else ""
+        about = (
+            f" the {suffix.lower()} subresource of"
+            if suffix and suffix != "ForAllNamespaces"
+            else ""
+        )
         return Operation(
             method=rule.method,
             id=f"{rule.prefix.format(self._names)}{scope}{self._kind}{suffix}",
@@ -277,7 +281,13 @@ _COLLECTION: Final[Mapping[str, _Verb]] = {
         "post", "post", "create{}", "Create{} one {}.", (200, 201, 202), parameters.CREATING
     ),
     "deletecollection": _Verb(
-        *("delete", "deletecollection", "delete{}Collection", "Delete many{} {} objects.", (200,)),
+        *(
+            "delete",
+            "deletecollection",
+            "delete{}Collection",
+            "Delete{} matching {} objects.",
+            (200,),
+        ),
         parameters.DELETING_MANY,
     ),
 }
@@ -286,9 +296,7 @@ _OBJECT: Final[Mapping[str, _Verb]] = {
     "update": _Verb(
         "put", "put", "replace{}", "Replace{} one {}.", (200, 201), parameters.CREATING
     ),
-    "patch": _Verb(
-        "patch", "patch", "patch{}", "Change parts of{} one {}.", (200, 201), parameters.PATCHING
-    ),
+    "patch": _Verb("patch", "patch", "patch{}", "Patch{} one {}.", (200, 201), parameters.PATCHING),
     "delete": _Verb(
         "delete", "delete", "delete{}", "Delete{} one {}.", (200, 202), parameters.DELETING
     ),

@@ -32,7 +32,7 @@ def _path(path: str, id: str, tag: str, answer: Type | None) -> Path:
         method="get",
         id=id,
         action="",
-        description="Say what there is.",
+        description="Read discovery information." if answer else "Read the server version.",
         tag=tag,
         group_version_kind=None,
         answer=answer,

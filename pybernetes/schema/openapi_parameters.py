@@ -23,49 +23,57 @@ class Parameter:
 
 NAME: Final = Parameter("name", "Name of the object.", is_in_path=True)
 NAMESPACE: Final = Parameter("namespace", "Namespace of the object.", is_in_path=True)
-PATH: Final = Parameter("path", "Path of the request that is passed on.", is_in_path=True)
-PRETTY: Final = Parameter("pretty", "If true, the answer is indented.")
-DRY_RUN: Final = Parameter("dryRun", "All: go through every stage but store nothing.")
-FIELD_MANAGER: Final = Parameter("fieldManager", "Who makes the change; at most 128 characters.")
-FORCE: Final = Parameter("force", "Apply only: take over fields that others manage.", "boolean")
+PATH: Final = Parameter("path", "URL path to request from the proxy target.", is_in_path=True)
+PRETTY: Final = Parameter("pretty", "If true, the response is indented.")
+DRY_RUN: Final = Parameter("dryRun", "Set to All to process the request without persisting it.")
+FIELD_MANAGER: Final = Parameter(
+    "fieldManager", "Name of the field manager; at most 128 characters."
+)
+FORCE: Final = Parameter(
+    "force", "Take ownership of conflicting fields. Only for server-side apply.", "boolean"
+)
 FIELD_VALIDATION: Final = Parameter(
     "fieldValidation",
-    "What to do about unknown and duplicate fields: Ignore, Warn (the default) or Strict.",
+    "How to handle unknown and duplicate fields: Ignore, Warn or Strict. Default: Warn.",
 )
 
-_CONTINUE: Final = Parameter("continue", "The token of the answer before.")
+_CONTINUE: Final = Parameter("continue", "The continue token from the previous page.")
 _SELECTORS: Final = (
-    Parameter("fieldSelector", "Only objects whose fields match."),
-    Parameter("labelSelector", "Only objects whose labels match."),
+    Parameter("fieldSelector", "Select only objects that match this field selector."),
+    Parameter("labelSelector", "Select only objects that match this label selector."),
 )
 _VERSIONS: Final = (
-    Parameter("limit", "Answer with at most so many objects and a token for the rest.", "integer"),
-    Parameter("resourceVersion", "How fresh the answer must be."),
-    Parameter("resourceVersionMatch", "How resourceVersion is meant: Exact or NotOlderThan."),
-    Parameter("sendInitialEvents", "Begin a watch with everything there is.", "boolean"),
-    Parameter("timeoutSeconds", "How long the request may take.", "integer"),
+    Parameter("limit", "Maximum objects per page. A continue token fetches the rest.", "integer"),
+    Parameter("resourceVersion", "Required freshness of a list, or the starting point of a watch."),
+    Parameter("resourceVersionMatch", "How to interpret resourceVersion: Exact or NotOlderThan."),
+    Parameter(
+        "sendInitialEvents", "Start a watch with an event for each existing object.", "boolean"
+    ),
+    Parameter("timeoutSeconds", "Maximum duration of the request, in seconds.", "integer"),
 )
 LISTING: Final = (
-    Parameter("allowWatchBookmarks", "Send bookmarks among the changes.", "boolean"),
+    Parameter("allowWatchBookmarks", "Send BOOKMARK events in a watch.", "boolean"),
     _CONTINUE,
     *_SELECTORS,
     *_VERSIONS,
-    Parameter("watch", "Stream changes instead of one answer.", "boolean"),
+    Parameter("watch", "Stream change events instead of returning a list.", "boolean"),
 )
 CREATING: Final = (DRY_RUN, FIELD_MANAGER, FIELD_VALIDATION)
 PATCHING: Final = (*CREATING, FORCE)
 DELETING: Final = (
     DRY_RUN,
-    Parameter("gracePeriodSeconds", "Seconds until the object is removed.", "integer"),
+    Parameter("gracePeriodSeconds", "Seconds that the object has to terminate.", "integer"),
     Parameter(
         "ignoreStoreReadErrorWithClusterBreakingPotential",
-        "Delete what can be read no more, without finalizers or preconditions.",
+        "Force the deletion of an unreadable object, skipping finalizers and preconditions.",
         "boolean",
     ),
     Parameter(
-        "orphanDependents", "Elder form of propagationPolicy: true leaves dependents.", "boolean"
+        "orphanDependents",
+        "Deprecated; use propagationPolicy. If true, dependents are orphaned.",
+        "boolean",
     ),
-    Parameter("propagationPolicy", "Dependents: Orphan, Background or Foreground."),
+    Parameter("propagationPolicy", "How dependents are deleted: Orphan, Background or Foreground."),
 )
 DELETING_MANY: Final = (_CONTINUE, *_SELECTORS, *_VERSIONS, *DELETING)
 

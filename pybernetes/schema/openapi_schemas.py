@@ -62,24 +62,24 @@ PATCH_TYPES: Final = (
 VERSION_INFO: Final = "io.k8s.apimachinery.pkg.version.Info"
 _VERSION_KEYS: Final = {
     "buildDate": "When the server was built.",
-    "compiler": "What runs it.",
-    "emulationMajor": "Major version whose behaviour is shown.",
-    "emulationMinor": "Minor version whose behaviour is shown.",
-    "gitCommit": "The commit it was built from.",
-    "gitTreeState": "clean, if nothing else went into it.",
-    "gitVersion": "The version as a tag.",
-    "goVersion": "The version of what it is written in.",
+    "compiler": "The Python implementation that runs the server.",
+    "emulationMajor": "Major Kubernetes version that the server emulates.",
+    "emulationMinor": "Minor Kubernetes version that the server emulates.",
+    "gitCommit": "Git commit that the server was built from.",
+    "gitTreeState": "State of the Git tree; clean if it had no uncommitted changes.",
+    "gitVersion": "The full version, written as a Git tag.",
+    "goVersion": "Always empty: the server is not written in Go.",
     "major": "Major version.",
-    "minCompatibilityMajor": "Oldest major version that may be shown.",
-    "minCompatibilityMinor": "Oldest minor version that may be shown.",
+    "minCompatibilityMajor": "Major part of the oldest compatible Kubernetes version.",
+    "minCompatibilityMinor": "Minor part of the oldest compatible Kubernetes version.",
     "minor": "Minor version.",
-    "platform": "Operating system and processor.",
+    "platform": "Operating system and CPU architecture.",
 }
 _OPTIONAL_VERSION_KEYS: Final = ("emulation", "minCompatibility")
 UNTYPED: Final[Mapping[str, Json]] = {
-    PATCH: {"description": "A patch, in the form its media type names.", "type": "object"},
+    PATCH: {"description": "A patch, in the format given by the Content-Type.", "type": "object"},
     VERSION_INFO: {
-        "description": "What the server is.",
+        "description": "Version information of the API server.",
         "type": "object",
         "properties": {
             name: {"type": "string", "default": "", "description": text}

@@ -196,9 +196,9 @@ class Type:
 
 
 _API_VERSION_COMMENT: Final = (
-    "APIVersion defines in which group and version the object is written, such as v1 or apps/v1."
+    "APIVersion defines the API group and version of the object, such as v1 or apps/v1."
 )
-_KIND_COMMENT: Final = "What this object is, such as Pod; fixed when the object is made."
+_KIND_COMMENT: Final = "Kind of the object, such as Pod. Immutable."
 
 
 class Types:

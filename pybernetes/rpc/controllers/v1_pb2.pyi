@@ -40,7 +40,7 @@ class ListControllersReply(_message.Message):
     IS_LEADER_FIELD_NUMBER: _builtins.int
     CONTROLLERS_FIELD_NUMBER: _builtins.int
     is_leader: _builtins.bool
-    """False while this process does not hold the lease: then its controllers do no work."""
+    """Whether this process holds the leader election Lease. If not, its controllers are idle."""
     @_builtins.property
     def controllers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Controller]: ...
     def __init__(
@@ -68,14 +68,16 @@ class Controller(_message.Message):
     LAST_ERROR_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     queue_depth: _builtins.int
-    """Keys that wait for a worker."""
+    """Number of keys waiting in the work queue."""
     in_progress: _builtins.int
-    """Keys that a worker has now."""
+    """Number of keys being reconciled."""
     failing: _builtins.int
-    """Keys whose last sync failed; they are retried with back-off."""
+    """Number of keys whose last sync failed. They are retried with backoff."""
     @_builtins.property
     def last_error(self) -> Global___SyncError:
-        """Stays after the key has recovered. Unset: none since the process started."""
+        """The most recent sync error, kept after the key recovers. Unset if there has been none since the
+        process started.
+        """
 
     def __init__(
         self,

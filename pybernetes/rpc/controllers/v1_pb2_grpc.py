@@ -45,8 +45,8 @@ class ControllersServicer:
     """Missing associated documentation comment in .proto file."""
 
     def List(self, request, context):
-        """Lists the running controllers by name. PERMISSION_DENIED: errors name objects of any kind, so
-        the caller must be allowed to list all resources in the whole cluster.
+        """Lists the running controllers by name. Sync errors can name objects of any kind, so the call
+        fails with PERMISSION_DENIED unless the client may list all resources cluster-wide.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

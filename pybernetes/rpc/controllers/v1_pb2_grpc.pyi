@@ -32,16 +32,16 @@ class ControllersStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ControllersAsyncStub: ...
     List: _grpc.UnaryUnaryMultiCallable[_v1_pb2.ListControllersRequest, _v1_pb2.ListControllersReply]
-    """Lists the running controllers by name. PERMISSION_DENIED: errors name objects of any kind, so
-    the caller must be allowed to list all resources in the whole cluster.
+    """Lists the running controllers by name. Sync errors can name objects of any kind, so the call
+    fails with PERMISSION_DENIED unless the client may list all resources cluster-wide.
     """
 
 @_typing.type_check_only
 class ControllersAsyncStub(ControllersStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     List: _aio.UnaryUnaryMultiCallable[_v1_pb2.ListControllersRequest, _v1_pb2.ListControllersReply]  # type: ignore[assignment]
-    """Lists the running controllers by name. PERMISSION_DENIED: errors name objects of any kind, so
-    the caller must be allowed to list all resources in the whole cluster.
+    """Lists the running controllers by name. Sync errors can name objects of any kind, so the call
+    fails with PERMISSION_DENIED unless the client may list all resources cluster-wide.
     """
 
 class ControllersServicer(metaclass=_abc_1.ABCMeta):
@@ -51,8 +51,8 @@ class ControllersServicer(metaclass=_abc_1.ABCMeta):
         request: _v1_pb2.ListControllersRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_v1_pb2.ListControllersReply, _abc.Awaitable[_v1_pb2.ListControllersReply]]:
-        """Lists the running controllers by name. PERMISSION_DENIED: errors name objects of any kind, so
-        the caller must be allowed to list all resources in the whole cluster.
+        """Lists the running controllers by name. Sync errors can name objects of any kind, so the call
+        fails with PERMISSION_DENIED unless the client may list all resources cluster-wide.
         """
 
 def add_ControllersServicer_to_server(servicer: ControllersServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -147,28 +147,28 @@ class RuntimeServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RuntimeConfig(self, request, context):
-        """Unknown to containerd before 2.0.
+        """Not implemented by containerd before 2.0.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RunPodSandbox(self, request, context):
-        """Returns once the sandbox has its network.
+        """Returns after the sandbox's network is set up.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def StopPodSandbox(self, request, context):
-        """Ends what runs in it and takes its network away; may be repeated.
+        """Stops the sandbox's processes and tears down its network. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemovePodSandbox(self, request, context):
-        """Removes its containers, too; may be repeated.
+        """Removes the sandbox and its containers. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -199,7 +199,7 @@ class RuntimeServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def StopContainer(self, request, context):
-        """Returns once it has ended; may be repeated.
+        """Returns after the container has exited. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -230,14 +230,14 @@ class RuntimeServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ReopenContainerLog(self, request, context):
-        """Begins a new log file; the old one has been moved.
+        """Opens a new log file after the old one has been rotated.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Exec(self, request, context):
-        """Where to connect to: the command starts then.
+        """Returns a streaming URL. The command starts when a client connects to it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -250,7 +250,7 @@ class RuntimeServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetContainerEvents(self, request, context):
-        """Unknown to containerd before 1.7.
+        """Not implemented by containerd before 1.7.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -925,7 +925,7 @@ class ImageServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ImageStatus(self, request, context):
-        """Has no image where there is none.
+        """If the image is not present, the response's image field is unset.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -75,7 +75,7 @@ class NodeServicer:
     """Missing associated documentation comment in .proto file."""
 
     def NodeStageVolume(self, request, context):
-        """Makes a volume ready on this node, once for all pods; several times may be asked for the same.
+        """Stages a volume on this node, once for all pods. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -101,7 +101,7 @@ class NodeServicer:
         raise NotImplementedError('Method not implemented!')
 
     def NodeExpandVolume(self, request, context):
-        """Lets a volume that has grown be used whole.
+        """Expands a volume on the node after its backing storage has grown.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -50,7 +50,7 @@ class DRAPluginServicer:
     """Missing associated documentation comment in .proto file."""
 
     def NodePrepareResources(self, request, context):
-        """Both may be repeated, and answer for every claim.
+        """Both calls are idempotent and return a result for every ResourceClaim.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -27,9 +27,9 @@ class CampaignRequest(_message.Message):
     VALUE_FIELD_NUMBER: _builtins.int
     name: _builtins.bytes
     lease: _builtins.int
-    """0: a new one, of a minute"""
+    """0: grant a new 60-second lease"""
     value: _builtins.bytes
-    """what the leader says"""
+    """the value to publish as leader"""
     def __init__(
         self,
         *,
@@ -79,9 +79,9 @@ class LeaderKey(_message.Message):
     LEASE_FIELD_NUMBER: _builtins.int
     name: _builtins.bytes
     key: _builtins.bytes
-    """exists as long as we lead: compare it in transactions"""
+    """exists while the client is leader; compare it in transactions"""
     rev: _builtins.int
-    """its create revision"""
+    """create revision of the key"""
     lease: _builtins.int
     def __init__(
         self,

@@ -65,14 +65,14 @@ class ElectionServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Campaign(self, request, context):
-        """Waits until we are elected.
+        """Waits until the client is elected leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Proclaim(self, request, context):
-        """Changes what the leader says, without an election.
+        """Updates the leader's value without a new election.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -85,7 +85,7 @@ class ElectionServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Observe(self, request, context):
-        """Every leader from now on, and all that they proclaim.
+        """Streams each new leader and each value that a leader proclaims.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

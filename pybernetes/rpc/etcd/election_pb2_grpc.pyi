@@ -32,24 +32,24 @@ class ElectionStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ElectionAsyncStub: ...
     Campaign: _grpc.UnaryUnaryMultiCallable[_election_pb2.CampaignRequest, _election_pb2.CampaignResponse]
-    """Waits until we are elected."""
+    """Waits until the client is elected leader."""
     Proclaim: _grpc.UnaryUnaryMultiCallable[_election_pb2.ProclaimRequest, _election_pb2.ProclaimResponse]
-    """Changes what the leader says, without an election."""
+    """Updates the leader's value without a new election."""
     Leader: _grpc.UnaryUnaryMultiCallable[_election_pb2.LeaderRequest, _election_pb2.LeaderResponse]
     Observe: _grpc.UnaryStreamMultiCallable[_election_pb2.LeaderRequest, _election_pb2.LeaderResponse]
-    """Every leader from now on, and all that they proclaim."""
+    """Streams each new leader and each value that a leader proclaims."""
     Resign: _grpc.UnaryUnaryMultiCallable[_election_pb2.ResignRequest, _election_pb2.ResignResponse]
 
 @_typing.type_check_only
 class ElectionAsyncStub(ElectionStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Campaign: _aio.UnaryUnaryMultiCallable[_election_pb2.CampaignRequest, _election_pb2.CampaignResponse]  # type: ignore[assignment]
-    """Waits until we are elected."""
+    """Waits until the client is elected leader."""
     Proclaim: _aio.UnaryUnaryMultiCallable[_election_pb2.ProclaimRequest, _election_pb2.ProclaimResponse]  # type: ignore[assignment]
-    """Changes what the leader says, without an election."""
+    """Updates the leader's value without a new election."""
     Leader: _aio.UnaryUnaryMultiCallable[_election_pb2.LeaderRequest, _election_pb2.LeaderResponse]  # type: ignore[assignment]
     Observe: _aio.UnaryStreamMultiCallable[_election_pb2.LeaderRequest, _election_pb2.LeaderResponse]  # type: ignore[assignment]
-    """Every leader from now on, and all that they proclaim."""
+    """Streams each new leader and each value that a leader proclaims."""
     Resign: _aio.UnaryUnaryMultiCallable[_election_pb2.ResignRequest, _election_pb2.ResignResponse]  # type: ignore[assignment]
 
 class ElectionServicer(metaclass=_abc_1.ABCMeta):
@@ -59,7 +59,7 @@ class ElectionServicer(metaclass=_abc_1.ABCMeta):
         request: _election_pb2.CampaignRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_election_pb2.CampaignResponse, _abc.Awaitable[_election_pb2.CampaignResponse]]:
-        """Waits until we are elected."""
+        """Waits until the client is elected leader."""
 
     @_abc_1.abstractmethod
     def Proclaim(
@@ -67,7 +67,7 @@ class ElectionServicer(metaclass=_abc_1.ABCMeta):
         request: _election_pb2.ProclaimRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_election_pb2.ProclaimResponse, _abc.Awaitable[_election_pb2.ProclaimResponse]]:
-        """Changes what the leader says, without an election."""
+        """Updates the leader's value without a new election."""
 
     @_abc_1.abstractmethod
     def Leader(
@@ -82,7 +82,7 @@ class ElectionServicer(metaclass=_abc_1.ABCMeta):
         request: _election_pb2.LeaderRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_election_pb2.LeaderResponse], _abc.AsyncIterator[_election_pb2.LeaderResponse]]:
-        """Every leader from now on, and all that they proclaim."""
+        """Streams each new leader and each value that a leader proclaims."""
 
     @_abc_1.abstractmethod
     def Resign(

@@ -50,7 +50,7 @@ class LockServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Lock(self, request, context):
-        """Waits until the lock is ours. It is held as long as the lease lives, or until Unlock.
+        """Waits until the lock is acquired. It is held until Unlock or until the lease expires.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -98,7 +98,7 @@ class AuthUserAddRequest(_message.Message):
     name: _builtins.str
     password: _builtins.str
     hashedPassword: _builtins.str
-    """between etcd's own parts: ignored"""
+    """internal to etcd; ignored"""
     @_builtins.property
     def options(self) -> _auth_pb2.UserAddOptions: ...
     def __init__(
@@ -165,7 +165,7 @@ class AuthUserChangePasswordRequest(_message.Message):
     name: _builtins.str
     password: _builtins.str
     hashedPassword: _builtins.str
-    """between etcd's own parts: ignored"""
+    """internal to etcd; ignored"""
     def __init__(
         self,
         *,
@@ -409,7 +409,7 @@ class AuthStatusResponse(_message.Message):
     AUTHREVISION_FIELD_NUMBER: _builtins.int
     enabled: _builtins.bool
     authRevision: _builtins.int
-    """counts the changes of users, roles and permissions"""
+    """incremented on each change to users, roles or permissions"""
     @_builtins.property
     def header(self) -> _rpc_pb2.ResponseHeader: ...
     def __init__(

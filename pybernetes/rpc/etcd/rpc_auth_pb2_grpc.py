@@ -125,7 +125,7 @@ class AuthServicer:
     """Missing associated documentation comment in .proto file."""
 
     def AuthEnable(self, request, context):
-        """From now on, who calls must say who it is. There must be a user root with the role root.
+        """Requires all later requests to authenticate. A user root with the role root must exist.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -144,7 +144,7 @@ class AuthServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Authenticate(self, request, context):
-        """Gives a token for the metadata of later calls.
+        """Returns a token to send in the metadata of later calls.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -32,11 +32,11 @@ class AuthStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> AuthAsyncStub: ...
     AuthEnable: _grpc.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthEnableRequest, _rpc_auth_pb2.AuthEnableResponse]
-    """From now on, who calls must say who it is. There must be a user root with the role root."""
+    """Requires all later requests to authenticate. A user root with the role root must exist."""
     AuthDisable: _grpc.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthDisableRequest, _rpc_auth_pb2.AuthDisableResponse]
     AuthStatus: _grpc.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthStatusRequest, _rpc_auth_pb2.AuthStatusResponse]
     Authenticate: _grpc.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthenticateRequest, _rpc_auth_pb2.AuthenticateResponse]
-    """Gives a token for the metadata of later calls."""
+    """Returns a token to send in the metadata of later calls."""
     UserAdd: _grpc.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthUserAddRequest, _rpc_auth_pb2.AuthUserAddResponse]
     UserGet: _grpc.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthUserGetRequest, _rpc_auth_pb2.AuthUserGetResponse]
     UserList: _grpc.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthUserListRequest, _rpc_auth_pb2.AuthUserListResponse]
@@ -55,11 +55,11 @@ class AuthStub:
 class AuthAsyncStub(AuthStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     AuthEnable: _aio.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthEnableRequest, _rpc_auth_pb2.AuthEnableResponse]  # type: ignore[assignment]
-    """From now on, who calls must say who it is. There must be a user root with the role root."""
+    """Requires all later requests to authenticate. A user root with the role root must exist."""
     AuthDisable: _aio.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthDisableRequest, _rpc_auth_pb2.AuthDisableResponse]  # type: ignore[assignment]
     AuthStatus: _aio.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthStatusRequest, _rpc_auth_pb2.AuthStatusResponse]  # type: ignore[assignment]
     Authenticate: _aio.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthenticateRequest, _rpc_auth_pb2.AuthenticateResponse]  # type: ignore[assignment]
-    """Gives a token for the metadata of later calls."""
+    """Returns a token to send in the metadata of later calls."""
     UserAdd: _aio.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthUserAddRequest, _rpc_auth_pb2.AuthUserAddResponse]  # type: ignore[assignment]
     UserGet: _aio.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthUserGetRequest, _rpc_auth_pb2.AuthUserGetResponse]  # type: ignore[assignment]
     UserList: _aio.UnaryUnaryMultiCallable[_rpc_auth_pb2.AuthUserListRequest, _rpc_auth_pb2.AuthUserListResponse]  # type: ignore[assignment]
@@ -81,7 +81,7 @@ class AuthServicer(metaclass=_abc_1.ABCMeta):
         request: _rpc_auth_pb2.AuthEnableRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_rpc_auth_pb2.AuthEnableResponse, _abc.Awaitable[_rpc_auth_pb2.AuthEnableResponse]]:
-        """From now on, who calls must say who it is. There must be a user root with the role root."""
+        """Requires all later requests to authenticate. A user root with the role root must exist."""
 
     @_abc_1.abstractmethod
     def AuthDisable(
@@ -103,7 +103,7 @@ class AuthServicer(metaclass=_abc_1.ABCMeta):
         request: _rpc_auth_pb2.AuthenticateRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_rpc_auth_pb2.AuthenticateResponse, _abc.Awaitable[_rpc_auth_pb2.AuthenticateResponse]]:
-        """Gives a token for the metadata of later calls."""
+        """Returns a token to send in the metadata of later calls."""
 
     @_abc_1.abstractmethod
     def UserAdd(

@@ -83,14 +83,14 @@ class KVServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Txn(self, request, context):
-        """All or nothing, at one revision. No key may be written twice.
+        """Applies all operations atomically, at one revision. No key may be written twice.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Compact(self, request, context):
-        """Forget what was overwritten before a revision.
+        """Discards the history before a revision.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -291,7 +291,7 @@ class WatchServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Watch(self, request_iterator, context):
-        """Many watchers share one stream; each response names its watcher.
+        """Multiplexes many watchers on one stream. Each response has the ID of its watcher.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -390,7 +390,7 @@ class LeaseServicer:
         raise NotImplementedError('Method not implemented!')
 
     def LeaseRevoke(self, request, context):
-        """Deletes every key that is attached to it.
+        """Revokes a lease and deletes every key that is attached to it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -912,7 +912,7 @@ class MaintenanceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def HashKV(self, request, context):
-        """Equal on all members at equal revisions, else one of them is broken.
+        """Hashes the key-value store. Members that differ at the same revision indicate corruption.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

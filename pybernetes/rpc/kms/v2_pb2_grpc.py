@@ -55,7 +55,7 @@ class KeyManagementServiceServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Status(self, request, context):
-        """Says whether the service is well, and which key it encrypts with now.
+        """Returns the plugin's health and the ID of its current encryption key.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

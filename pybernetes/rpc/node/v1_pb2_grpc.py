@@ -72,29 +72,31 @@ class NodeAgentServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Exec(self, request_iterator, context):
-        """The first message must be `start`; the first answer is `started`, the last one is `exit`.
+        """The first request must be `start`. The first response is `started`, and the last is `exit`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Attach(self, request_iterator, context):
-        """As Exec, with the program that the container runs; `start` has no command. The container's end
-        is the session's; its exit code is in the pod's status, and `exit` says 0.
+        """Like Exec, but attaches to the container's main process, so `start` has no command. The session
+        ends when the container exits. `exit` reports 0; the real exit code is in the pod's status.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Forward(self, request_iterator, context):
-        """One TCP connection. The first message must be `start`; the first answer is `connected`.
+        """Forwards one TCP connection. The first request must be `start`; the first response is
+        `connected`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Usage(self, request, context):
-        """What the node and some of its pods take; the first answer after a while needs a second.
+        """Returns CPU and memory usage of the node and of the requested pods. The first call after an
+        idle period takes a second.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

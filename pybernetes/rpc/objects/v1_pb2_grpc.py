@@ -95,7 +95,7 @@ class ObjectsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Get(self, request, context):
-        """One object, consistent with every write acknowledged before the call.
+        """Reads one object. The result reflects every write acknowledged before the call.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -121,7 +121,7 @@ class ObjectsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Update(self, request, context):
-        """Replaces an object; a resourceVersion inside it must be the current one.
+        """Replaces an object. If it has a resourceVersion, that must be the current one.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -146,22 +146,22 @@ class ObjectsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Ask(self, request, context):
-        """What another server answers to a GET, of a group that an APIService gives to it.
+        """Proxies a GET request to the aggregated API server that an APIService registers for the group.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Discover(self, request, context):
-        """Every resource that this server offers.
+        """Lists every resource that this server serves.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RequestProgress(self, request, context):
-        """Has every watch of this server that allows bookmarks say now how far it is, as etcd's progress
-        request does. UNAVAILABLE when the store cannot say how far it is itself.
+        """Sends a bookmark to every watch on this server that allows bookmarks, like etcd's progress
+        request. Fails with UNAVAILABLE if the store cannot report its current revision.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

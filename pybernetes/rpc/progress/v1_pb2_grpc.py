@@ -45,8 +45,8 @@ class ProgressServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Wait(self, request, context):
-        """Answers once the component has seen everything up to a revision and has nothing left to do, or
-        after a time, and then says what is left. It has no errors of its own.
+        """Returns when the component has processed everything up to a revision and is idle. After the
+        timeout, it returns the pending work instead. It defines no errors of its own.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -25,8 +25,8 @@ class ListRoutesRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     limit: _builtins.int
-    """Routes in a page: at most 500, which is also the default. Routes with many backends make a page
-    shorter.
+    """Maximum routes per page. The default and the upper limit are 500. A page is shorter if its
+    routes have many backends.
     """
     page_token: _builtins.str
     """The next_page_token of the previous page."""
@@ -95,7 +95,7 @@ class Route(_message.Message):
     backend_count: _builtins.int
     healthy_backend_count: _builtins.int
     error: _builtins.str
-    """Why the proxy cannot listen on the address; empty if it does."""
+    """The reason why the proxy cannot listen on the address. Empty if it is listening."""
     @_builtins.property
     def backends(self) -> _containers.RepeatedCompositeFieldContainer[Global___Backend]:
         """At most 100, the unhealthy ones first."""
@@ -129,11 +129,11 @@ class Backend(_message.Message):
     HEALTHY_FIELD_NUMBER: _builtins.int
     CONNECTIONS_FIELD_NUMBER: _builtins.int
     address: _builtins.str
-    """As address:port."""
+    """In the form address:port."""
     healthy: _builtins.bool
     """False if the proxy's last attempt to connect to it failed."""
     connections: _builtins.int
-    """Through this proxy, over all routes."""
+    """Open connections to the backend through this proxy, across all routes."""
     def __init__(
         self,
         *,

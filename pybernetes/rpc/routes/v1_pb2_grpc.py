@@ -45,9 +45,9 @@ class RoutesServicer:
     """Missing associated documentation comment in .proto file."""
 
     def List(self, request, context):
-        """Lists one page of routes, ordered by Service. Pages are not a snapshot: each shows the table of
-        its moment. INVALID_ARGUMENT: a negative limit. PERMISSION_DENIED: the caller may not list
-        Services, EndpointSlices and pods in the whole cluster.
+        """Lists one page of routes, ordered by Service. Pages are not a snapshot: each shows the table at
+        the time of its request. Fails with INVALID_ARGUMENT for a negative limit, and with
+        PERMISSION_DENIED unless the client may list Services, EndpointSlices and pods cluster-wide.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -32,18 +32,18 @@ class RoutesStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> RoutesAsyncStub: ...
     List: _grpc.UnaryUnaryMultiCallable[_v1_pb2.ListRoutesRequest, _v1_pb2.ListRoutesReply]
-    """Lists one page of routes, ordered by Service. Pages are not a snapshot: each shows the table of
-    its moment. INVALID_ARGUMENT: a negative limit. PERMISSION_DENIED: the caller may not list
-    Services, EndpointSlices and pods in the whole cluster.
+    """Lists one page of routes, ordered by Service. Pages are not a snapshot: each shows the table at
+    the time of its request. Fails with INVALID_ARGUMENT for a negative limit, and with
+    PERMISSION_DENIED unless the client may list Services, EndpointSlices and pods cluster-wide.
     """
 
 @_typing.type_check_only
 class RoutesAsyncStub(RoutesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     List: _aio.UnaryUnaryMultiCallable[_v1_pb2.ListRoutesRequest, _v1_pb2.ListRoutesReply]  # type: ignore[assignment]
-    """Lists one page of routes, ordered by Service. Pages are not a snapshot: each shows the table of
-    its moment. INVALID_ARGUMENT: a negative limit. PERMISSION_DENIED: the caller may not list
-    Services, EndpointSlices and pods in the whole cluster.
+    """Lists one page of routes, ordered by Service. Pages are not a snapshot: each shows the table at
+    the time of its request. Fails with INVALID_ARGUMENT for a negative limit, and with
+    PERMISSION_DENIED unless the client may list Services, EndpointSlices and pods cluster-wide.
     """
 
 class RoutesServicer(metaclass=_abc_1.ABCMeta):
@@ -53,9 +53,9 @@ class RoutesServicer(metaclass=_abc_1.ABCMeta):
         request: _v1_pb2.ListRoutesRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_v1_pb2.ListRoutesReply, _abc.Awaitable[_v1_pb2.ListRoutesReply]]:
-        """Lists one page of routes, ordered by Service. Pages are not a snapshot: each shows the table of
-        its moment. INVALID_ARGUMENT: a negative limit. PERMISSION_DENIED: the caller may not list
-        Services, EndpointSlices and pods in the whole cluster.
+        """Lists one page of routes, ordered by Service. Pages are not a snapshot: each shows the table at
+        the time of its request. Fails with INVALID_ARGUMENT for a negative limit, and with
+        PERMISSION_DENIED unless the client may list Services, EndpointSlices and pods cluster-wide.
         """
 
 def add_RoutesServicer_to_server(servicer: RoutesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

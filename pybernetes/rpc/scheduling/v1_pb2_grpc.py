@@ -45,9 +45,9 @@ class SchedulingServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Explain(self, request, context):
-        """Says what a scheduler would decide on a pod now, and changes nothing. NOT_FOUND: it knows no such
-        pod. PERMISSION_DENIED: the answer names nodes and pods of all namespaces, which the caller may
-        not list.
+        """Returns the decision that the scheduler would make for a pod now, without changing anything.
+        Fails with NOT_FOUND if the scheduler does not know the pod. The response names nodes and pods
+        of all namespaces, so the call fails with PERMISSION_DENIED unless the client may list those.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -29,7 +29,7 @@ class ValidatingWebhookConfigurations(Strategy):
     is_mutating: ClassVar[bool] = False
     columns = (
         cols.NAME,
-        cols.counted("Webhooks", "webhooks", "How many."),
+        cols.counted("Webhooks", "webhooks", "Number of webhooks."),
         cols.AGE,
     )
 

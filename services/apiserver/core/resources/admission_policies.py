@@ -42,8 +42,8 @@ class ValidatingPolicies(Strategy):
     needs_resource_version = True
     columns = (
         cols.NAME,
-        cols.counted("Validations", "spec.validations", "How many."),
-        cols.made("ParamKind", lambda obj: _param_kind(obj), "Kind of the parameters."),
+        cols.counted("Validations", "spec.validations", "Number of validations."),
+        cols.made("ParamKind", lambda obj: _param_kind(obj), "Kind of the parameter objects."),
         cols.AGE,
     )
 
@@ -90,8 +90,8 @@ class MutatingPolicies(Strategy):
     needs_resource_version = True
     columns = (
         cols.NAME,
-        cols.counted("Mutations", "spec.mutations", "How many."),
-        cols.made("ParamKind", lambda obj: _param_kind(obj), "Kind of the parameters."),
+        cols.counted("Mutations", "spec.mutations", "Number of mutations."),
+        cols.made("ParamKind", lambda obj: _param_kind(obj), "Kind of the parameter objects."),
         cols.AGE,
     )
 
@@ -117,7 +117,7 @@ class MutatingBindings(Strategy):
     columns = (
         cols.NAME,
         cols.at("PolicyName", "spec.policyName"),
-        cols.made("ParamRef", lambda obj: _param_ref(obj), "The parameters."),
+        cols.made("ParamRef", lambda obj: _param_ref(obj), "The objects used as parameters."),
         cols.AGE,
     )
 

@@ -58,13 +58,13 @@ COLUMNS = (
         lambda obj: "/".join(
             trees.text(obj, f"spec.scaleTargetRef.{key}") for key in ("kind", "name")
         ),
-        "What is scaled.",
+        "The workload that the HPA scales.",
     ),
-    cols.made("Targets", _targets, "Metrics: how they are, and shall be."),
+    cols.made("Targets", _targets, "Current and target values of the metrics."),
     cols.made(
         "MinPods",
         lambda obj: str(trees.members(obj, "spec").get("minReplicas", cols.UNSET)),
-        "Fewest pods.",
+        "Minimum number of replicas.",
     ),
     cols.number("MaxPods", "spec.maxReplicas", type="string"),
     cols.number("Replicas", "status.currentReplicas", type="string"),

@@ -70,8 +70,16 @@ class CertificateSigningRequests(Strategy):
         cols.AGE,
         cols.at("SignerName", "spec.signerName", cols.NONE),
         cols.at("Requestor", "spec.username"),
-        cols.made("RequestedDuration", lambda obj: _duration(obj), "How long it is to be valid."),
-        cols.made("Condition", lambda obj: _state(obj), "The decision, and what became of it."),
+        cols.made(
+            "RequestedDuration",
+            lambda obj: _duration(obj),
+            "Requested lifetime of the certificate.",
+        ),
+        cols.made(
+            "Condition",
+            lambda obj: _state(obj),
+            "Whether the CSR is pending, approved, denied, failed or issued.",
+        ),
     )
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:

@@ -44,7 +44,7 @@ class ConfigMaps(Strategy):
         cols.made(
             "Data",
             lambda obj: len(trees.members(obj, "data")) + len(trees.members(obj, "binaryData")),
-            "How many values there are.",
+            "Number of keys.",
             type="string",
         ),
         cols.AGE,
@@ -79,7 +79,7 @@ class Secrets(Strategy):
         cols.made(
             "Data",
             lambda obj: len(trees.members(obj, "data")),
-            "How many values there are.",
+            "Number of keys.",
             type="string",
         ),
         cols.AGE,

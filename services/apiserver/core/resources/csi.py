@@ -38,7 +38,7 @@ class VolumeAttachments(Strategy):
             "Attacher",
             lambda obj, now: trees.text(obj, "spec.attacher"),
             format="name",
-            description="Who attaches it.",
+            description="The driver that attaches the volume.",
         ),
         cols.at("PV", "spec.source.persistentVolumeName"),
         cols.at("Node", "spec.nodeName"),
@@ -106,17 +106,21 @@ class CsiDrivers(Strategy):
         cols.made(
             "AttachRequired",
             lambda obj: trees.at(obj, "spec.attachRequired") is not False,
-            "Whether volumes are attached to nodes.",
+            "Whether volumes must be attached before mounting.",
             type="boolean",
         ),
         cols.at("PodInfoOnMount", "spec.podInfoOnMount", False, type="boolean"),
         cols.at("StorageCapacity", "spec.storageCapacity", False, type="boolean"),
-        cols.made("TokenRequests", lambda obj: _audiences(obj), "Audiences of the tokens it gets."),
+        cols.made(
+            "TokenRequests",
+            lambda obj: _audiences(obj),
+            "Audiences of the tokens passed to the driver.",
+        ),
         cols.at("RequiresRepublish", "spec.requiresRepublish", False, type="boolean"),
         cols.made(
             "Modes",
             lambda obj: ",".join(trees.items(obj, "spec.volumeLifecycleModes")) or cols.NONE,
-            "Kinds of volumes it makes.",
+            "Supported volume lifecycle modes.",
         ),
         cols.AGE,
     )
@@ -182,7 +186,7 @@ class CsiNodes(Strategy):
     needs_resource_version = True
     columns = (
         cols.NAME,
-        cols.counted("Drivers", "spec.drivers", "How many drivers the node has."),
+        cols.counted("Drivers", "spec.drivers", "Number of CSI drivers on the node."),
         cols.AGE,
     )
 

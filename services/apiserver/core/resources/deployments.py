@@ -23,7 +23,7 @@ class Deployments(Strategy):
     kept_by_status = (*Strategy.kept_by_status, "labels")
     columns = (
         cols.NAME,
-        cols.made("Ready", workloads.ready, "Pods that are ready, of those wanted."),
+        cols.made("Ready", workloads.ready, "Ready replicas out of desired replicas."),
         cols.number("Up-to-date", "status.updatedReplicas", type="string"),
         cols.number("Available", "status.availableReplicas", type="string"),
         cols.AGE,

@@ -42,7 +42,7 @@ class ResourceClaims(Strategy):
     kept_by_status = OF_OBJECTS
     columns = (
         cols.NAME,
-        cols.made("State", lambda obj: _state(obj), "What became of the claim."),
+        cols.made("State", lambda obj: _state(obj), "Allocation state of the ResourceClaim."),
         cols.AGE,
     )
 

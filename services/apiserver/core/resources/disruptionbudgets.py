@@ -27,8 +27,16 @@ class PodDisruptionBudgets(Strategy):
     needs_resource_version = True
     columns = (
         cols.NAME,
-        cols.made("Min Available", lambda obj: _share(obj, "minAvailable"), "Pods to keep."),
-        cols.made("Max Unavailable", lambda obj: _share(obj, "maxUnavailable"), "Pods to spare."),
+        cols.made(
+            "Min Available",
+            lambda obj: _share(obj, "minAvailable"),
+            "Pods that must remain available.",
+        ),
+        cols.made(
+            "Max Unavailable",
+            lambda obj: _share(obj, "maxUnavailable"),
+            "Pods that may be unavailable.",
+        ),
         cols.number("Allowed Disruptions", "status.disruptionsAllowed"),
         cols.AGE,
     )

@@ -87,15 +87,19 @@ class Events(Strategy):
         *(f"involvedObject.{key}" for key in _OBJECT), "reason", "reportingComponent", "type"
     )
     columns: ClassVar[tuple[Column, ...]] = (
-        Column("Last Seen", _last_seen, description="Time since it was last seen."),
+        Column("Last Seen", _last_seen, description="Time since the last occurrence."),
         cols.at("Type", "type"),
         cols.at("Reason", "reason"),
-        cols.made("Object", _object, "What it is about."),
+        cols.made("Object", _object, "The object that the event is about."),
         cols.at("Subobject", "involvedObject.fieldPath", wide=True),
-        cols.made("Source", _source, "Who reports it.", wide=True),
-        cols.made("Message", lambda obj: trees.text(obj, "message").strip(), "What happened."),
-        Column("First Seen", _first_seen, priority=1, description="Time since it was first seen."),
-        cols.made("Count", _count, "How often it was seen.", wide=True),
+        cols.made("Source", _source, "The component that reported the event.", wide=True),
+        cols.made(
+            "Message", lambda obj: trees.text(obj, "message").strip(), "Description of the event."
+        ),
+        Column(
+            "First Seen", _first_seen, priority=1, description="Time since the first occurrence."
+        ),
+        cols.made("Count", _count, "Number of occurrences.", wide=True),
         Column("Name", cols.NAME.value, format="name", priority=1, description="The event's name."),
     )
 

@@ -49,11 +49,13 @@ class FlowSchemas(Strategy):
         cols.made(
             "MatchingPrecedence",
             lambda obj: str(trees.count(obj, "spec.matchingPrecedence")),
-            "Of several that match, the lowest counts.",
+            "Among matching FlowSchemas, the lowest value wins.",
         ),
         cols.at("DistinguisherMethod", "spec.distinguisherMethod.type", cols.NONE),
         cols.AGE,
-        cols.made("MissingPL", lambda obj: _dangling(obj), "Whether the level does not exist."),
+        cols.made(
+            "MissingPL", lambda obj: _dangling(obj), "Whether the priority level is missing."
+        ),
     )
 
     def validate(self, obj: Json) -> Causes:
@@ -99,14 +101,18 @@ class PriorityLevels(Strategy):
         cols.made(
             "NominalConcurrencyShares",
             lambda obj: _number(obj, "spec.limited.nominalConcurrencyShares"),
-            "Share of the server's capacity.",
+            "Share of the API server's concurrency limit.",
         ),
-        cols.made("Queues", lambda obj: _number(obj, f"{_QUEUING}.queues"), "How many."),
-        cols.made("HandSize", lambda obj: _number(obj, f"{_QUEUING}.handSize"), "To choose from."),
+        cols.made("Queues", lambda obj: _number(obj, f"{_QUEUING}.queues"), "Number of queues."),
+        cols.made(
+            "HandSize",
+            lambda obj: _number(obj, f"{_QUEUING}.handSize"),
+            "Number of queues assigned to each flow.",
+        ),
         cols.made(
             "QueueLengthLimit",
             lambda obj: _number(obj, f"{_QUEUING}.queueLengthLimit"),
-            "How many may wait in one.",
+            "Maximum number of waiting requests per queue.",
         ),
         cols.AGE,
     )

@@ -45,12 +45,12 @@ class Ingresses(Strategy):
     columns = (
         cols.NAME,
         cols.at("Class", "spec.ingressClassName", cols.NONE),
-        cols.made("Hosts", _hosts, "Hosts that the rules name."),
-        cols.made("Address", _addresses, "Where it is reached."),
+        cols.made("Hosts", _hosts, "Hosts that the rules match."),
+        cols.made("Address", _addresses, "Addresses of the load balancer."),
         cols.made(
             "Ports",
             lambda obj: "80, 443" if trees.items(obj, "spec.tls") else "80",
-            "Ports on which it is reached.",
+            "Ports that the Ingress serves.",
         ),
         cols.AGE,
     )
@@ -178,10 +178,12 @@ class IngressClasses(Strategy):
                 + (" (default)" if trees.annotations_of(obj).get(_DEFAULT_CLASS) == "true" else "")
             ),
             format="name",
-            description="Name, and whether it is taken by ingresses without a class.",
+            description="Name, and whether this is the default IngressClass.",
         ),
         cols.at("Controller", "spec.controller"),
-        cols.made("Parameters", lambda obj: _parameters(obj), "Where its settings are."),
+        cols.made(
+            "Parameters", lambda obj: _parameters(obj), "The object that holds the parameters."
+        ),
         cols.AGE,
     )
 

@@ -70,9 +70,9 @@ class Jobs(Strategy):
     field_paths = selectable("status.successful")
     columns = (
         cols.NAME,
-        cols.made("Status", _status, "How the job is."),
-        cols.made("Completions", _completions, "Pods that succeeded, of those wanted."),
-        Column("Duration", _duration, description="From the start to the end, or to now."),
+        cols.made("Status", _status, "Status of the Job."),
+        cols.made("Completions", _completions, "Succeeded pods out of desired completions."),
+        Column("Duration", _duration, description="How long the Job ran, or has been running."),
         cols.AGE,
         *cols.of_template("spec.template.spec"),
         cols.of_selector("spec.selector"),
@@ -210,11 +210,11 @@ class CronJobs(Strategy):
         cols.NAME,
         cols.at("Schedule", "spec.schedule"),
         cols.at("Timezone", "spec.timeZone", cols.NONE),
-        cols.made("Suspend", _suspended, "Whether runs are skipped.", type="boolean"),
+        cols.made("Suspend", _suspended, "Whether the CronJob is suspended.", type="boolean"),
         cols.made(
             "Active",
             lambda obj: len(trees.items(obj, "status.active")),
-            "Jobs that run now.",
+            "Number of running Jobs.",
             type="integer",
         ),
         cols.aged("Last Schedule", "status.lastScheduleTime", cols.NONE),

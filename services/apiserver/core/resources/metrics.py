@@ -49,8 +49,12 @@ class PodMetrics(Strategy):
 
     columns = (
         cols.NAME,
-        cols.made("cpu", lambda obj: _sum(obj, "cpu"), "Cores of all containers, on average."),
-        cols.made("memory", lambda obj: _sum(obj, "memory"), "Bytes of all containers."),
+        cols.made(
+            "cpu", lambda obj: _sum(obj, "cpu"), "Average CPU usage of all containers, in cores."
+        ),
+        cols.made(
+            "memory", lambda obj: _sum(obj, "memory"), "Memory usage of all containers, in bytes."
+        ),
         cols.at("Window", "window"),
     )
 

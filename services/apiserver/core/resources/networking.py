@@ -30,7 +30,7 @@ class NetworkPolicies(Strategy):
         cols.made(
             "Pod-Selector",
             lambda obj: cols.selector_text(trees.members(obj, "spec.podSelector")),
-            "Whom it protects.",
+            "The pods that the policy applies to.",
         ),
         cols.AGE,
     )
@@ -135,7 +135,10 @@ class IpAddresses(Strategy):
 
     says_all = True
     name_rule = staticmethod(_address_name)
-    columns = (cols.NAME, cols.made("ParentRef", _parent, "Who uses the address."))
+    columns = (
+        cols.NAME,
+        cols.made("ParentRef", _parent, "The object that the address is allocated to."),
+    )
 
     def validate(self, obj: Json) -> Causes:
         """Whom the address belongs to must be named."""
@@ -169,7 +172,11 @@ class ServiceCidrs(Strategy):
     kept_by_status = OF_OBJECTS
     columns = (
         cols.NAME,
-        cols.made("CIDRs", lambda obj: ",".join(trees.items(obj, "spec.cidrs")), "The ranges."),
+        cols.made(
+            "CIDRs",
+            lambda obj: ",".join(trees.items(obj, "spec.cidrs")),
+            "IP address ranges for Services.",
+        ),
         cols.AGE,
     )
 

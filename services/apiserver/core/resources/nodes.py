@@ -46,7 +46,9 @@ def _address(type_: str) -> cols.Column:
                 return str(address.get("address"))
         return cols.NONE
 
-    return cols.made(type_.replace("IP", "-IP"), find, f"First {type_}.", wide=True)
+    return cols.made(
+        type_.replace("IP", "-IP"), find, f"First {type_} address of the node.", wide=True
+    )
 
 
 def _kernel(node: Json) -> str:
@@ -63,14 +65,14 @@ class Nodes(Strategy):
     field_paths: ClassVar[Mapping[str, str]] = {"metadata.name": "metadata.name"}
     columns = (
         cols.NAME,
-        cols.made("Status", status, "Whether the node is ready and takes pods."),
-        cols.made("Roles", roles, "From the labels node-role.kubernetes.io/…."),
+        cols.made("Status", status, "Whether the node is ready and schedulable."),
+        cols.made("Roles", roles, "Roles from the node-role.kubernetes.io/ labels."),
         cols.AGE,
         cols.at("Version", "status.nodeInfo.kubeletVersion"),
         _address("InternalIP"),
         _address("ExternalIP"),
         cols.at("OS-Image", "status.nodeInfo.osImage", cols.UNKNOWN, wide=True),
-        cols.made("Kernel-Version", _kernel, "Kernel, and architecture.", wide=True),
+        cols.made("Kernel-Version", _kernel, "Kernel version and CPU architecture.", wide=True),
         cols.at(
             "Container-Runtime",
             "status.nodeInfo.containerRuntimeVersion",

@@ -154,12 +154,12 @@ def _gates(pod: Json) -> str:
 
 COLUMNS = (
     cols.NAME,
-    cols.made("Ready", ready, "Containers that are ready, of all."),
-    cols.made("Status", status, "How the pod is: its phase, or what keeps it from running."),
-    Column("Restarts", restarts, description="How often containers were restarted, and when last."),
+    cols.made("Ready", ready, "Ready containers out of all containers."),
+    cols.made("Status", status, "The pod's phase, or the reason why it is not running."),
+    Column("Restarts", restarts, description="Container restarts, and time since the last one."),
     cols.AGE,
-    cols.made("IP", _ip, "The pod's address.", wide=True),
+    cols.made("IP", _ip, "IP address of the pod.", wide=True),
     cols.at("Node", "spec.nodeName", cols.NONE, wide=True),
     cols.at("Nominated Node", "status.nominatedNodeName", cols.NONE, wide=True),
-    cols.made("Readiness Gates", _gates, "Readiness gates that are open, of all.", wide=True),
+    cols.made("Readiness Gates", _gates, "Satisfied readiness gates out of all gates.", wide=True),
 )

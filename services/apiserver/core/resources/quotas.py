@@ -179,8 +179,16 @@ class ResourceQuotas(Strategy):
     has_status = True
     columns = (
         cols.NAME,
-        cols.made("Request", lambda obj: _usage(obj, is_limits=False), "Requests used, of all."),
-        cols.made("Limit", lambda obj: _usage(obj, is_limits=True), "Limits used, of all."),
+        cols.made(
+            "Request",
+            lambda obj: _usage(obj, is_limits=False),
+            "Usage and hard limit of each request quota.",
+        ),
+        cols.made(
+            "Limit",
+            lambda obj: _usage(obj, is_limits=True),
+            "Usage and hard limit of each limit quota.",
+        ),
         cols.AGE,
     )
 

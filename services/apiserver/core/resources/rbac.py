@@ -91,7 +91,7 @@ class Bindings(Strategy):
         cols.made(
             "Role",
             lambda obj: f"{trees.text(obj, 'roleRef.kind')}/{trees.text(obj, 'roleRef.name')}",
-            "The role that is given.",
+            "The role that the binding grants.",
         ),
         cols.AGE,
         _subjects("User"),

@@ -64,7 +64,7 @@ class ReplicationControllers(Strategy):
         cols.made(
             "Selector",
             lambda obj: cols.label_text(trees.members(obj, "spec.selector")),
-            "Which pods belong to the object.",
+            "Label selector for the managed pods.",
             wide=True,
         ),
     )

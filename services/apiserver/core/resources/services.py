@@ -102,14 +102,14 @@ class Services(Strategy):
     columns = (
         cols.NAME,
         cols.at("Type", "spec.type"),
-        cols.made("Cluster-IP", _cluster_ip, "The service's virtual address."),
-        cols.made("External-IP", external_ip, "Addresses outside the cluster."),
+        cols.made("Cluster-IP", _cluster_ip, "Cluster IP of the Service."),
+        cols.made("External-IP", external_ip, "External addresses of the Service."),
         cols.made("Port(s)", ports_text, "Ports, with their node ports."),
         cols.AGE,
         cols.made(
             "Selector",
             lambda obj: cols.label_text(trees.members(obj, "spec.selector")),
-            "Which pods the service spreads over.",
+            "Label selector for the Service's pods.",
             wide=True,
         ),
     )

@@ -30,9 +30,9 @@ class ComponentStatuses(Strategy):
 
     columns = (
         cols.NAME,
-        cols.made("Status", _is_healthy, "Whether it is healthy."),
-        cols.made("Message", _health("message"), "What it says."),
-        cols.made("Error", _health("error"), "What is wrong with it."),
+        cols.made("Status", _is_healthy, "Whether the component is healthy."),
+        cols.made("Message", _health("message"), "Message from the health check."),
+        cols.made("Error", _health("error"), "Error from the health check."),
     )
 
 

@@ -51,7 +51,7 @@ class StatefulSets(Strategy):
     has_generation = True
     columns = (
         cols.NAME,
-        cols.made("Ready", workloads.ready, "Pods that are ready, of those wanted."),
+        cols.made("Ready", workloads.ready, "Ready replicas out of desired replicas."),
         cols.AGE,
         *cols.of_template("spec.template.spec"),
     )
@@ -166,7 +166,7 @@ class DaemonSets(Strategy):
         cols.made(
             "Node Selector",
             lambda obj: cols.label_text(trees.members(obj, "spec.template.spec.nodeSelector")),
-            "Which nodes run a pod.",
+            "Labels of the nodes that run the pods.",
         ),
         cols.AGE,
         *cols.of_template("spec.template.spec"),
@@ -258,7 +258,7 @@ class ControllerRevisions(Strategy):
     says_all = True
     columns = (
         cols.NAME,
-        cols.made("Controller", _controller, "Whose past this is."),
+        cols.made("Controller", _controller, "The object that owns the revision."),
         cols.number("Revision", "revision", type="string"),
         cols.AGE,
     )

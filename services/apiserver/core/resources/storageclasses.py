@@ -41,7 +41,7 @@ class StorageClasses(Strategy):
             "Name",
             lambda obj, now: trees.name_of(obj) + (" (default)" if _is_default(obj) else ""),
             format="name",
-            description="Name, and whether claims without a class take it.",
+            description="Name, and whether this is the default StorageClass.",
         ),
         cols.at("Provisioner", "provisioner"),
         cols.at("ReclaimPolicy", "reclaimPolicy", "Delete"),

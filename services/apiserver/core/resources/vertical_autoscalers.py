@@ -27,9 +27,13 @@ class VerticalPodAutoscalers(Strategy):
     has_generation = True
     columns = (
         cols.NAME,
-        cols.made("Mode", lambda obj: trees.text(obj, "spec.updatePolicy.updateMode"), "Mode."),
-        cols.made("CPU", lambda obj: _target(obj, "cpu"), "What is recommended."),
-        cols.made("Mem", lambda obj: _target(obj, "memory"), "What is recommended."),
+        cols.made(
+            "Mode",
+            lambda obj: trees.text(obj, "spec.updatePolicy.updateMode"),
+            "Update mode of the VPA.",
+        ),
+        cols.made("CPU", lambda obj: _target(obj, "cpu"), "Recommended CPU request."),
+        cols.made("Mem", lambda obj: _target(obj, "memory"), "Recommended memory request."),
         cols.made("Provided", lambda obj: _provided(obj), "Whether there is a recommendation."),
         cols.AGE,
     )

@@ -187,6 +187,6 @@ def of_selector(path: str) -> Column:
     return made(
         "Selector",
         lambda obj: selector_text(trees.at(obj, path)),
-        "Which pods belong to the object.",
+        "Label selector for the managed pods.",
         wide=True,
     )
