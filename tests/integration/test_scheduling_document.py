@@ -1,6 +1,7 @@
 """docs/scheduling.md is true: its plugin keeps pods where it says, in a cluster that has it."""
 
 import re
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -20,8 +21,10 @@ def installed(directory: Path) -> Path:
     package = directory / "quiet-1.0.dist-info"
     package.mkdir()
     (package / "METADATA").write_text("Name: quiet\nVersion: 1.0\n")
-    entries = FILES["pyproject.toml"].replace('project.entry-points."', "").replace('"]', "]")
-    (package / "entry_points.txt").write_text(entries.replace('"', ""))
+    project = tomllib.loads(FILES["pyproject.toml"])["project"]
+    ((group, entries),) = project["entry-points"].items()
+    lines = [f"[{group}]", *(f"{name} = {target}" for name, target in entries.items())]
+    (package / "entry_points.txt").write_text("\n".join(lines))
     return directory / "scheduler.yaml"
 
 

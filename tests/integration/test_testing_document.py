@@ -1,4 +1,4 @@
-"""docs/testing.md is true: its examples are run by pytest, each a file, in one go."""
+"""The examples of docs/testing.md and the README pass: each is a file of one pytest run."""
 
 import re
 from pathlib import Path
@@ -7,10 +7,9 @@ import pytest
 
 pytest_plugins = "pytester"
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "testing.md"
-EXAMPLES = re.findall(
-    r"```(?:python|yaml)\n(?:# (\S+)\n)?(.*?)```\n", DOCUMENT.read_text(), re.DOTALL
-)
+ROOT = Path(__file__).parents[2]
+TEXT = (ROOT / "docs" / "testing.md").read_text() + (ROOT / "README.md").read_text()
+EXAMPLES = re.findall(r"```(?:python|yaml)\n(?:# (\S+)\n)?(.*?)```\n", TEXT, re.DOTALL)
 
 SETTINGS = """
 [pytest]

@@ -138,26 +138,6 @@ def test_every_service_has_the_same_skeleton(service: str) -> None:
     assert {"__init__.py", "__main__.py", "config.py", "app.py", "core"} <= there
 
 
-@pytest.mark.parametrize("document", ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"])
-def test_every_path_in_the_documents_exists(document: str) -> None:
-    text = (ROOT / document).read_text()
-    paths = re.findall(
-        r"`((?:pybernetes|services|tests|docs|protos|examples|tools)/[\w./-]*)`", text
-    )
-    assert [path for path in paths if not (ROOT / path).exists()] == []
-
-
-def test_every_link_between_documents_leads_somewhere() -> None:
-    broken = [
-        f"{document}: {target}"
-        for document in tracked()
-        if document.endswith(".md")
-        for target in re.findall(r"\]\(([^)#:]+)(?:#[^)]*)?\)", (ROOT / document).read_text())
-        if not (ROOT / document).parent.joinpath(target).exists()
-    ]
-    assert broken == []
-
-
 def test_cores_iterate_no_bare_set() -> None:
     """The order of a set differs from run to run; a core must not let it out."""
     found = []

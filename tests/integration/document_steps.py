@@ -1,0 +1,38 @@
+"""The commands of a page's `<!-- runs: NAME -->` blocks, and their expected output."""
+
+import dataclasses
+import re
+
+BLOCK = re.compile(r"<!-- runs: ([a-z ]+) -->\n```console\n(.*?)```\n", re.DOTALL)
+
+
+@dataclasses.dataclass
+class Step:
+    """One command, and the lines that it is said to print; `...` in them stands for anything."""
+
+    command: str
+    wanted: list[str]
+
+    def check(self, lines: list[str]) -> None:
+        """Raise AssertionError unless these are the lines."""
+        patterns = [
+            ".+".join(map(re.escape, line.split("..."))) if line else "" for line in self.wanted
+        ]
+        is_right = len(lines) == len(patterns) and all(map(re.fullmatch, patterns, lines))
+        assert is_right, f"{self.command}\nshould print {self.wanted}\nbut printed {lines}"
+
+
+def steps(text: str, name: str) -> list[Step]:
+    """Return the commands of all blocks of a name, in order."""
+    found: list[Step] = []
+    for block in (block for its, block in BLOCK.findall(text) if its == name):
+        goes_on = False
+        for line in block.splitlines():
+            if goes_on:
+                found[-1].command += "\n" + line
+            elif line.startswith("$ "):
+                found.append(Step(line[2:], []))
+            else:
+                found[-1].wanted.append(line)
+            goes_on = line.endswith("\\")
+    return found
