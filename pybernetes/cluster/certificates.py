@@ -24,29 +24,51 @@ from .plan import AUTHORITIES, SIGNING_KEY, certificates
 from .spec import LOOPBACK, ClusterError, ClusterSpec
 
 NOTE = "checked.json"
+ADMIN = "admin"
+"""File name of the admin's certificate and key."""
 
 
-def prepare(spec: ClusterSpec, *, is_running: bool = False) -> Callable[[], None]:
-    """Begin to make what is missing; return a function that waits until all is there.
+class Issuing:
+    """A fork that issues what is missing: the services' certificates first, then the admin's.
 
-    That function raises ClusterError when it could not be made.
+    The admin's RSA key is slow to generate, so services start without waiting for it.
     """
-    if _is_good(spec):
-        return lambda: None
-    making = [forks.fork(lambda: make(spec, is_running=is_running))]
 
-    def wait() -> None:
-        while making:
-            if forks.wait(making.pop()) != 0:
-                raise ClusterError(
-                    f"the certificates in {spec.pki} could not be made; the reason is printed above"
-                    f" or in {spec.logs / 'supervisor.log'}"
-                )
+    def __init__(self, spec: ClusterSpec, *, is_running: bool = False) -> None:
+        self._spec = spec
+        self._pid = 0
+        self._pipe: int | None = None
+        if _is_good(spec):
+            return
+        self._pipe, theirs = os.pipe()
+        self._pid = forks.fork(
+            lambda: make(spec, is_running=is_running, on_services=lambda: os.write(theirs, b"."))
+        )
+        os.close(theirs)
 
-    return wait
+    def wait_for_services(self) -> None:
+        """Wait until the services have their certificates. Raises ClusterError."""
+        if self._pipe is not None:
+            has_failed = not os.read(self._pipe, 1)
+            os.close(self._pipe)
+            self._pipe = None
+            if has_failed:
+                self.wait()
+
+    def wait(self) -> None:
+        """Wait until the kubeconfig is written, too. Raises ClusterError."""
+        self.wait_for_services()
+        pid, self._pid = self._pid, 0
+        if pid and forks.wait(pid) != 0:
+            raise ClusterError(
+                f"the certificates in {self._spec.pki} could not be made; the reason is printed"
+                f" above or in {self._spec.logs / 'supervisor.log'}"
+            )
 
 
-def make(spec: ClusterSpec, *, is_running: bool) -> int:
+def make(
+    spec: ClusterSpec, *, is_running: bool, on_services: Callable[[], object] = lambda: None
+) -> int:
     """Issue what is missing or due, in a fork; return its exit code.
 
     A running cluster keeps its keys and CAs, so its services never read files that do not match.
@@ -54,7 +76,7 @@ def make(spec: ClusterSpec, *, is_running: bool) -> int:
     try:
         fcntl.flock(os.open(spec.pki, os.O_RDONLY), fcntl.LOCK_EX)  # until this process exits
         require_cas(spec, is_running=is_running)
-        _make(spec, is_running=is_running)
+        _make(spec, on_services, is_running=is_running)
     except (OSError, ValueError, ClusterError) as error:
         print(f"pybernetes: cannot issue certificates: {error}", file=sys.stderr)
         return 1
@@ -72,13 +94,16 @@ def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
             )
 
 
-def _make(spec: ClusterSpec, *, is_running: bool) -> None:
-    from . import kubeconfig
+def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> None:
     from .pki import issue, make_ca, make_signing_key, renewed_from
 
     since, ends = SystemClock().now(), []
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
-    for each in certificates(spec):
+    if not is_running:
+        make_signing_key(spec.pki / SIGNING_KEY)
+    for each in sorted(certificates(spec), key=lambda each: each.file_name == ADMIN):
+        if each.file_name == ADMIN:
+            on_services()
         directory_of_ca = spec.pki / each.authority
         files = issue(
             make_ca(directory_of_ca, name=AUTHORITIES[each.authority]),
@@ -89,12 +114,14 @@ def _make(spec: ClusterSpec, *, is_running: bool) -> None:
             file_name=each.file_name,
             lifetime=lifetime,
             keep_key=is_running,
+            is_rsa=each.file_name == ADMIN,
         )
         ends.append(renewed_from(files.cert, lifetime))
+    from . import kubeconfig  # loads YAML, which the services need not wait for
+
     if is_running:
         kubeconfig.renew(spec)
     else:
-        make_signing_key(spec.pki / SIGNING_KEY)
         kubeconfig.write(spec)
     times = {"since": since.timestamp(), "until": min(ends).timestamp()}
     note = {"wanted": _wanted(spec), "files": _files(spec), **times}
@@ -116,7 +143,7 @@ def _note(spec: ClusterSpec) -> dict[str, Any]:
 
 def _wanted(spec: ClusterSpec) -> str:
     shape = (certificates(spec), AUTHORITIES, spec.name, _server(spec), str(spec.data_dir))
-    text = repr(shape) + spec.certificate_lifetime
+    text = repr(shape) + spec.certificate_lifetime + spec.context
     return hashlib.sha256(text.encode()).hexdigest()
 
 

@@ -24,7 +24,7 @@ UP_TIMEOUT_S = 120
 SHAPE = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
-    *("certificate_lifetime", "transport"),
+    *("certificate_lifetime", "transport", "context"),
 )
 
 
@@ -142,6 +142,7 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
         "certificate validity, such as 24h or 5m; renewal is automatic (default 8760h)",
     )
     flag("--transport", "NAME", "gRPC implementation: h2 (built in, faster; default) or grpcio")
+    flag("--context", "NAME", "kubeconfig context name (default pybernetes, or pybernetes-NAME)")
     up.add_argument(
         "--timeout",
         type=float,

@@ -2,6 +2,7 @@
 
 import base64
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -16,14 +17,18 @@ from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
 from .certificates import require_cas
 from .spec import ClusterSpec
 
-NAME = "pybernetes"
 ADMIN = "kubernetes-admin"
+"""The user entry in kubeconfigs that earlier releases wrote."""
 
 
 def render(spec: ClusterSpec) -> str:
     """Return the administrator's kubeconfig, certificates inside."""
-    tree = _tree(spec, ADMIN, _certificate(spec.pki / "admin.crt", spec.pki / "admin.key"))
-    return yaml.safe_dump(tree, sort_keys=False)
+    return yaml.safe_dump(admin_tree(spec), sort_keys=False)
+
+
+def admin_tree(spec: ClusterSpec) -> Json:
+    """Return the same as a tree."""
+    return _tree(spec, spec.context, _certificate(spec.pki / "admin.crt", spec.pki / "admin.key"))
 
 
 def write(spec: ClusterSpec) -> None:
@@ -34,10 +39,10 @@ def write(spec: ClusterSpec) -> None:
 def renew(spec: ClusterSpec) -> None:
     """Update the certificate in the administrator's kubeconfig; a user's edits stay."""
     cert, key = ((spec.pki / name).read_bytes() for name in ("admin.crt", "admin.key"))
-    try:
-        replace_certificate(spec.kubeconfig, ADMIN, cert, key)
-    except KubeconfigError:  # deleted or damaged
-        write(spec)
+    for user in (spec.context, ADMIN):
+        with suppress(KubeconfigError):
+            return replace_certificate(spec.kubeconfig, user, cert, key)
+    return write(spec)  # deleted or damaged
 
 
 def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
@@ -50,7 +55,7 @@ def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
     tree["clusters"][0]["cluster"]["extensions"] = [extension]
     proxy = {"name": PROXY, "user": _proxy_certificate(spec, token.partition(".")[0])}
     tree["users"].append(proxy)
-    tree["contexts"].append({"name": PROXY, "context": {"cluster": NAME, "user": PROXY}})
+    tree["contexts"].append({"name": PROXY, "context": {"cluster": spec.context, "user": PROXY}})
     return yaml.safe_dump(tree, sort_keys=False)
 
 
@@ -77,10 +82,10 @@ def _tree(spec: ClusterSpec, name: str, user: Mapping[str, str]) -> Json:
     return {
         "apiVersion": "v1",
         "kind": "Config",
-        "clusters": [{"name": NAME, "cluster": cluster}],
+        "clusters": [{"name": spec.context, "cluster": cluster}],
         "users": [{"name": name, "user": dict(user)}],
-        "contexts": [{"name": NAME, "context": {"cluster": NAME, "user": name}}],
-        "current-context": NAME,
+        "contexts": [{"name": spec.context, "context": {"cluster": spec.context, "user": name}}],
+        "current-context": spec.context,
     }
 
 

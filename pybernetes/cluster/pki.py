@@ -8,7 +8,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pybernetes.component.clock import Clock, SystemClock
@@ -22,6 +22,9 @@ RENEW_BEFORE = timedelta(days=30)
 """A certificate is renewed this long before it expires, or at half of a shorter lifetime."""
 BACKDATE = timedelta(minutes=5)
 """Peers' clocks may lag by this much."""
+RSA_BITS = 2048
+
+Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,20 +77,24 @@ def issue(
     clock: Clock | None = None,
     lifetime: timedelta = CERTIFICATE_VALIDITY,
     keep_key: bool = False,
+    is_rsa: bool = False,
 ) -> TlsFiles:
     """Issue a certificate for `name` (CN) of `organizations` (O), for servers and clients alike.
 
     `sans` are host names and IP addresses. An existing certificate for the same hosts is kept until
     it is due for renewal. With `keep_key` only the certificate is replaced, in one rename, so that
-    the two files match at every moment.
+    the two files match at every moment. With `is_rsa` the key is RSA in PKCS#1, as kubeadm writes
+    it: the only form that every version of Java's fabric8 client reads.
     """
     now = (clock or SystemClock()).now()
     stem = file_name or name.replace(":", "-")
     files = TlsFiles(authority.file, directory / f"{stem}.crt", directory / f"{stem}.key")
     old_key = _key_in(files.key)
+    if is_rsa and not keep_key and not isinstance(old_key, rsa.RSAPrivateKey):
+        old_key = None
     if old_key is not None and _still_good(files.cert, old_key, authority, sans, now, lifetime):
         return files
-    key = old_key if keep_key and old_key else ec.generate_private_key(ec.SECP256R1())
+    key = old_key if keep_key and old_key else _new_key(is_rsa=is_rsa)
     builder = (
         _builder(_name(name, organizations), authority.certificate.subject, key, now, lifetime)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
@@ -122,17 +129,26 @@ def _due(certificate: x509.Certificate, lifetime: timedelta) -> datetime:
     return certificate.not_valid_after_utc - min(RENEW_BEFORE, lifetime / 2)
 
 
-def _key_in(file: Path) -> ec.EllipticCurvePrivateKey | None:
+def _new_key(*, is_rsa: bool) -> Key:
+    if is_rsa:
+        return rsa.generate_private_key(public_exponent=65537, key_size=RSA_BITS)
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def _key_in(file: Path) -> Key | None:
     try:
-        key = serialization.load_pem_private_key(file.read_bytes(), None)
+        # Validation costs as much as a new RSA key, and only the public half is used here.
+        key = serialization.load_pem_private_key(
+            file.read_bytes(), None, unsafe_skip_rsa_key_validation=True
+        )
     except (FileNotFoundError, ValueError):
         return None
-    return key if isinstance(key, ec.EllipticCurvePrivateKey) else None
+    return key if isinstance(key, Key) else None
 
 
 def _still_good(
     file: Path,
-    key: ec.EllipticCurvePrivateKey,
+    key: Key,
     authority: Authority,
     sans: Sequence[str],
     now: datetime,
@@ -163,7 +179,7 @@ def _still_good(
 def _builder(
     subject: x509.Name,
     issuer: x509.Name,
-    key: ec.EllipticCurvePrivateKey,
+    key: Key,
     now: datetime,
     validity: timedelta,
 ) -> x509.CertificateBuilder:
@@ -206,10 +222,11 @@ def _key_usage(*, authority: bool) -> x509.KeyUsage:
     )
 
 
-def _pem_of_key(key: ec.EllipticCurvePrivateKey) -> bytes:
+def _pem_of_key(key: Key) -> bytes:
+    formats = serialization.PrivateFormat
     return key.private_bytes(
         serialization.Encoding.PEM,
-        serialization.PrivateFormat.PKCS8,
+        formats.TraditionalOpenSSL if isinstance(key, rsa.RSAPrivateKey) else formats.PKCS8,
         serialization.NoEncryption(),
     )
 

@@ -1,5 +1,6 @@
 """Where clusters live: one directory each, and below a home directory those that have names."""
 
+import hashlib
 import os
 import re
 from collections.abc import Iterator
@@ -9,7 +10,7 @@ from pathlib import Path
 from pybernetes.machinery.dataclass import dataclass
 
 from . import leftovers
-from .spec import CLUSTERS, ClusterError, ClusterSpec, load
+from .spec import CLUSTERS, CONTEXT, ClusterError, ClusterSpec, load
 
 DEFAULT = "default"
 """The cluster of whoever gives no name: it lives in the home directory itself."""
@@ -54,6 +55,15 @@ def directory_of(name: str) -> Path:
             " or '-', begin and end with an alphanumeric one, and have at most 63"
         )
     return home() / CLUSTERS / name
+
+
+def context_of(directory: Path) -> str:
+    """Return the kubeconfig context name for a new cluster; it differs from every other's."""
+    if directory == home():
+        return CONTEXT
+    if directory.parent == home() / CLUSTERS:
+        return f"{CONTEXT}-{directory.name}"
+    return f"{CONTEXT}-{hashlib.sha256(os.fsencode(directory)).hexdigest()[:8]}"
 
 
 def find() -> Iterator[Found]:

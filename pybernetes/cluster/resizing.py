@@ -20,7 +20,7 @@ def resize(spec: ClusterSpec, running: int, supervisor: int) -> ClusterSpec:
     """
     listening = listeners(replace(spec, nodes=running))
     spec = replace(spec, ports=ports.choose(spec, listening))
-    certificates.prepare(spec, is_running=True)()
+    certificates.Issuing(spec, is_running=True).wait()
     save(spec)
     os.kill(supervisor, signal.SIGUSR1)
     return spec

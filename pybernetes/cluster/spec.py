@@ -24,6 +24,7 @@ CERTIFICATE_LIFETIME_MIN_S = 10
 CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
 """As long as the CA lives."""
 LOOPBACK = "127.0.0.1"
+CONTEXT = "pybernetes"
 CLUSTERS = "clusters"
 """Directory below the home directory's own cluster, where those with names live."""
 
@@ -34,7 +35,7 @@ IMAGES = ("auto", "always", "never")
 CHANGEABLE = (
     *("nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
-    "transport",
+    *("transport", "context"),
 )
 """What `up` may change of a cluster that there is; while it is up, `nodes` only."""
 
@@ -80,6 +81,8 @@ class ClusterSpec:
     """How long each certificate is valid, as a Go duration."""
     transport: str = "h2"
     """The gRPC implementation of its services."""
+    context: str = CONTEXT
+    """Name of the context, cluster and user in its kubeconfig."""
 
     @property
     def certificate_lifetime_s(self) -> int:
@@ -188,6 +191,8 @@ def validate(spec: ClusterSpec) -> None:
         raise ClusterError(text) from error
     if not 1 <= spec.api_port <= 65535:
         raise ClusterError(f"--api-port: Invalid value: {spec.api_port}: must be 1 to 65535")
+    if not spec.context:
+        raise ClusterError("--context: Required value")
     _validate_lifetime(spec)
 
 

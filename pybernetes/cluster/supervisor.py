@@ -20,7 +20,7 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 from pybernetes.component import unused_memory
@@ -29,6 +29,7 @@ from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 
 from . import cleaning, forks, leftovers, programs, shared, store_data
+from .certificates import Issuing
 from .children import CHECK_INTERVAL_S, Child, Processes
 from .listeners import Listeners
 from .plan import processes
@@ -62,11 +63,11 @@ class Supervisor:
         self._must_resize = False
         self._check_due_s = 0.0
 
-    def run(self, before_first: Callable[[], None], owner: int | None = None) -> None:
+    def run(self, issuing: Issuing, owner: int | None = None) -> None:
         """Start everything, keep it running until SIGTERM or `owner`'s end, end everything.
 
-        `before_first` returns once a service can start; `owner` is a pid. Raises ClusterError when
-        the cluster is up already, or there is no such owner.
+        `owner` is a pid. Raises ClusterError when the cluster is up already, there is no such
+        owner, or certificates cannot be issued.
         """
         gc.disable()  # while modules are loaded: nothing of them is garbage
         self._listen_to_signals()  # first: who finds the lock may send one
@@ -75,11 +76,18 @@ class Supervisor:
             self._end_with(owner)
         self._control.setblocking(False)
         self._selector.register(self._control, selectors.EVENT_READ, self._accept)
-        for child in self._processes.to_start():
+        *others, last = self._processes.to_start()
+        for child in others:
             shared.prepare(child.plan.program)
-            before_first()
+            issuing.wait_for_services()
             self._start(child)
             self._turn(0)
+        try:
+            issuing.wait()  # before the last one, so that a ready cluster has its kubeconfig
+        except ClusterError:
+            self._stop_all()
+            raise
+        self._start(last)
         gc.freeze()
         gc.enable()
         unused_memory.let_go()

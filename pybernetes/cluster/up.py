@@ -108,7 +108,8 @@ def _wanted(
     directory: Path, name: str, given: Mapping[str, Any], saved: ClusterSpec | None
 ) -> ClusterSpec:
     has_networks = preflight.is_privileged() and given.get("runtime") != "fake"
-    shape = ClusterSpec(data_dir=directory, name=name, privileged=has_networks)
+    context = places.context_of(directory)
+    shape = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
     spec = reconcile(saved, replace(shape, **given), frozenset(given))
     validate(spec)
     return spec
@@ -203,12 +204,12 @@ def supervise(spec: ClusterSpec, held: list[socket.socket], owner: int | None = 
 
     `held` are its control socket and what `prepare` reserved.
     """
-    ready = certificates.prepare(spec)
+    issuing = certificates.Issuing(spec)
     from .supervisor import Supervisor
 
     set_process_title("pybernetes", f"{leftovers.SUPERVISE}{spec.data_dir}")
     try:
-        Supervisor(spec, held).run(ready, owner)
+        Supervisor(spec, held).run(issuing, owner)
     except ClusterError as error:
         print(f"pybernetes: {error}", file=sys.stderr)
         return 1

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from pybernetes.cluster import faults, places
 from pybernetes.cluster.in_process import running
 from pybernetes.cluster.ports import free_port
-from pybernetes.cluster.spec import IMAGES, NODES_MAX, ClusterError, ClusterSpec, load
+from pybernetes.cluster.spec import CONTEXT, IMAGES, NODES_MAX, ClusterError, ClusterSpec, load
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.services.nodeagent.images.folders import remove
 
@@ -293,7 +293,7 @@ class Clusters:
         if not (data_dir / "cluster.json").exists():
             more.append(f"--api-port={free_port()}")  # others may come up at the same time
             more += [f"--stores={stores}", f"--nodes={nodes}", f"--runtime={runtime}"]
-            more.append(f"--images={images}")
+            more += [f"--images={images}", f"--context={CONTEXT}"]
             if simulated_nodes is not None:
                 more.append(f"--simulated-nodes={simulated_nodes}")
         faults.run("up", where, f"--timeout={UP_TIMEOUT_S}", *more)

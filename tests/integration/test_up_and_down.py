@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 import subprocess
+from base64 import b64decode
 from dataclasses import replace
 from pathlib import Path
 
@@ -151,6 +152,15 @@ def test_several_clusters_are_up_at_once_by_name(tmp_path: Path) -> None:
             run("kubectl", "create", "configmap", f"of-{name}", env={**home, **found})
             there = run("kubectl", "get", "configmaps", "-o", "name", env={**home, **found})
             assert there.split() == ["configmap/kube-root-ca.crt", f"configmap/of-{name}"]
+        files = [f"{listed[name]['data_dir']}/kubeconfig" for name in names]
+        merged = {**home, "KUBECONFIG": ":".join(files)}
+        for name, context in zip(names, ("pybernetes", "pybernetes-ci-7"), strict=True):
+            run("kubectl", f"--context={context}", "get", "configmap", f"of-{name}", env=merged)
+        config = json.loads(run("kubectl", "config", "view", "--raw", "-ojson", env=merged))
+        keys = {it["name"]: b64decode(it["user"]["client-key-data"]) for it in config["users"]}
+        assert {user: key.splitlines()[0] for user, key in keys.items()} == dict.fromkeys(
+            ("pybernetes", "pybernetes-ci-7"), b"-----BEGIN RSA PRIVATE KEY-----"
+        )
         run(PYBERNETES, "down", "--purge", env=home)  # leaves the named one alone
         assert run(PYBERNETES, "status", "--name=ci-7", env=home).count("ready") == 6
     finally:

@@ -94,3 +94,14 @@ def test_a_damaged_file_is_replaced(tmp_path: Path, damaged: str) -> None:
     files = issue(make_ca(tmp_path), "web", (), (), tmp_path)
     key = serialization.load_pem_private_key(files.key.read_bytes(), None)
     assert x509.load_pem_x509_certificate(files.cert.read_bytes()).public_key() == key.public_key()
+
+
+def test_an_elliptic_curve_key_becomes_rsa_unless_it_is_in_use(tmp_path: Path) -> None:
+    def key(**options: bool) -> str:
+        return issue(make_ca(tmp_path), "admin", (), (), tmp_path, **options).key.read_text()
+
+    old = key()
+    assert key(is_rsa=True, keep_key=True) == old
+    new = key(is_rsa=True)
+    assert new.startswith("-----BEGIN RSA PRIVATE KEY-----")
+    assert key(is_rsa=True) == new

@@ -42,3 +42,14 @@ def test_all_clusters_are_found_damaged_ones_too(home: Path) -> None:
 def test_named_clusters_are_no_strangers_to_the_home_directory(home: Path) -> None:
     save(ClusterSpec(data_dir=places.directory_of("ci-7")))
     assert load(home) is None
+
+
+def test_every_directory_has_its_own_context_name(home: Path) -> None:
+    assert places.context_of(home) == "pybernetes"
+    assert places.context_of(places.directory_of("ci-7")) == "pybernetes-ci-7"
+    assert places.context_of(Path("/a/ci-7")) != places.context_of(Path("/b/ci-7"))
+
+
+def test_a_cluster_of_an_earlier_release_keeps_its_context_name(home: Path) -> None:
+    (home / "cluster.json").write_text('{"format": 1, "name": "ci-7"}')
+    assert load(home).context == "pybernetes"
