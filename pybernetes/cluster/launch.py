@@ -13,6 +13,7 @@ from pathlib import Path
 import orjson
 
 from pybernetes.component.config import environment_prefix
+from pybernetes.component.files import replace_file
 from pybernetes.component.pids import start_time, told
 from pybernetes.component.rpc_pair import VARIABLE
 from pybernetes.machinery.dataclass import dataclass
@@ -86,13 +87,7 @@ def hand_over(spec: ClusterSpec, supervisor: int) -> dict[str, str]:
 
 
 def _write(spec: ClusterSpec, launch: Launch) -> None:
-    partial = spec.run / f"{FILE}.partial"
-    partial.touch(mode=0o600)
-    with partial.open("wb") as file:
-        file.write(orjson.dumps(asdict(launch)))
-        file.flush()
-        os.fsync(file.fileno())
-    partial.replace(spec.run / FILE)
+    replace_file(spec.run / FILE, orjson.dumps(asdict(launch)))
 
 
 def read(spec: ClusterSpec) -> Launch:

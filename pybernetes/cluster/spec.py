@@ -8,6 +8,7 @@ from dataclasses import asdict, field, fields, replace
 from pathlib import Path
 from typing import Any
 
+from pybernetes.component.files import replace_file
 from pybernetes.component.rpc_pair import Pair
 from pybernetes.machinery import durations
 from pybernetes.machinery.dataclass import dataclass
@@ -241,12 +242,7 @@ def save(spec: ClusterSpec) -> None:
     """Write cluster.json whole or not at all."""
     spec.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
     content = {"format": FORMAT, **asdict(spec), "data_dir": str(spec.data_dir)}
-    partial = spec.data_dir / "cluster.json.partial"
-    with partial.open("w") as file:
-        json.dump(content, file, indent=2)
-        file.flush()
-        os.fsync(file.fileno())
-    partial.rename(spec.data_dir / "cluster.json")
+    replace_file(spec.data_dir / "cluster.json", json.dumps(content, indent=2).encode(), 0o666)
 
 
 def reconcile(saved: ClusterSpec | None, wanted: ClusterSpec, given: frozenset[str]) -> ClusterSpec:

@@ -4,14 +4,18 @@ import os
 from pathlib import Path
 
 
-def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
-    """Write a file whole or not at all. Blocks. Raises OSError, and the old content stays."""
+def replace_file(path: Path, content: bytes, mode: int = 0o600, *, fsync: bool = True) -> None:
+    """Write a file whole or not at all. Blocks. Raises OSError, and the old content stays.
+
+    The umask applies to `mode`. Without `fsync`, a power failure may leave an empty file.
+    """
     partial = path.with_name(f"{path.name}.partial")
     try:
         with open(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode), "wb") as file:
             file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
+            if fsync:
+                file.flush()
+                os.fsync(file.fileno())
         partial.rename(path)
     finally:
         partial.unlink(missing_ok=True)

@@ -63,13 +63,6 @@ def canonical_int_or_string(value: Any) -> int | str:
     return value
 
 
-def canonical_string(value: Any) -> str:
-    """A string, as given."""
-    if value.__class__ is str:
-        return value
-    raise NotOfType("string")
-
-
 def canonical_strings(value: Any) -> list[str]:
     """A list of strings, as given."""
     if value.__class__ is list and all(item.__class__ is str for item in value):

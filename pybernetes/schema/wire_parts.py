@@ -34,6 +34,10 @@ def varint(value: int) -> bytes:
     """Return an integer's bytes; a negative one takes ten."""
     if 0 <= value < SHORT_MAX:
         return SHORT[value]
+    if 0 <= value < 0x4000:
+        return bytes((value & 0x7F | 0x80, value >> 7))
+    if 0 <= value < 0x20_0000:  # most revisions
+        return bytes((value & 0x7F | 0x80, value >> 7 & 0x7F | 0x80, value >> 14))
     return _spelled(value if value >= 0 else value + _WORD)
 
 

@@ -4,13 +4,13 @@ It is only a cache. A file that cannot be read is ignored, and so is one from be
 addresses in it may belong to other pods by now.
 """
 
-import os
 from pathlib import Path
 
 import msgspec
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
 
 from .core.host_ports import NodeClaims
@@ -53,13 +53,8 @@ def load(directory: Path) -> Observed | None:
 def save(directory: Path, seen: Observed) -> None:
     """Replace the file atomically. Blocks. Raises OSError, and the old file stays."""
     directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-    path = directory / FILE_NAME
-    partial = path.with_suffix(".partial")
-    try:
-        partial.write_bytes(msgspec.json.encode(msgspec.structs.replace(seen, boot_id=_boot_id())))
-        os.replace(partial, path)
-    finally:
-        partial.unlink(missing_ok=True)
+    content = msgspec.json.encode(msgspec.structs.replace(seen, boot_id=_boot_id()))
+    replace_file(directory / FILE_NAME, content, 0o666, fsync=False)
 
 
 def remove(directory: Path) -> None:

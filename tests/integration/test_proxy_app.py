@@ -228,7 +228,7 @@ async def test_a_truncated_table_and_a_full_disk_do_not_stop_the_proxy(
 ) -> None:
     proxy = Proxy(fake, tmp_path)
     (tmp_path / "table.json").write_text('{"services": [{"meta')
-    (tmp_path / "table.partial").symlink_to("/dev/full")  # the first write fails with ENOSPC
+    (tmp_path / "table.json.partial").symlink_to("/dev/full")  # the first write gets ENOSPC
     async with backend(b"pod-1") as one, AsyncExitStack() as held:
         put_service(fake, proxy.port, free_port())
         put_endpoints(fake, one)

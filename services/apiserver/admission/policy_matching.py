@@ -13,8 +13,9 @@ from pybernetes.machinery.errors import Quoted
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
+from ..core.admission.invocations import Invocation
 from ..core.admission.matching import Matcher, Place, in_namespace, namespace_labels
-from ..core.admission.policies.hooks import Binding, Hook, Hooks, Invocation
+from ..core.admission.policies.hooks import Binding, Hook, Hooks
 from ..core.admission.policies.mutating import MutatingPolicy
 from ..core.admission.policies.params import ParamFault, params_of
 from ..core.admission.policies.validating import ValidatingPolicy
@@ -71,7 +72,7 @@ class Cases(Generic[P]):
         """Return whether any policy is about requests at a place."""
         return bool(self._invocations(place))
 
-    def _invocations(self, place: Place) -> Sequence[Invocation[P]]:
+    def _invocations(self, place: Place) -> Sequence[Invocation[Hook[P]]]:
         as_of = (self._policies.changes, self._bindings.changes)
         if self._hooks is None or as_of != self._as_of:
             self._hooks = Hooks(self._policies.get(), self._bindings.get(), self._make)

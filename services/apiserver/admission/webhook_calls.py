@@ -14,10 +14,11 @@ from pybernetes.machinery.resource import Json, Resource
 
 from .. import request_notes
 from ..core import trees
+from ..core.admission.invocations import Invocation
 from ..core.admission.matching import NAMESPACES as OF_NAMESPACES
 from ..core.admission.matching import Place, in_namespace, namespace_labels
 from ..core.webhooks import reviews
-from ..core.webhooks.hooks import Hook, Invocation
+from ..core.webhooks.hooks import Hook
 from ..core.webhooks.reviews import Verdict
 from ..decision_runner import run_decision
 from ..storage import paths
@@ -54,7 +55,7 @@ class WebhookCalls:
         self._stage = stage
         self._conditions: dict[str, tuple[Hook, Conditions]] = {}
 
-    async def is_meant(self, invocation: Invocation, asked: Attributes) -> bool:
+    async def is_meant(self, invocation: Invocation[Hook], asked: Attributes) -> bool:
         """Return whether selectors and conditions select a request. Raises NotFound, Forbidden."""
         hook, place = invocation.hook, place_of(asked)
         if not hook.matcher.namespaces.is_everything and in_namespace(place):
@@ -65,7 +66,7 @@ class WebhookCalls:
             return False
         return not hook.config.get("matchConditions") or await self._is_met(invocation, asked)
 
-    async def _is_met(self, invocation: Invocation, asked: Attributes) -> bool:
+    async def _is_met(self, invocation: Invocation[Hook], asked: Attributes) -> bool:
         """Return whether the match conditions of a webhook are all true. Raises Forbidden."""
         from .webhook_conditions import Conditions
 
@@ -80,7 +81,9 @@ class WebhookCalls:
             self._settings.figures.excluded((hook.name, self._stage, asked.verb.upper()))
         return found
 
-    async def ask(self, invocation: Invocation, asked: Attributes, index: int) -> Verdict | None:
+    async def ask(
+        self, invocation: Invocation[Hook], asked: Attributes, index: int
+    ) -> Verdict | None:
         """Return what a webhook says; None if it cannot be asked and need not be.
 
         Raises the ApiError that refuses the request.
@@ -115,7 +118,7 @@ class WebhookCalls:
             seconds = clock.monotonic_s() - begun_s
             figures.asked(which, seconds, code, is_rejected=is_rejected)
 
-    async def _asked(self, invocation: Invocation, asked: Attributes) -> Verdict:
+    async def _asked(self, invocation: Invocation[Hook], asked: Attributes) -> Verdict:
         hook = invocation.hook
         if asked.dry_run and not hook.allows_dry_run:
             raise BadRequest(f'admission webhook "{hook.name}" does not support dry run')
@@ -148,7 +151,7 @@ class WebhookCalls:
             partial(self.views.converted, obj, asked.subresource, source, wanted)
         )
 
-    async def _request(self, invocation: Invocation, asked: Attributes) -> Json:
+    async def _request(self, invocation: Invocation[Hook], asked: Attributes) -> Json:
         """Return what a webhook is told."""
         wanted, part, kind_of = invocation.resource, asked.subresource, self.views.kind_of
         namespace = asked.namespace

@@ -23,7 +23,8 @@ from .summary import Summary
 from .webhook_settings import WebhookSettings
 
 if TYPE_CHECKING:
-    from ..core.webhooks.hooks import Hooks, Invocation
+    from ..core.admission.invocations import Invocation
+    from ..core.webhooks.hooks import Hook, Hooks
     from ..core.webhooks.reviews import Verdict
     from .webhook_calls import WebhookCalls
 
@@ -67,7 +68,7 @@ class _Webhooks:
 
         return WebhookCalls(self._settings, self._stage)
 
-    def _concerned(self, place: Place) -> "Sequence[Invocation]":
+    def _concerned(self, place: Place) -> "Sequence[Invocation[Hook]]":
         hooks = self._hooks.get()
         return () if hooks is None else hooks.invocations(place, self._calls.views.equivalents)
 
@@ -107,7 +108,9 @@ class MutatingWebhooks(_Webhooks):
             request_notes.annotate(key, orjson.dumps(note).decode())
         part.end(attributes.new)
 
-    async def _patched(self, invocation: "Invocation", asked: Attributes, said: "Verdict") -> bool:
+    async def _patched(
+        self, invocation: "Invocation[Hook]", asked: Attributes, said: "Verdict"
+    ) -> bool:
         """Change the object in place as a webhook wants it; return whether it is another one."""
         from .webhook_calls import internal
 
@@ -166,7 +169,7 @@ class ValidatingWebhooks(_Webhooks):
                 raise refusal
 
     async def _refusal(
-        self, invocation: "Invocation", attributes: Attributes, index: int
+        self, invocation: "Invocation[Hook]", attributes: Attributes, index: int
     ) -> ApiError | None:
         try:
             await self._calls.ask(invocation, attributes, index)

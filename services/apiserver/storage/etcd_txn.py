@@ -7,6 +7,8 @@ Source: etcd api/etcdserverpb/rpc.proto: TxnRequest, Compare, RequestOp.
 
 from collections.abc import Mapping, Sequence
 
+from pybernetes.schema.wire_parts import varint
+
 _COMPARE, _SUCCESS, _FAILURE = b"\x0a", b"\x12", b"\x1a"
 _RANGE, _PUT, _DELETE = b"\x0a", b"\x12", b"\x1a"
 _KEY, _VALUE, _LEASE = b"\x0a", b"\x12", b"\x18"
@@ -25,40 +27,24 @@ def encode(
     reads: list[bytes] = []
     for key, revision in guards.items():
         raw = key.encode()
-        size = _varint(len(raw))
+        size = varint(len(raw))
         compare = b"%b%b%b%b%b%b" % (
-            *(_TARGET_MOD, _COMPARED_KEY, size, raw, _MOD_REVISION, _varint(revision)),
+            *(_TARGET_MOD, _COMPARED_KEY, size, raw, _MOD_REVISION, varint(revision)),
         )
-        parts += (_COMPARE, _varint(len(compare)), compare)
+        parts += (_COMPARE, varint(len(compare)), compare)
         read = b"%b%b%b" % (_KEY, size, raw)
-        read = b"%b%b%b" % (_RANGE, _varint(len(read)), read)
-        reads += (_FAILURE, _varint(len(read)), read)
-    ended = _LEASE + _varint(lease) if lease else b""
+        read = b"%b%b%b" % (_RANGE, varint(len(read)), read)
+        reads += (_FAILURE, varint(len(read)), read)
+    ended = _LEASE + varint(lease) if lease else b""
     for key, value in puts.items():
         raw = key.encode()
-        head = b"%b%b%b%b%b" % (_KEY, _varint(len(raw)), raw, _VALUE, _varint(len(value)))
+        head = b"%b%b%b%b%b" % (_KEY, varint(len(raw)), raw, _VALUE, varint(len(value)))
         put_size = len(head) + len(value) + len(ended)
-        size = _varint(put_size)
-        parts += (_SUCCESS, _varint(put_size + len(size) + 1), _PUT, size, head, value, ended)
+        size = varint(put_size)
+        parts += (_SUCCESS, varint(put_size + len(size) + 1), _PUT, size, head, value, ended)
     for key in deletes:
         raw = key.encode()
-        delete = b"%b%b%b" % (_KEY, _varint(len(raw)), raw)
-        delete = b"%b%b%b" % (_DELETE, _varint(len(delete)), delete)
-        parts += (_SUCCESS, _varint(len(delete)), delete)
+        delete = b"%b%b%b" % (_KEY, varint(len(raw)), raw)
+        delete = b"%b%b%b" % (_DELETE, varint(len(delete)), delete)
+        parts += (_SUCCESS, varint(len(delete)), delete)
     return b"".join([*parts, *reads])
-
-
-_SMALL = tuple(bytes([number]) for number in range(0x80))
-
-
-def _varint(number: int) -> bytes:
-    if number < 0x80:
-        return _SMALL[number]
-    if number < 0x4000:
-        return bytes((number & 0x7F | 0x80, number >> 7))
-    out = bytearray()
-    while number >= 0x80:
-        out.append(number & 0x7F | 0x80)
-        number >>= 7
-    out.append(number)
-    return bytes(out)

@@ -7,6 +7,7 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer
+from pybernetes.client.kinds import Key, key_of
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
@@ -82,6 +83,16 @@ class Parts:
             size=size,
             workers_min=workers_min,
         )
+
+
+def on_spec_change(enqueue: Callable[[Key], None]) -> Callable[[Any, Any], None]:
+    """Return an informer handler that enqueues an object on create, delete or spec change."""
+
+    def changed(old: Any, new: Any) -> None:
+        if old is None or new is None or old.spec != new.spec:
+            enqueue(key_of(new or old))
+
+    return changed
 
 
 Loops: TypeAlias = Mapping[str, Callable[[Parts, Config], Loop]]

@@ -1,9 +1,10 @@
 """What has been prepared for whom, on disk: an agent that begins anew can still undo it."""
 
-import os
 from pathlib import Path
 
 import msgspec
+
+from pybernetes.component.files import replace_file
 
 
 class Prepared(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,9 +32,4 @@ def write(folder: Path, note: Prepared) -> None:
         path.unlink(missing_ok=True)
         return
     folder.mkdir(exist_ok=True)
-    fresh = path.with_suffix(".new")
-    with fresh.open("wb") as file:
-        file.write(msgspec.json.encode(note))
-        file.flush()
-        os.fsync(file.fileno())
-    fresh.rename(path)
+    replace_file(path, msgspec.json.encode(note), 0o666)

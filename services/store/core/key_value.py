@@ -8,6 +8,11 @@ from functools import lru_cache
 
 import msgspec
 
+from pybernetes.schema import wire_parts
+
+varint = lru_cache(maxsize=4_096)(wire_parts.varint)
+"""Cached, because the records and headers of one write repeat its revision."""
+
 
 class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One version of one key; version 0 is a tombstone. The record is also the watch event."""
@@ -65,24 +70,6 @@ def key_value(
         )
     wire = b"\x12%b%b" % (varint(len(body)), body)
     return KeyValue(key, wire, create_revision, mod_revision, version, lease)
-
-
-@lru_cache(maxsize=4_096)
-def varint(number: int) -> bytes:
-    """Return a number as protobuf writes it; a negative one as its two's complement."""
-    if 0 <= number < 0x80:
-        return bytes((number,))
-    if 0 <= number < 0x20_0000:
-        last = number >> 14
-        head = (number & 0x7F | 0x80, number >> 7 & 0x7F | 0x80, last)
-        return bytes(head) if last else bytes((head[0], number >> 7))
-    number &= 0xFFFF_FFFF_FFFF_FFFF
-    found = bytearray()
-    while number > 0x7F:
-        found.append(number & 0x7F | 0x80)
-        number >>= 7
-    found.append(number)
-    return bytes(found)
 
 
 def _value_bounds(record: KeyValue) -> tuple[int, int]:

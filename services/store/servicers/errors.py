@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from functools import wraps
-from typing import Any, NoReturn, TypeVar
+from typing import Any, TypeVar
 
 import grpc
 
@@ -91,8 +91,3 @@ def refusing(
             raise  # not reached: abort raises
 
     return guarded
-
-
-async def unimplemented(context: Context) -> NoReturn:
-    """End a call that etcd has and we do not."""
-    await context.abort(grpc.StatusCode.UNIMPLEMENTED, "not implemented by this store")

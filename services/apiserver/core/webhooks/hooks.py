@@ -1,13 +1,14 @@
 """Configurations of admission webhooks, read once: which webhook is asked about which request."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable
 from typing import Final
 
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.resource import Json, Resource
+from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..admission.matching import Matcher, Place, is_exempt
+from ..admission.invocations import HookIndex
+from ..admission.matching import Matcher, is_exempt
 
 TIMEOUT_S: Final = 10
 
@@ -50,16 +51,7 @@ class Hook:
         return self.config.get("sideEffects") in ("None", "NoneOnDryRun")
 
 
-@dataclass(frozen=True, slots=True)
-class Invocation:
-    """A webhook that is concerned with a request, unless its selectors say otherwise."""
-
-    hook: Hook
-    resource: Resource
-    """As which it wants to see the object."""
-
-
-class Hooks:
+class Hooks(HookIndex[Hook]):
     """All webhooks of a kind, by the name of their configuration and in its order."""
 
     def __init__(self, configurations: Iterable[Json]) -> None:
@@ -68,28 +60,8 @@ class Hooks:
             for configuration in configurations
             for webhook in trees.items(configuration, "webhooks")
         ]
-        self._hooks = [
+        hooks = [
             Hook(configuration, webhook["name"], index, webhook, Matcher(webhook))
             for index, (configuration, webhook) in enumerate(found)
         ]
-        self._invocations: dict[Place, Sequence[Invocation]] = {}
-
-    def invocations(
-        self, place: Place, equivalents: Callable[[Place], Sequence[Resource]]
-    ) -> Sequence[Invocation]:
-        """Return who is concerned with requests at a place; worked out once."""
-        found = self._invocations.get(place)
-        if found is None:
-            found = self._invocations[place] = tuple(self._concerned(place, equivalents))
-        return found
-
-    def _concerned(
-        self, place: Place, equivalents: Callable[[Place], Sequence[Resource]]
-    ) -> Iterable[Invocation]:
-        if not self._hooks or is_exempt(place.resource):
-            return
-        others = equivalents(place)
-        for hook in self._hooks:
-            resource = hook.matcher.matched(place, others)
-            if resource is not None:
-                yield Invocation(hook, resource)
+        super().__init__(hooks, is_exempt)

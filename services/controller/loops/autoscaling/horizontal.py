@@ -20,7 +20,7 @@ from ...core.autoscaling.replicas import ReadinessDelays
 from ...core.autoscaling.targets import Scaled
 from ...perform import Performer
 from ...shell import Controller
-from ..parts import Loop, Parts
+from ..parts import Loop, Parts, on_spec_change
 from .attempts import Attempts
 from .metrics import MetricsClient
 from .scales import Scales
@@ -109,14 +109,6 @@ def horizontal_pod_autoscalers(parts: Parts, config: Config) -> Loop:
         progress=parts.client.progress,
     )
 
-    def hpa_changed(
-        old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None
-    ) -> None:
-        if old is None or new is None or old.spec != new.spec:
-            found = new or old
-            assert found is not None
-            loop.queue.add(key_of(found))
-
     def target_changed(old: Any, new: Any) -> None:
         """Wait for nothing where no measurement is needed: a target is new, or out of bounds."""
         if new is None or (old is not None and old.spec.replicas == new.spec.replicas):
@@ -128,7 +120,7 @@ def horizontal_pod_autoscalers(parts: Parts, config: Config) -> Loop:
             if old is None or (replicas and not horizontal.is_measured(hpa, replicas)):
                 loop.queue.add(key_of(hpa))
 
-    hpas.add_handler(hpa_changed)
+    hpas.add_handler(on_spec_change(loop.queue.add))
     for kind in (Deployment, StatefulSet):
         parts.caches.of(kind).add_handler(target_changed)
     return loop

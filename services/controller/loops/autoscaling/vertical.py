@@ -24,7 +24,7 @@ from ...core.autoscaling.checkpoints import StoredCheckpoints, usage_of
 from ...core.autoscaling.observations import Memory, learn
 from ...perform import Performer
 from ...shell import Controller
-from ..parts import Loop, Parts
+from ..parts import Loop, Parts, on_spec_change
 from .attempts import Attempts
 from .scales import Scales
 from .selections import pods_of, selector_of
@@ -118,13 +118,7 @@ def vertical_pod_autoscalers(parts: Parts, config: Config) -> Loop:
         progress=parts.client.progress,
     )
 
-    def vpa_changed(old: VerticalPodAutoscaler | None, new: VerticalPodAutoscaler | None) -> None:
-        if old is None or new is None or old.spec != new.spec:
-            found = new or old
-            assert found is not None
-            loop.queue.add(key_of(found))
-
-    seen.vpas.add_handler(vpa_changed)
+    seen.vpas.add_handler(on_spec_change(loop.queue.add))
     return loop
 
 

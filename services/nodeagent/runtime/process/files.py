@@ -15,6 +15,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
+from pybernetes.component.files import replace_file
 from pybernetes.component.pids import start_time
 from pybernetes.machinery.dataclass import dataclass
 
@@ -244,6 +245,4 @@ def _read(path: Path) -> dict[str, Any] | None:
 
 def _write(path: Path, content: dict[str, Any]) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    partial = path.with_name(path.name + ".partial")
-    partial.write_text(json.dumps(content))
-    partial.rename(path)
+    replace_file(path, json.dumps(content).encode(), 0o666, fsync=False)

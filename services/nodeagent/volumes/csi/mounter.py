@@ -22,6 +22,7 @@ import msgspec
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Secret
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
 from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.component.files import replace_file
 from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import NotFound
 from pybernetes.rpc.csi import v1_pb2 as pb
@@ -263,9 +264,7 @@ def in_use(data_dir: Path) -> list[str]:
 def _write_note(target: Path, note: _Note) -> None:
     path = target.parent / NOTES / f"{target.name}.json"
     path.parent.mkdir(parents=True, exist_ok=True)
-    partial = path.with_suffix(".partial")
-    partial.write_bytes(msgspec.json.encode(note))
-    partial.rename(path)
+    replace_file(path, msgspec.json.encode(note), 0o666, fsync=False)
 
 
 def _notes(root: Path) -> Iterator[tuple[Path, _Note]]:

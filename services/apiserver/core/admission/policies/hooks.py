@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, Generic, TypeVar
 
 from pybernetes.machinery.cached import cached_property
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
 
 from ... import trees
-from ..matching import Matcher, Place
+from ..invocations import HookIndex
+from ..matching import Matcher
 
 E = TypeVar("E")
 
@@ -47,16 +47,7 @@ class Hook(Generic[E]):
         return self._make(self._tree)
 
 
-@dataclass(frozen=True, slots=True)
-class Invocation(Generic[E]):
-    """A policy that is about a request, unless its selectors say otherwise."""
-
-    hook: Hook[E]
-    resource: Resource
-    """As which it wants to see the object."""
-
-
-class Hooks(Generic[E]):
+class Hooks(HookIndex[Hook[E]]):
     """All bound policies, by name."""
 
     def __init__(
@@ -66,32 +57,12 @@ class Hooks(Generic[E]):
         bound: dict[str, list[Binding]] = {}
         for tree in bindings:
             bound.setdefault(trees.text(tree, "spec.policyName"), []).append(Binding(tree))
-        self._hooks = [
+        hooks = [
             Hook(tree, bound[trees.name_of(tree)], make)
             for tree in policies
             if trees.name_of(tree) in bound
         ]
-        self._invocations: dict[Place, Sequence[Invocation[E]]] = {}
-
-    def invocations(
-        self, place: Place, equivalents: Callable[[Place], Sequence[Resource]]
-    ) -> Sequence[Invocation[E]]:
-        """Return which policies are about requests at a place; worked out once."""
-        found = self._invocations.get(place)
-        if found is None:
-            found = self._invocations[place] = tuple(self._concerned(place, equivalents))
-        return found
-
-    def _concerned(
-        self, place: Place, equivalents: Callable[[Place], Sequence[Resource]]
-    ) -> Iterable[Invocation[E]]:
-        if not self._hooks or _is_exempt(place.resource):
-            return
-        others = equivalents(place)
-        for hook in self._hooks:
-            resource = hook.matcher.matched(place, others)
-            if resource is not None:
-                yield Invocation(hook, resource)
+        super().__init__(hooks, _is_exempt)
 
 
 def _is_exempt(resource: Resource) -> bool:

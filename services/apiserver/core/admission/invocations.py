@@ -1,0 +1,59 @@
+"""Finds the admission webhooks or policies whose rules match a request, and caches the result."""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Generic, Protocol, TypeVar
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Resource
+
+from .matching import Matcher, Place
+
+
+class HasMatcher(Protocol):
+    """A webhook or a policy."""
+
+    @property
+    def matcher(self) -> Matcher:
+        """Its rules and selectors."""
+        ...
+
+
+H = TypeVar("H", bound=HasMatcher)
+
+
+@dataclass(frozen=True, slots=True)
+class Invocation(Generic[H]):
+    """A webhook or policy whose rules match a request. Its selectors may still exclude it."""
+
+    hook: H
+    resource: Resource
+    """The resource and version in which it wants to see the object."""
+
+
+class HookIndex(Generic[H]):
+    """Webhooks or policies in the order in which they run."""
+
+    def __init__(self, hooks: Sequence[H], is_exempt: Callable[[Resource], bool]) -> None:
+        self._hooks = hooks
+        self._is_exempt = is_exempt
+        self._invocations: dict[Place, Sequence[Invocation[H]]] = {}
+
+    def invocations(
+        self, place: Place, equivalents: Callable[[Place], Sequence[Resource]]
+    ) -> Sequence[Invocation[H]]:
+        """Return the hooks whose rules match requests at a place; computed once."""
+        found = self._invocations.get(place)
+        if found is None:
+            found = self._invocations[place] = tuple(self._matching(place, equivalents))
+        return found
+
+    def _matching(
+        self, place: Place, equivalents: Callable[[Place], Sequence[Resource]]
+    ) -> Iterator[Invocation[H]]:
+        if not self._hooks or self._is_exempt(place.resource):
+            return
+        others = equivalents(place)
+        for hook in self._hooks:
+            resource = hook.matcher.matched(place, others)
+            if resource is not None:
+                yield Invocation(hook, resource)
