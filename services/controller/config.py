@@ -5,6 +5,8 @@ from pathlib import Path
 from pybernetes.component.config import option
 from pybernetes.machinery.dataclass import dataclass
 
+from .core.accounts import ACCOUNTS
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
@@ -70,11 +72,9 @@ class Config:
 
     def __post_init__(self) -> None:
         """Refuse numbers that make no sense, and loops that nobody knows: ValueError."""
-        from .loops.catalogue import LOOPS  # which take their settings from here
-
         for chosen in self.controllers:
-            if chosen != "*" and _bare(chosen.removeprefix("-")) not in LOOPS:
-                known = ", ".join(f"{name}-controller" for name in LOOPS)
+            if chosen != "*" and _bare(chosen.removeprefix("-")) not in ACCOUNTS:
+                known = ", ".join(f"{name}-controller" for name in ACCOUNTS)
                 raise ValueError(
                     f'--controllers: "{chosen}" is not in the list of known controllers: {known}'
                 )

@@ -16,6 +16,7 @@ from pybernetes.api.core_v1 import (
 )
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
 from pybernetes.services.scheduler.core.cluster import Cluster
+from pybernetes.services.scheduler.core.columns.decide import Columns
 from pybernetes.services.scheduler.core.explain import judge
 from pybernetes.services.scheduler.core.framework import (
     Change,
@@ -280,11 +281,11 @@ def test_columns_and_plugins_say_the_same(seed: int) -> None:
         if refused and rng.random() < 0.4:  # perhaps nothing has changed for it
             info = twin(rng.choice(refused[-2:]), f"twin-{number}")
         one = schedule(info, cluster.snapshot(), profile, random.Random(1), nominations.rejection)
-        same = cluster.columns.decide(info, profile, nominations, random.Random(1))
+        same = cluster.view(Columns).decide(info, profile, nominations, random.Random(1))
         if not any(each.prefilter(info) for each in profile.prefilters):
             explained = [
                 judge(info, profile, cluster.snapshot(), nominations),
-                cluster.columns.judge(info, profile, nominations),
+                cluster.view(Columns).judge(info, profile, nominations),
             ]
             assert explained[0][0].keys() == explained[1][0].keys()
             assert scores_by_name(*explained[0][1:]) == scores_by_name(*explained[1][1:])

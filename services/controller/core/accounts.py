@@ -8,40 +8,53 @@ from typing import Final
 
 from pybernetes.machinery import service_accounts
 
-_ACCOUNTS: Final[Mapping[str, str]] = {
-    "bootstrap-signer": "bootstrap-signer",
-    "certificatesigningrequest-approving": "certificate-controller",
-    "certificatesigningrequest-cleaner": "certificate-controller",
-    "certificatesigningrequest-signing": "certificate-controller",
+ACCOUNTS: Final[Mapping[str, str | None]] = {
+    "replicaset": "replicaset-controller",
+    "deployment": "deployment-controller",
+    "statefulset": "statefulset-controller",
+    "replicationcontroller": "replication-controller",
     "daemonset": "daemon-set-controller",
+    "job": "job-controller",
+    "cronjob": "cronjob-controller",
+    "ttl-after-finished": "ttl-after-finished-controller",
+    "endpointslice": "endpointslice-controller",
     "endpoints": "endpoint-controller",
     "endpointslice-mirroring": "endpointslicemirroring-controller",
-    "garbage-collector": "generic-garbage-collector",
-    "horizontal-pod-autoscaler": "horizontal-pod-autoscaler",
-    "legacy-serviceaccount-token-cleaner": "legacy-service-account-token-cleaner",
-    "node-lifecycle": "node-controller",
-    "persistentvolume-attach-detach": "attachdetach-controller",
-    "persistentvolume-binder": "persistent-volume-binder",
-    "persistentvolume-expander": "expand-controller",
-    "persistentvolume-protection": "pv-protection-controller",
-    "persistentvolumeclaim-protection": "pvc-protection-controller",
-    "pod-garbage-collector": "pod-garbage-collector",
-    "replicationcontroller": "replication-controller",
-    "resourceclaim": "resource-claim-controller",
-    "root-ca-certificate-publisher": "root-ca-cert-publisher",
     "service-cidr": "service-cidrs-controller",
+    "namespace": "namespace-controller",
     "serviceaccount": "service-account-controller",
+    "node-lifecycle": "node-controller",
     "taint-eviction": "node-controller",
-    "token-cleaner": "token-cleaner",
+    "pod-garbage-collector": "pod-garbage-collector",
+    "ttl": "ttl-controller",
+    "persistentvolume-binder": "persistent-volume-binder",
+    "persistentvolume-attach-detach": "attachdetach-controller",
+    "persistentvolume-expander": "expand-controller",
+    "persistentvolumeclaim-protection": "pvc-protection-controller",
+    "persistentvolume-protection": "pv-protection-controller",
+    "volumeattributesclass-protection": "volumeattributesclass-protection-controller",
+    "ephemeral-volume": "ephemeral-volume-controller",
+    "resourceclaim": "resource-claim-controller",
+    "device-taint-eviction": "device-taint-eviction-controller",
+    "horizontal-pod-autoscaler": "horizontal-pod-autoscaler",
     "vertical-pod-autoscaler": "vertical-pod-autoscaler",
+    "disruption": "disruption-controller",
+    "resourcequota": "resourcequota-controller",
+    "clusterrole-aggregation": "clusterrole-aggregation-controller",
+    "root-ca-certificate-publisher": "root-ca-cert-publisher",
+    "serviceaccount-token": None,
+    "legacy-serviceaccount-token-cleaner": "legacy-service-account-token-cleaner",
+    "certificatesigningrequest-approving": "certificate-controller",
+    "certificatesigningrequest-signing": "certificate-controller",
+    "certificatesigningrequest-cleaner": "certificate-controller",
+    "token-cleaner": "token-cleaner",
+    "bootstrap-signer": "bootstrap-signer",
+    "garbage-collector": "generic-garbage-collector",
 }
-"""Those that are not called after their loop."""
-_ITSELF: Final = frozenset({"serviceaccount-token"})
-"""Loops that act as the whole program."""
+"""Every controller, and its ServiceAccount in kube-system. None: the program's own identity."""
 
 
-def user_of(loop: str) -> str | None:
-    """Return as which user a loop calls; None: as the program that runs it."""
-    if loop in _ITSELF:
-        return None
-    return service_accounts.user_of("kube-system", _ACCOUNTS.get(loop, f"{loop}-controller"))
+def user_of(controller: str) -> str | None:
+    """Return the user that a controller calls the API as; None: the program's own identity."""
+    account = ACCOUNTS[controller]
+    return None if account is None else service_accounts.user_of("kube-system", account)

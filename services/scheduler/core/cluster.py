@@ -7,7 +7,7 @@ It counts like any other, so that the next decision does not give its room away.
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import Any, TypeVar
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery.pod_resources import Amounts
@@ -20,9 +20,7 @@ from .owner_selectors import OwnerSelectors
 from .pod_counts import PodCounts
 from .volumes import Plan, Volumes
 
-if TYPE_CHECKING:
-    from .columns.decide import Columns
-
+V = TypeVar("V")
 
 COLUMNS_MIN = 100
 """Nodes from which on decisions are arithmetic of columns: below, loading NumPy is not worth it."""
@@ -46,21 +44,19 @@ class Cluster:
         self.priorities: Counter[int] = Counter()
         """Of pods with a node."""
         self._touched: set[str] | None = None
-        self._columns: Columns | None = None
+        self._views: dict[object, Any] = {}
 
     @property
     def is_large(self) -> bool:
         """Whether decisions are arithmetic of columns."""
         return len(self._nodes) >= COLUMNS_MIN
 
-    @property
-    def columns(self) -> "Columns":
-        """All nodes as columns of numbers, for decisions by arithmetic. Loads NumPy."""
-        if self._columns is None:
-            from .columns.decide import Columns
-
-            self._columns = Columns(self)
-        return self._columns
+    def view(self, make: Callable[["Cluster"], V]) -> V:
+        """Return the one `make(self)` of this cluster, such as its columns; made on first use."""
+        if make not in self._views:
+            self._views[make] = make(self)
+        found: V = self._views[make]
+        return found
 
     def follow_touched(self) -> set[str]:
         """Return a set that will have the names of nodes that change, or pods of which do."""

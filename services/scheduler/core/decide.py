@@ -14,7 +14,9 @@ def decide(
 ) -> Assigned | Unschedulable:
     """Find a node: the one on which room was made for the pod, if it can run there."""
     if cluster.is_large:
-        return cluster.columns.decide(pod, profile, nominations, rng)
+        from .columns.decide import Columns  # loads NumPy
+
+        return cluster.view(Columns).decide(pod, profile, nominations, rng)
     promised = cluster.node(nominations.node_of(pod.uid))
     if promised is not None and promised.node is not None:
         found = schedule(pod, [promised], profile, rng, nominations.rejection)

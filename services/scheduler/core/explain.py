@@ -74,7 +74,9 @@ def _explain(
         if why := prefilter.prefilter(pod):
             return Explanation({node.name: why for node in cluster.snapshot()})
     if cluster.is_large:
-        refusals, names, scores = cluster.columns.judge(pod, profile, nominations)
+        from .columns.decide import Columns  # loads NumPy
+
+        refusals, names, scores = cluster.view(Columns).judge(pod, profile, nominations)
     else:
         refusals, names, scores = judge(pod, profile, cluster.snapshot(), nominations)
     if not names:

@@ -40,7 +40,7 @@ class Columns:
     """All nodes of a cluster, and what each plugin makes of them."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self.table = Table(cluster)
+        self.table = cluster.view(Table)
         self._known = KnownRefusals(cluster)
         self._forms: dict[int, tuple[object, Any]] = {}  # by id, with the plugin, so that it stays
 

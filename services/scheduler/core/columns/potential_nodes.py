@@ -34,7 +34,7 @@ def potential_nodes(
     Of those that would not have enough, whoever goes, one of each kind comes last, with how many
     they are; with all others that is 1.
     """
-    table = cluster.columns.table
+    table = cluster.view(Table)
     table.refresh()
     rows = _open(why, table)
     if not len(rows):

@@ -242,7 +242,9 @@ class PodTopologySpread:
             fewest = (*[0] * empty, *nsmallest(2 - empty, tally.values()))
             return Places(tally, count, fewest)
         if self._cluster.is_large:
-            return self.columnar().places(pod, constraint, keys, self._cluster.columns.table)
+            from ..columns.table import Table  # loads NumPy
+
+            return self.columnar().places(pod, constraint, keys, self._cluster.view(Table))
         on_nodes = self.count(pod, constraint.selector, NODE)
         pods: dict[str, int] = {}
         for node in self._cluster.snapshot():

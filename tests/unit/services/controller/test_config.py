@@ -2,6 +2,7 @@ import pytest
 
 from pybernetes.component.config import ConfigError, parse
 from pybernetes.services.controller.config import Config
+from pybernetes.services.controller.core.accounts import ACCOUNTS
 from pybernetes.services.controller.loops.catalogue import LOOPS
 
 
@@ -18,6 +19,10 @@ def test_control_loops_are_chosen_as_in_kubernetes() -> None:
         name for name in everything if name != "deployment"
     ]
     assert chosen("garbage-collector,namespace-controller") == ["namespace", "garbage-collector"]
+
+
+def test_every_controller_has_a_service_account() -> None:
+    assert sorted(ACCOUNTS) == sorted(LOOPS)
 
 
 def test_a_control_loop_that_does_not_exist_is_named() -> None:
