@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from .webhook_conditions import Conditions
 
 ADMIT: Final = "admit"
-VALIDATE: Final = "validating"
 _UNASKED_CODE: Final = 503
 
 log = get_logger("webhooks")

@@ -93,12 +93,6 @@ class Authenticators:
         raise Unauthorized("invalid bearer token")
 
 
-@lru_cache(maxsize=REMEMBERED_MAX)
-def of_certificate(name: str, groups: tuple[str, ...]) -> User:
-    """Return the user that a certificate's subject names (CN, O)."""
-    return with_implied_group(User(name, groups))
-
-
 def with_implied_group(user: User) -> User:
     """Return a user with the group that everybody who is known is in."""
     if (
