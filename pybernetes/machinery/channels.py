@@ -30,6 +30,9 @@ BEARER = "base64url.bearer.authorization.k8s.io."
 SIZE_MAX = 1 << 16
 """No terminal has as many rows or columns."""
 
+PAYLOAD_BYTES_MAX = 32 << 10
+"""As the kubelet. httpx-ws, which kr8s and lightkube use, refuses messages above 64 KiB."""
+
 
 @dataclass(frozen=True, slots=True)
 class Framing:
@@ -45,6 +48,10 @@ class Framing:
         if self.is_base64:
             return f"{channel}{base64.b64encode(data).decode()}"
         return bytes((channel,)) + data
+
+    def messages(self, channel: int, data: bytes) -> list[bytes | str]:
+        """Return messages that carry data on a channel, each small enough for every client."""
+        return [self.encode(channel, piece) for piece in pieces(data)]
 
     def decode(self, message: bytes) -> tuple[int, bytes] | None:
         """Return channel and data of a client's message; None if it says nothing."""
@@ -64,6 +71,12 @@ class Framing:
     def outcome(self, status: Json) -> bytes:
         """Return what the outcome's channel carries; nothing if there is nothing to say."""
         return outcome_bytes(status, has_status=self.has_status)
+
+
+def pieces(data: bytes) -> list[bytes]:
+    """Split output into the payloads of WebSocket messages; empty output is one empty payload."""
+    starts = range(0, len(data) or 1, PAYLOAD_BYTES_MAX)
+    return [data[start : start + PAYLOAD_BYTES_MAX] for start in starts]
 
 
 def framing(protocol: str) -> Framing:

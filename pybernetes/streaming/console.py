@@ -67,10 +67,11 @@ class WebSocketConsole:
 
     async def send(self, channel: int, data: bytes) -> None:
         """Send output. Raises Disconnected."""
-        await self._socket.send(self._framing.encode(channel, data))
+        for message in self._framing.messages(channel, data):
+            await self._socket.send(message)
 
     async def finish(self, status: Json) -> None:
         """Say how it ended. Raises Disconnected."""
         said = self._framing.outcome(status)
         if said:
-            await self.send(OUTCOME, said)
+            await self._socket.send(self._framing.encode(OUTCOME, said))

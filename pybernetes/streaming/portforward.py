@@ -242,7 +242,8 @@ class _ChannelWire:
         return data
 
     async def write(self, data: bytes) -> None:
-        await self._socket.send(self._framing.encode(self.channel, data))
+        for message in self._framing.messages(self.channel, data):
+            await self._socket.send(message)
 
     async def tell_error(self, text: str) -> None:
         await self._socket.send(self._framing.encode(self.channel + 1, text.encode()))

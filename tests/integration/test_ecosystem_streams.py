@@ -126,6 +126,8 @@ async def test_kr8s_execs_reads_logs_and_forwards(pod: Pod) -> None:
     async with asyncio.timeout(WITHIN_S):
         said = await pod.exec(["echo", "hello"])
         assert (said.stdout, said.returncode) == (b"hello\n", 0)
+        large = await pod.exec(["python3", "-c", "import os; os.write(1, bytes(1 << 20))"])
+        assert large.stdout == bytes(1 << 20)  # kr8s refuses messages above 64 KiB
         assert (await pod.exec(FAILING, check=False)).returncode == 7
         assert "ready" in [line async for line in pod.logs()]
         async with pod.portforward(remote_port=8000, local_port="auto") as port:

@@ -36,8 +36,8 @@ def answer(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
 
 async def _tell(socket: Socket, log: AsyncGenerator[bytes, None]) -> None:
     await socket.send(_message(socket.protocol, b""))  # so that a client knows that it is heard
-    async for piece in log:
-        if piece:
+    async for chunk in log:
+        for piece in channels.pieces(chunk) if chunk else ():
             await socket.send(_message(socket.protocol, piece))
     if socket.protocol in channels.WEBSOCKET_PROTOCOLS:
         framing = channels.framing(socket.protocol)
