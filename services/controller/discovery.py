@@ -1,5 +1,6 @@
 """Which resources the API server offers: asked anew once a definition came, changed or went."""
 
+import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -33,6 +34,7 @@ class DiscoveredResources:
         self._known: Mapping[Which, Offer] = {}
         self._versions: Mapping[tuple[str, str], Resource] = {}
         self._is_stale = True
+        self._asking = asyncio.Lock()
         self._follows_definitions = False
         self._handlers: list[Callable[[], None]] = []
 
@@ -42,8 +44,10 @@ class DiscoveredResources:
 
     async def all(self) -> Mapping[Which, Offer]:
         """Return everything there is. Raises the server's ApiError."""
-        if self._is_stale:
-            await self._ask()
+        if self._is_stale or self._asking.locked():
+            async with self._asking:  # callers wait for a discovery that is in flight
+                if self._is_stale:
+                    await self._ask()
         return self._known
 
     async def of_version(self, api_version: str, kind: str) -> Resource | None:
@@ -66,7 +70,7 @@ class DiscoveredResources:
         self._is_stale = False  # not afterwards: more may change while we ask
         try:
             offered = await self._client.discover()
-        except errors.ApiError:
+        except (errors.ApiError, asyncio.CancelledError):
             self._is_stale = True
             raise
         known: dict[Which, Offer] = {}

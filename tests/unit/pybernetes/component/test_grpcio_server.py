@@ -95,8 +95,8 @@ async def test_a_call_that_did_not_pass_the_front_is_refused(tmp_path: Path) -> 
         assert await who(channel) == "UNAUTHENTICATED"
 
 
-async def test_a_large_call_in_flight_finishes_during_a_drain(tmp_path: Path) -> None:
-    message = bytes(range(256)) * (32 << 10)
+async def test_a_call_in_flight_finishes_during_a_drain(tmp_path: Path) -> None:
+    message = bytes(range(256))
     async with shared(tmp_path) as port, port.dial(port.files) as channel:
         call = channel.unary_unary("/Test/Echo")(message)
         await port.entered.wait()

@@ -1,0 +1,19 @@
+"""Controllers share one discovery of the API server's resources."""
+
+import asyncio
+
+import pytest
+
+from pybernetes.api.apps_v1 import Deployment
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.rpc_channel import dial
+from pybernetes.services.controller.discovery import DiscoveredResources
+from pybernetes.testing.objects import FakeObjects
+
+
+async def test_a_lookup_waits_for_the_discovery_in_flight() -> None:
+    async with FakeObjects(resources=[Deployment.resource]) as fake, dial(fake.target, None) as to:
+        client = ObjectsClient(to, field_manager="test")
+        resources = DiscoveredResources(client, lambda resource: pytest.fail(f"{resource}"))
+        found = await asyncio.gather(*(resources.of_kind("apps", "Deployment") for _ in range(3)))
+    assert found == [Deployment.resource] * 3
