@@ -135,9 +135,9 @@ class Callers:
         try:
             review = await self._tokens.get(key, lambda: self._review(token))
         except ApiError as error:
-            raise Unauthorized(f"the API server was not asked: {error.message}") from error
+            raise Unauthorized(f"TokenReview failed: {error.message}") from error
         if not review.status.authenticated:
-            raise Unauthorized(review.status.error or "nobody has this token")
+            raise Unauthorized(review.status.error or "invalid bearer token")
         request.peer.authenticated()
         return _user_of(review.status.user)
 

@@ -185,7 +185,7 @@ class EventRecorder:
                     delay_s(attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng)
                 )
             except errors.ApiError as error:  # the namespace goes away, or we have no right
-                log.debug("event refused", reason=subject.reason, message=error.message)
+                log.debug("event rejected", reason=subject.reason, message=error.message)
                 break
             else:
                 return

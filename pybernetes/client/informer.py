@@ -137,7 +137,7 @@ class Informer(Generic[T]):
             self._client.progress.moved()
             if not self.synced.is_set():
                 self.synced.set()
-                log.debug("cache filled", resource=self.kind.resource.plural)
+                log.debug("cache synced", resource=self.kind.resource.plural)
             return True
         events = self._client.watch(
             self.kind,
@@ -186,7 +186,7 @@ class Informer(Generic[T]):
         if isinstance(error, errors.Unavailable | errors.Timeout) and self._mirror.failures > 1:
             return
         log.info(
-            "cache interrupted",
+            "cache watch interrupted",
             resource=self.kind.resource.plural,
             reason=error.reason,
             message=error.message,

@@ -82,7 +82,7 @@ def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
     found, cluster, user = _chosen(path, context)
     server, token = _server(path, found, cluster), user.get("token")
     if server.scheme != "https":
-        raise KubeconfigError(f"{path}: a token is shown over https only")
+        raise KubeconfigError(f"{path}: a token requires an https server")
     if not token:
         raise KubeconfigError(f"{path}: users[{found.get('user')}].user.token: Required value")
     ca = _file(path, scratch, cluster, "certificate-authority")

@@ -92,7 +92,10 @@ class Elected:
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield whether we lead."""
-        name, help = "leader_election_master_status", "1: we hold the lease; 0: we stand by."
+        name, help = (
+            "leader_election_master_status",
+            "1 if this replica is the leader, 0 if it is on standby.",
+        )
         yield labelled(name, help, ("name",), [((self._lease,), float(self.is_leader))])
 
     async def run(self, lead: Lead) -> None:
@@ -152,7 +155,7 @@ class Elected:
         except (errors.Conflict, errors.AlreadyExists):
             return _Outcome.UNKNOWN  # somebody was quicker: look again
         except errors.ApiError as error:
-            log.warning("lease not written", lease=self._lease, message=error.message)
+            log.warning("cannot update the lease", lease=self._lease, message=error.message)
             return _Outcome.UNKNOWN
 
     async def _take_or_renew(self) -> _Outcome:

@@ -58,7 +58,7 @@ class Round:
     def busy_since(self, before: "Round") -> dict[str, tuple[str, ...]]:
         """Return who has something left to do, and what; else who wrote since the round before."""
         return dict(self.left) or {
-            name: ("writes again and again",)
+            name: ("keeps writing",)
             for name, writes in self.writes.items()
             if before.writes.get(name) != writes
         }
@@ -121,7 +121,7 @@ async def _wait(stub: Any, revision: int, deadline_s: float) -> pb.WaitReply:
             return reply
         except grpc.aio.AioRpcError as error:
             if error.code() is not grpc.StatusCode.UNAVAILABLE or loop.time() >= deadline_s:
-                return pb.WaitReply(left=[f"does not answer: {error.details()}"])
+                return pb.WaitReply(left=[f"does not respond: {error.details()}"])
 
 
 @asynccontextmanager

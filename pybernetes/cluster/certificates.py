@@ -61,7 +61,7 @@ class Issuing:
         pid, self._pid = self._pid, 0
         if pid and forks.wait(pid) != 0:
             raise ClusterError(
-                f"the certificates in {self._spec.pki} could not be made; the reason is printed"
+                f"the certificates in {self._spec.pki} could not be created; the reason is printed"
                 f" above or in {self._spec.logs / 'supervisor.log'}"
             )
 

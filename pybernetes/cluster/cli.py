@@ -180,7 +180,7 @@ def _existing(arguments: argparse.Namespace) -> ClusterSpec:
     directory = _directory(arguments)
     spec = load(directory)
     if spec is None:
-        raise ClusterError(f"there is no cluster in {directory}; `pybernetes up` makes one")
+        raise ClusterError(f"there is no cluster in {directory}; create one with `pybernetes up`")
     if spec.transport != Pair.H2:  # our own calls too: ngh2 may not be installed
         os.environ.setdefault(VARIABLE, spec.transport)
     return spec
@@ -189,7 +189,7 @@ def _existing(arguments: argparse.Namespace) -> ClusterSpec:
 def _running(arguments: argparse.Namespace) -> ClusterSpec:
     spec = _existing(arguments)
     if leftovers.locked_by(spec.run) is None and not leftovers.living(spec.run):
-        raise ClusterError(f"{spec.data_dir}: this cluster is down; `pybernetes up` brings it up")
+        raise ClusterError(f"{spec.data_dir}: this cluster is down; start it with `pybernetes up`")
     return spec
 
 
@@ -204,7 +204,9 @@ def _up(arguments: argparse.Namespace) -> int:
     except KeyboardInterrupt:
         saved = load(directory)
         if saved is not None and leftovers.locked_by(saved.run) is not None:
-            print("\nThe cluster still comes up; `pybernetes down` stops it.", file=sys.stderr)
+            print(
+                "\nThe cluster is still starting; stop it with `pybernetes down`.", file=sys.stderr
+            )
         raise
     print(f"The cluster is up ({time.monotonic() - started_s:.2f} s). Use it with:\n")
     print(f"  export KUBECONFIG={shlex.quote(str(spec.kubeconfig))}\n  kubectl get nodes\n")
@@ -216,7 +218,7 @@ def _down(arguments: argparse.Namespace) -> int:
     stop(spec, leftovers.locked_by(spec.run))
     if arguments.purge:
         _purge(spec.data_dir)
-    print("The cluster is down." + ("" if arguments.purge else f" Its data: {spec.data_dir}"))
+    print("The cluster is down." + ("" if arguments.purge else f" Data directory: {spec.data_dir}"))
     return 0
 
 
@@ -297,7 +299,7 @@ def _why(arguments: argparse.Namespace) -> int:
 
     kind, slash, name = arguments.pod.rpartition("/")
     if slash and kind not in ("pod", "pods", "po"):
-        raise ClusterError(f'{arguments.pod}: Invalid value: "{kind}": only pods have a node')
+        raise ClusterError(f'{arguments.pod}: Invalid value: "{kind}": only pods are supported')
     print(explain(_running(arguments), arguments.namespace, name, arguments.node))
     return 0
 
@@ -369,7 +371,7 @@ def _protos(arguments: argparse.Namespace) -> int:
 def _supervise(arguments: argparse.Namespace) -> int:
     saved = _existing(arguments)
     if leftovers.locked_by(saved.run) is not None:
-        raise ClusterError(f"{saved.data_dir}: this cluster is up already")
+        raise ClusterError(f"{saved.data_dir}: this cluster is already running")
     spec, held = prepare(saved, saved, {})
     os.chdir(spec.data_dir)
     return supervise(spec, [control.listen(spec), *held])

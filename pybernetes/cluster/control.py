@@ -20,7 +20,7 @@ def listen(spec: ClusterSpec) -> socket.socket:
         control.listen(64)
     except OSError as error:
         control.close()
-        raise ClusterError(f"{spec.data_dir}: this cluster is up already") from error
+        raise ClusterError(f"{spec.data_dir}: this cluster is already running") from error
     return control
 
 
@@ -70,4 +70,4 @@ def unready(spec: ClusterSpec, status: Status) -> list[str]:
     nodes = [f"node-{i}" for i in range(1, spec.nodes + 1)]
     late = [f"{node} to be Ready" for node in nodes if node not in status["nodes_ready"]]
     there = [each["name"] for each in status["processes"] if each["name"].startswith("node-")]
-    return [*names, *late, *(f"{node} to end" for node in there if node not in nodes)]
+    return [*names, *late, *(f"{node} to stop" for node in there if node not in nodes)]

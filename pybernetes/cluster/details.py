@@ -47,7 +47,7 @@ async def _ask(
         what = "does not respond" if error.code() in SILENT else "returned an error"
         return {"error": f"The {name} {what}: {error.details()}"}
     except OSError as error:
-        return {"error": f"The {name} cannot be asked without the admin certificate: {error}"}
+        return {"error": f"Cannot query the {name} without the admin certificate: {error}"}
 
 
 async def _controllers(channel: grpc.aio.Channel) -> Json:

@@ -112,7 +112,7 @@ def check_disk(directory: Path) -> None:
         stat.f_blocks * stat.f_frsize > DISK_BYTES_MAX
     ):
         raise ClusterError(
-            f"{directory}: the disk fault needs a file system of the cluster's own, of at most"
+            f"{directory}: the disk fault needs a dedicated file system of at most"
             f" {DISK_BYTES_MAX >> 30} GiB: mount one (mount -t tmpfs -o size=2G tmpfs DIR) and"
             " create the cluster with --data-dir DIR/cluster"
         )

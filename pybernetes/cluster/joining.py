@@ -107,7 +107,7 @@ def free_cidr(spec: ClusterSpec, taken: Container[str]) -> str:
     for number in range(NODES_MAX + 1, SUBNETS):
         if spec.node_cidr(number) not in taken:
             return spec.node_cidr(number)
-    raise ClusterError(f"no addresses are left for another node in {spec.pod_cidr}")
+    raise ClusterError(f"no pod CIDR is left for another node in {spec.pod_cidr}")
 
 
 def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:

@@ -99,7 +99,7 @@ def read(spec: ClusterSpec) -> Launch:
         return Launch()
     except (orjson.JSONDecodeError, KeyError, TypeError) as error:
         raise ClusterError(
-            f"{spec.run / FILE} is damaged; `pybernetes down`, then `up` with your settings"
+            f"{spec.run / FILE} is damaged; run `pybernetes down`, then `up` with your settings"
         ) from error
 
 
@@ -120,6 +120,6 @@ def refuse_other_settings(spec: ClusterSpec, environ: Mapping[str, str]) -> None
         if launch.code and launch.settings.get(name) != value:
             how = "with another value" if name in launch.settings else "without it"
             raise ClusterError(
-                f"{name}: this cluster is up {how}; `pybernetes down` first, then `up` with this"
-                " variable"
+                f"{name}: this cluster is running {how}; run `pybernetes down`, then `up` with"
+                " this variable"
             )

@@ -39,7 +39,7 @@ def lock(run: Path) -> None:
         except BlockingIOError as error:
             if locked_by(run) is not None:  # or it was somebody who only looked, for a moment
                 os.close(descriptor)
-                raise ClusterError(f"{run.parent}: this cluster is up already") from error
+                raise ClusterError(f"{run.parent}: this cluster is already running") from error
     _overwrite(descriptor, str(os.getpid()))
     _held.append(descriptor)
 

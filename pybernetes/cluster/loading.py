@@ -30,7 +30,8 @@ def load_image(spec: ClusterSpec, source: str, name: str) -> list[str]:
         return [source]  # the nodes' own engine
     if runtime == "process" and spec.images == "never":
         raise ClusterError(
-            "this cluster uses no images; `pybernetes down`, then `up --images=auto` changes that"
+            "this cluster uses no images; to enable them, run `pybernetes down`, then `up"
+            " --images=auto`"
         )
     with _archive(source) as archive:
         match runtime:
@@ -54,7 +55,10 @@ def images_of(spec: ClusterSpec) -> list[Listed]:
     """Return the images that the nodes of a cluster have. Raises ClusterError."""
     runtime = asyncio.run(resolve(spec.runtime))
     if runtime != "process":
-        raise ClusterError(f"the nodes' images are those of their runtime, {runtime}: ask that")
+        raise ClusterError(
+            f"the {runtime} runtime manages this cluster's images; use its own tool, such as"
+            " `docker images` or `crictl images`"
+        )
     return list(_store(spec).images())
 
 
@@ -74,7 +78,9 @@ def _archive(source: str) -> Iterator[Path]:
     engine = next((each for each in ENGINES if _has(each, source)), None)
     if engine is None:
         known = " or ".join(each for each in ENGINES if shutil.which(each))
-        where = f"an image of {known}" if known else "an image, for want of Docker and podman"
+        where = (
+            f"an image of {known}" if known else "an image (Docker and Podman are not installed)"
+        )
         raise ClusterError(f"{source} is neither a file nor {where}")
     with TemporaryDirectory(prefix="pybernetes-") as directory:
         path = Path(directory) / "image.tar"
@@ -94,7 +100,7 @@ def _run(*command: str) -> str:
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False)
     except FileNotFoundError as error:
-        raise ClusterError(f"there is no program {command[0]} on this machine") from error
+        raise ClusterError(f"{command[0]} is not installed") from error
     if done.returncode != 0:
         raise ClusterError(f"{' '.join(command[:2])}: {done.stderr.strip()}")
     return done.stdout

@@ -46,7 +46,7 @@ def choose(
             return replace(spec, **chosen), held + [reserve(*each) for each in chosen.items()]
         except ClusterError:
             continue  # somebody was faster
-    raise ClusterError("every network for pods and services is taken; give --pod-cidr")
+    raise ClusterError("no free pod or Service CIDR is left; set --pod-cidr")
 
 
 def _candidates(spec: ClusterSpec) -> Iterator[dict[str, str]]:
@@ -66,8 +66,8 @@ def reserve(name: str, cidr: str) -> socket.socket:
     except OSError as error:
         reservation.close()
         raise ClusterError(
-            f"{FLAGS[name]}: {cidr} belongs to another cluster that is up (`pybernetes list` shows"
-            " all): take that down first, or give a new cluster another network"
+            f"{FLAGS[name]}: {cidr} belongs to another running cluster (see `pybernetes list`):"
+            " stop that cluster, or create a new one with a different CIDR"
         ) from error
     return reservation
 

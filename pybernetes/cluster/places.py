@@ -52,7 +52,8 @@ def directory_of(name: str) -> Path:
     if not _NAME.fullmatch(name):
         raise ClusterError(
             f"--name: Invalid value: {name!r}: must consist of lower case alphanumeric characters"
-            " or '-', begin and end with an alphanumeric one, and have at most 63"
+            " or '-', start and end with an alphanumeric character, and be at most 63 characters"
+            " long"
         )
     return home() / CLUSTERS / name
 

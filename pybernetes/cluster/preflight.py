@@ -72,11 +72,11 @@ def _ports(spec: ClusterSpec, listening: Collection[str]) -> list[str]:
                 probe.bind((address, port))
             except OSError as error:
                 if error.errno == errno.EADDRNOTAVAIL:
-                    problems.append(f"--api-address: {address} is no address of this machine")
+                    problems.append(f"--api-address: {address} is not an address of this machine")
                     continue
                 problems.append(
                     f"{name}: cannot listen on {address}:{port}: {error.strerror}"
-                    + ("; give another --api-port" if name == "--api-port" else "")
+                    + ("; use a different --api-port" if name == "--api-port" else "")
                 )
     return problems
 
@@ -96,8 +96,8 @@ def _networks(spec: ClusterSpec) -> list[str]:
         for flag, cidr in ours.items():
             if network.overlaps(cidr):
                 problems.append(
-                    f"{flag}: {cidr} overlaps {network} on interface {interface}"
-                    " (another cluster is up?); give another one"
+                    f"{flag}: {cidr} overlaps {network} on interface {interface} (is another"
+                    " cluster running?); use a different CIDR"
                 )
     return problems
 

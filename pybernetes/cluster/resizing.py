@@ -40,7 +40,9 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
     try:
         asyncio.run(_forget(spec, [f"node-{number}" for number in numbers]))
     except ApiError as error:
-        raise ClusterError(f"nodes that have gone are still listed: {error.message}") from error
+        raise ClusterError(
+            f"cannot delete the Node objects of the removed nodes: {error.message}"
+        ) from error
 
 
 async def _forget(spec: ClusterSpec, names: Sequence[str]) -> None:

@@ -159,8 +159,8 @@ def validate(spec: ClusterSpec) -> None:
     least = 0 if spec.has_simulated else 1
     if not least <= spec.nodes <= NODES_MAX:
         raise ClusterError(
-            f"--nodes: Invalid value: {spec.nodes}: must be 1 to {NODES_MAX}, or 0 beside simulated"
-            " ones"
+            f"--nodes: Invalid value: {spec.nodes}: must be 1 to {NODES_MAX}, or 0 with simulated"
+            " nodes"
         )
     if not 0 <= (spec.simulated_nodes or 0) <= SIMULATED_MAX:
         raise ClusterError(
@@ -186,7 +186,7 @@ def validate(spec: ClusterSpec) -> None:
         raise ClusterError("--service-cidr: Invalid value: must differ from --pod-cidr")
     try:
         if ipaddress.IPv4Address(spec.api_address).is_unspecified:
-            raise ValueError("name one address of this machine")
+            raise ValueError("must be a specific address of this machine")
     except ValueError as error:
         text = f"--api-address: Invalid value: {spec.api_address!r}: {error}"
         raise ClusterError(text) from error
@@ -214,14 +214,14 @@ def load(data_dir: Path) -> ClusterSpec | None:
     """
     path = data_dir / "cluster.json"
     if data_dir.is_file():
-        raise ClusterError(f"{data_dir} is a file; give a directory as --data-dir")
+        raise ClusterError(f"{data_dir} is a file; --data-dir must be a directory")
     if not path.exists():
         there = [entry.name for entry in data_dir.iterdir()] if data_dir.is_dir() else []
         strangers = [name for name in there if name != CLUSTERS and not name.endswith(".partial")]
         if strangers:
             raise ClusterError(
                 f"{data_dir} is not a cluster's data directory: it has no cluster.json but"
-                f" holds {', '.join(sorted(strangers)[:5])}; give another --data-dir"
+                f" contains {', '.join(sorted(strangers)[:5])}; use a different --data-dir"
             )
         return None
     try:
@@ -233,7 +233,7 @@ def load(data_dir: Path) -> ClusterSpec | None:
             return ClusterSpec(**{**values, "data_dir": data_dir})
     except (ValueError, KeyError, TypeError) as error:
         raise ClusterError(
-            f"{path} is damaged ({error}); repair it, or remove {data_dir} to begin anew"
+            f"{path} is damaged ({error}); repair it, or remove {data_dir} to start over"
         ) from error
     raise ClusterError(f"{path} has format {found}, this version reads format {FORMAT}")
 
@@ -257,8 +257,8 @@ def reconcile(saved: ClusterSpec | None, wanted: ClusterSpec, given: frozenset[s
         if name in given and new != old:
             flag = name.replace("_", "-")
             raise ClusterError(
-                f"--{flag}: Invalid value: {new}: this cluster was made with {old} and cannot"
-                f" change; `pybernetes down --purge` removes it"
+                f"--{flag}: Invalid value: {new}: this cluster was created with {old}, which"
+                " cannot be changed; delete the cluster with `pybernetes down --purge`"
             )
     changes = {name: getattr(wanted, name) for name in CHANGEABLE}
     return replace(saved, **{name: changes[name] for name in changes if name in given})

@@ -99,8 +99,8 @@ def _refuse_too_late(spec: ClusterSpec, saved: ClusterSpec) -> None:
         old, new = getattr(saved, name), getattr(spec, name)
         if name != "nodes" and new != old:
             raise ClusterError(
-                f"--{name.replace('_', '-')}: Invalid value: {new}: this cluster is up with"
-                f" {old or 'none'}; `pybernetes down` first, then `up` with this flag"
+                f"--{name.replace('_', '-')}: Invalid value: {new}: this cluster is running with"
+                f" {old or 'none'}; run `pybernetes down`, then `up` with this flag"
             )
 
 
@@ -255,7 +255,7 @@ def _wait_ready(
 
 def _failure(spec: ClusterSpec, process: Mapping[str, Any], started: int | None) -> ClusterError:
     name = process["name"]
-    text = f"{name} does not start: {process['detail']}\nIts log: {spec.logs / name}.log"
+    text = f"{name} failed to start: {process['detail']}\nLog: {spec.logs / name}.log"
     if name in store_data.lost(spec):  # replacing it needs the other members
         text += f"\nThe other members keep the cluster running. See {store_data.GUIDE}."
     elif started is not None:

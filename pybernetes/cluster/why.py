@@ -47,7 +47,7 @@ def about(node: str, pod: str, reply: pb.ExplainReply) -> Iterator[str]:
             return
     for place, candidate in enumerate(reply.candidates, 1):
         if candidate.node == node:
-            yield f"{node} could run {pod}; it is number {place} of {len(reply.candidates)}."
+            yield f"{node} could run {pod}; it ranks {place} of {len(reply.candidates)}."
             yield ""
             best = reply.candidates[:1] if place > 1 else ()
             yield from _scores(reply, [candidate, *best])
@@ -65,7 +65,7 @@ def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
     else:
         yield f"{pod} {reply.state or 'has no node yet'}"
     if count:
-        again = "Were it to be placed again now, " if reply.node else "Now "
+        again = "If it were rescheduled now, " if reply.node else "Now "
         yield f"{again}{len(reply.candidates)} of {count} nodes could run it."
     for each in reply.refusals:
         if reply.node in each.nodes:
@@ -76,17 +76,19 @@ def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
         shown += [each for each in reply.candidates[NODES_SHOWN:] if each.node == reply.node]
         yield from _scores(reply, shown)
         if more := len(reply.candidates) - len(shown):
-            yield f"{more} more could, down to a total of {reply.candidates[-1].total}"
+            yield f"{more} more feasible, with total scores down to {reply.candidates[-1].total}"
     if reply.refusals:
         yield ""
-        yield from table(("NODES", "REFUSED BY", "BECAUSE", "WHICH"), map(_refusal, reply.refusals))
+        yield from table(
+            ("NODES", "REJECTED BY", "REASON", "NODE NAMES"), map(_refusal, reply.refusals)
+        )
     if reply.eviction.node:
         yield ""
-        yield f"On {reply.eviction.node} there is room once these have gone:"
+        yield f"It would fit on {reply.eviction.node} after preempting:"
         yield from (f"  {each}" for each in reply.eviction.pods)
     elif reply.eviction.refusal:
         yield ""
-        yield f"Evicting others does not help: {reply.eviction.refusal}"
+        yield f"Preemption does not help: {reply.eviction.refusal}"
 
 
 def _refusal(found: pb.Refusal) -> tuple[str, ...]:

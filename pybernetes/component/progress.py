@@ -103,7 +103,7 @@ class Progress:
         if self._stands_by:
             return []
         late = [
-            f"{cache.name}: has seen revision {cache.revision} of {revision}"
+            f"{cache.name}: at revision {cache.revision}, waiting for {revision}"
             for cache in self._caches
             if cache.revision < revision
         ]

@@ -111,7 +111,7 @@ async def _read(url: str, content: "aiohttp.StreamReader") -> bytes:
     async for piece in content.iter_any():
         raw += piece
         if len(raw) > ANSWER_BYTES_MAX:
-            raise RemoteError(f"{url}: the answer has more than {ANSWER_BYTES_MAX} bytes")
+            raise RemoteError(f"{url}: the response has more than {ANSWER_BYTES_MAX} bytes")
     return bytes(raw)
 
 
@@ -119,7 +119,7 @@ def _object(url: str, raw: bytes) -> Json:
     try:
         found = orjson.loads(raw)
     except ValueError as error:
-        raise RemoteError(f"{url}: the answer is not JSON: {error}") from None
+        raise RemoteError(f"{url}: the response is not JSON: {error}") from None
     if not isinstance(found, dict):
-        raise RemoteError(f"{url}: the answer is no JSON object")
+        raise RemoteError(f"{url}: the response is not a JSON object")
     return found

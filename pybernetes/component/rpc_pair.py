@@ -22,4 +22,4 @@ def chosen_pair() -> Pair:
         return Pair(text)
     except ValueError:
         known = ", ".join(Pair)
-        raise ValueError(f"{VARIABLE}={text}: there are {known}") from None
+        raise ValueError(f"{VARIABLE}={text}: supported values: {known}") from None

@@ -80,13 +80,13 @@ class StatusServer:
         await self._rpc.drain(grace_s)
 
     def _fault(self) -> str:
-        return "" if self._rpc.health.is_serving else "not yet"
+        return "" if self._rpc.health.is_serving else "not ready yet"
 
     async def _serve(self, request: Request, reply: Reply) -> None:
         try:
             status, content_type, body = await self._answer(request)
         except ApiError as error:
-            log.info("refused", path=request.path, why=error.message)
+            log.info("request rejected", path=request.path, why=error.message)
             status, content_type, body = error.http_code, TEXT_TYPE, f"{error.message}\n".encode()
         headers = (("Content-Type", content_type), ("X-Content-Type-Options", "nosniff"))
         await reply.respond(status, headers, body)

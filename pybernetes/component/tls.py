@@ -32,7 +32,9 @@ def tls_files(ca: Path | None, cert: Path | None, key: Path | None) -> TlsFiles 
     if ca and cert and key:
         return TlsFiles(ca, cert, key)
     if ca or cert or key:
-        raise ValueError("tls_ca, tls_cert, tls_key: give all three, or none for plain text")
+        raise ValueError(
+            "TLS needs a CA, a certificate and a key: set all three flags, or none to disable TLS"
+        )
     return None
 
 

@@ -166,7 +166,7 @@ class _Builder:
             while type(item := self._next()) is not yaml.SequenceEndEvent:
                 value.append(self._value(item, depth + 1))
         else:
-            raise YamlError(f"line {_line(event)}: the tag {event.tag} has no JSON")
+            raise YamlError(f"line {_line(event)}: the tag {event.tag} cannot be converted to JSON")
         if event.anchor is not None:
             self._anchors[event.anchor] = value
         return value
@@ -286,7 +286,7 @@ def _large(value: int) -> float:
 
 def _float(value: float) -> float:
     if not math.isfinite(value):
-        raise YamlError(f"{value} has no JSON")
+        raise YamlError(f"{value} cannot be converted to JSON")
     return value
 
 

@@ -92,9 +92,7 @@ class Cluster:
         from .settling import components_of, settle
 
         if self.spec is None:
-            raise ValueError(
-                "settle: only a cluster that is up on this machine can say what it does"
-            )
+            raise ValueError("settle: requires a cluster that is running on this machine")
         if self._components is None:
             self._components = await components_of(self.spec, self._held)
         await settle(self._components, timeout_s)

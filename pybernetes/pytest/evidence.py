@@ -28,11 +28,11 @@ def leave(pyb: "Pyb", directory: Path, told: str) -> str:
         for name, text in files.items():
             (directory / name).write_text(text)
     except (ApiError, ClusterError, OSError) as error:
-        return f"Nothing is left of namespace {pyb.namespace}: {error}"
+        return f"Cannot save diagnostics of namespace {pyb.namespace}: {error}"
     lines = [] if files[EVENTS] in told else ["Events:", files[EVENTS]]
     lines.append(f"Objects, events and logs: {directory}")
     if pyb.cluster.spec is not None:
-        lines.append(f"Logs of the cluster itself: {pyb.cluster.spec.logs}")
+        lines.append(f"Logs of the cluster components: {pyb.cluster.spec.logs}")
     return "\n".join(lines)
 
 

@@ -112,7 +112,7 @@ class Namespace:
         if isinstance(until, str):
             test, described = waiting.test_of(until), until.removeprefix("condition=")
         else:
-            described = "as wanted"
+            described = "in the expected state"
 
             def test(found: Json | None) -> bool:
                 return found is not None and bool(until(_view(kind, found)))
@@ -162,7 +162,7 @@ class Namespace:
         Raises CommandError.
         """
         if shutil.which("kubectl") is None:
-            pytest.skip("kubectl is not on the PATH; the other methods of pyb do without")
+            pytest.skip("kubectl is not on the PATH; the other methods of pyb do not need it")
         done = await asyncio.to_thread(
             subprocess.run,
             ("kubectl", *arguments),
@@ -188,7 +188,7 @@ class Namespace:
         spec = (await self.get("services", service))["spec"]
         ports = [each for each in spec["ports"] if port in ("", each.get("name"), each["port"])]
         if not ports or spec.get("clusterIP", "None") == "None":
-            wanted = f"port {port}" if port else "an address of its own"
+            wanted = f"port {port}" if port else "a cluster IP"
             raise ValueError(f"service {service} does not have {wanted}")
 
         def is_ready(endpoints: Json) -> bool:

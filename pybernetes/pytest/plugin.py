@@ -108,8 +108,8 @@ def _shape(marker: pytest.Mark | None) -> dict[str, Any] | None:
     isolation = given.pop("isolation", "cluster" if given else "namespace")
     unknown = [name for name in given if name not in SHAPE]
     if marker.args or unknown:
-        what = ", ".join(unknown) or "values without a name"
-        raise pytest.UsageError(f"pytest.mark.pybernetes does not take {what}; it is {MARKER}")
+        what = ", ".join(unknown) or "positional arguments"
+        raise pytest.UsageError(f"pytest.mark.pybernetes does not take {what}; usage: {MARKER}")
     if isolation not in ("namespace", "cluster") or (isolation == "namespace" and given):
         raise pytest.UsageError(
             f"pytest.mark.pybernetes: isolation: Invalid value: {isolation!r}: must be"

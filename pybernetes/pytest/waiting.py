@@ -89,9 +89,9 @@ async def wait(
 
 def _seen(last: Json | None) -> str:
     if last is None:
-        return "There is no such object."
+        return "The object does not exist."
     shown = {"status": last["status"]} if last.get("status") else last
-    return f"Seen last:\n{yaml.safe_dump(shown, sort_keys=False).rstrip()}"
+    return f"Last observed:\n{yaml.safe_dump(shown, sort_keys=False).rstrip()}"
 
 
 async def events_of(client: ObjectsClient, namespace: str) -> str:

@@ -31,7 +31,7 @@ def reader(field: Field) -> tuple[Reader, int]:
         case Scalar.DOUBLE:
             return _read_double, FIXED64
         case Scalar.MESSAGE:
-            raise AssertionError("a message is no scalar")
+            raise AssertionError("a message is not a scalar")
 
 
 def read_string(data: bytes, at: int) -> tuple[str, int]:

@@ -90,7 +90,7 @@ class Session:
                     await tell(call, pb.ExecInput(stdin=each.data))
                 else:
                     await tell(call, pb.ExecInput(stdin_closed=True))
-        raise Disconnected("the client has gone")
+        raise Disconnected("the client disconnected")
 
     async def _carry_output(self, call: Any, console: Console) -> None:
         start = self._start
@@ -119,12 +119,12 @@ async def begin(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart) -> Any
         async with asyncio.timeout(BEGIN_S):
             first = await call.read()
         if first is grpc.aio.EOF:
-            raise Internal("the node agent ended the session before it began")
+            raise Internal("the node agent closed the session before it started")
         if first.exit.error:
             raise Internal(f"unable to upgrade connection: {first.exit.error}")
         is_begun = True
     except TimeoutError:
-        raise Timeout("the node agent did not begin in time") from None
+        raise Timeout("timed out waiting for the node agent to start the session") from None
     finally:
         if not is_begun:
             call.cancel()

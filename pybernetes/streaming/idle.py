@@ -28,7 +28,7 @@ class Idle:
         except TimeoutError:
             if not self._timeout.expired():
                 raise
-            raise Disconnected("nothing has moved for too long") from None
+            raise Disconnected("idle timeout") from None
 
     def moved(self) -> None:
         """Say that something has moved."""

@@ -91,7 +91,7 @@ class PortForward:
 
     def _raw(self, opening: Opening) -> Pipe:
         if self._protocols and PROTOCOL not in self._protocols:
-            raise Forbidden(f"unable to upgrade: none of {', '.join(self._protocols)} is spoken")
+            raise Forbidden(f"unable to upgrade: none of {', '.join(self._protocols)} is supported")
         return opening.raw([(PROTOCOL_HEADER, PROTOCOL)])
 
     async def _run_spdy(self, agent: "Agent", pipe: Pipe) -> None:
@@ -117,7 +117,7 @@ class PortForward:
                     if pair.task is not None:
                         pair.task.cancel()
         except* Disconnected as group:
-            log.debug("session broken off", why=str(group.exceptions[0]))
+            log.debug("session aborted", why=str(group.exceptions[0]))
 
     async def _serve(self, agent: "Agent", pair: "_Pair") -> None:
         """Carry one connection, once both of its streams are there."""
@@ -135,7 +135,7 @@ class PortForward:
             await data.end()
             await error.end()
         except Disconnected as error_:
-            log.debug("connection broken off", why=str(error_))
+            log.debug("connection aborted", why=str(error_))
 
     async def _forward(self, agent: "Agent", port: int, wire: Wire) -> str:
         """Carry one connection to its end; return what went wrong."""
@@ -269,7 +269,7 @@ async def _carry(wire: Wire, there: Tunnel, idle: Idle) -> None:
             await sending
             watch.cancel()
     except* Disconnected as group:
-        log.debug("connection broken off", why=str(group.exceptions[0]))
+        log.debug("connection aborted", why=str(group.exceptions[0]))
 
 
 async def _send(wire: Wire, there: Tunnel, idle: Idle) -> None:
@@ -281,7 +281,7 @@ async def _send(wire: Wire, there: Tunnel, idle: Idle) -> None:
 
 async def _broken(wire: Wire) -> None:
     await wire.until_broken()
-    raise Disconnected("the client has broken off")
+    raise Disconnected("the client aborted the connection")
 
 
 def ports_of(texts: Sequence[str]) -> list[int]:

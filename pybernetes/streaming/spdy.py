@@ -84,7 +84,7 @@ class SpdyStream:
     async def write(self, data: bytes) -> None:
         """Send. Raises Disconnected."""
         if self.broken.is_set():
-            raise Disconnected("the client has broken off the stream")
+            raise Disconnected("the client reset the stream")
         for at in range(0, len(data), CHUNK_BYTES):
             self._owner.connection.send(self.number, data[at : at + CHUNK_BYTES])
             await self._owner.flush()

@@ -99,11 +99,11 @@ class SpdyConsole:
             async with asyncio.timeout(STREAMS_S):
                 while not self._expected <= self._streams.keys():
                     if self._is_gone.is_set():
-                        raise Disconnected("the client has gone")
+                        raise Disconnected("the client disconnected")
                     self._changed.clear()
                     await self._changed.wait()
         except TimeoutError:
-            raise Disconnected("the client did not begin its streams in time") from None
+            raise Disconnected("timed out waiting for client streams") from None
 
     async def inputs(self) -> AsyncGenerator[Input, None]:
         """Yield what the client sends, until it is gone."""

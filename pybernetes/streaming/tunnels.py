@@ -70,6 +70,6 @@ async def tunnel(
             raise Internal("the node agent did not connect")
         yield Tunnel(call)
     except TimeoutError:
-        raise Timeout(f"port {start.port} did not answer in time") from None
+        raise Timeout(f"timed out connecting to port {start.port}") from None
     finally:
         call.cancel()

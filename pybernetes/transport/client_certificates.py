@@ -140,7 +140,7 @@ class Judge:
             return error.verify_message
         except ssl.SSLError as error:
             return error.reason or "malformed certificate"
-        raise AssertionError("no handshake ends here")
+        raise AssertionError("the handshake finished unexpectedly")
 
 
 def shown_by(tls: ssl.SSLObject | None) -> tuple[bytes | None, bytes | None, str]:
@@ -179,7 +179,7 @@ def _client_hello() -> bytes:
         context.wrap_bio(ssl.MemoryBIO(), outgoing).do_handshake()
     except ssl.SSLWantReadError:
         return outgoing.read()
-    raise AssertionError("nobody has answered")
+    raise AssertionError("the handshake finished without a server")
 
 
 def _certificate_message(chain: Sequence[bytes]) -> bytes:

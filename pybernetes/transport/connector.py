@@ -195,7 +195,7 @@ class Connector:
                 async with asyncio.timeout(CONNECT_TIMEOUT_S):
                     return await self._open(loop, target)
             except TimeoutError:
-                reason = "no answer"
+                reason = "no response"
             except (OSError, ssl.SSLError, ConnectionError) as error:
                 reason = error.strerror or str(error) or type(error).__name__
             self._error = f"failed to connect to all addresses; last error: {target}: {reason}"

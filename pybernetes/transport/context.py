@@ -55,7 +55,9 @@ class Context:
         One task reads at a time.
         """
         if self._inbox is None:
-            raise grpc.aio.UsageError("there is one request only: it was handed to the handler")
+            raise grpc.aio.UsageError(
+                "a unary request cannot be read: it was passed to the handler"
+            )
         message = await self._inbox.get(self._stream)
         if message is not None:
             return self._method.parse(message)

@@ -243,7 +243,7 @@ class Http2Connection(asyncio.Protocol):
         try:
             frame()
         except ConnectionStateError as error:
-            log.debug("connection is ending", error=str(error))
+            log.debug("connection is closing", error=str(error))
             self.close()
         self.kick()
 
@@ -251,7 +251,7 @@ class Http2Connection(asyncio.Protocol):
         """End a connection that the engine has given up; it can no longer say so itself."""
         if not self.is_open:
             return
-        log.info("connection fails", error=str(error))
+        log.info("connection failed", error=str(error))
         code = ErrorCode.INTERNAL_ERROR
         if isinstance(error, DenialOfServiceError):
             code = ErrorCode.ENHANCE_YOUR_CALM

@@ -16,7 +16,7 @@ Handler = TypeVar("Handler", bound=Callable[..., Any])
 def light(handler: Handler) -> Handler:
     """Mark a coroutine function that needs no task; TypeError for what is none."""
     if not inspect.iscoroutinefunction(handler):
-        raise TypeError(f"{handler!r} is no coroutine function")
+        raise TypeError(f"{handler!r} is not a coroutine function")
     handler.is_light = True  # type: ignore[attr-defined]
     return handler
 

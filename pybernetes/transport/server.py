@@ -226,4 +226,4 @@ class Server:
     def _ran(self, task: "asyncio.Task[None]") -> None:
         self._tasks.discard(task)
         if not task.cancelled() and task.exception() is not None:
-            log.error("call broke down", exc_info=task.exception())
+            log.error("call failed unexpectedly", exc_info=task.exception())

@@ -73,7 +73,7 @@ class Stream:
             try:
                 self.engine.reset_stream(self.stream_id, code)
             except ConnectionStateError as error:
-                log.debug("connection ends before the stream", error=str(error))
+                log.debug("connection closed before the stream ended", error=str(error))
             self._carrier.kick()
 
     def consumed(self, size: int) -> None:
@@ -84,7 +84,7 @@ class Stream:
             try:
                 self.engine.acknowledge_received_data(size, self.stream_id)
             except ConnectionStateError as error:
-                log.debug("connection ends before the stream", error=str(error))
+                log.debug("connection closed before the stream ended", error=str(error))
             self._carrier.kick()
 
     def lost(self, error: NGH2Error) -> None:
@@ -112,7 +112,7 @@ class Stream:
             try:
                 self.engine.acknowledge_received_data(self.unconsumed, self.stream_id)
             except ConnectionStateError as error:
-                log.debug("connection ends before the stream", error=str(error))
+                log.debug("connection closed before the stream ended", error=str(error))
 
 
 class Carrier(Http2Connection):
@@ -124,7 +124,7 @@ class Carrier(Http2Connection):
         """Remember that the stream waits; judge all queues together."""
         self._waiting[stream.stream_id] = stream
         if self.engine.queued_body_size() > self.limits.queued_bytes_max:
-            log.warning("peer takes nothing")
+            log.warning("peer is not reading")
             self.loop.call_soon(self.abort)
 
     def flushed(self) -> None:

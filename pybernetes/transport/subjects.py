@@ -111,8 +111,8 @@ def validity_of(certificate: bytes) -> tuple[datetime, datetime]:
     """Return from when and until when a certificate (DER) is good. Raises ValueError."""
     validity = _expect(_next(_signed(certificate), "validity"), _SEQUENCE, "validity")
     moments = validity.parts()
-    begin = _moment(_next(moments, "first moment"), "begins")
-    return begin, _moment(_next(moments, "last moment"), "ends")
+    begin = _moment(_next(moments, "notBefore"), "begins")
+    return begin, _moment(_next(moments, "notAfter"), "ends")
 
 
 def _moment(value: _Value, verb: str) -> datetime:
@@ -166,7 +166,7 @@ def _text(value: _Value) -> str:
     """Return a string of any of X.509's types. Raises ValueError."""
     encoding = _ENCODINGS.get(value.tag)
     if encoding is None:
-        raise ValueError(f"malformed certificate: a name of type 0x{value.tag:02x} is no text")
+        raise ValueError(f"malformed certificate: a name of type 0x{value.tag:02x} is not a string")
     return _decoded(value.content, encoding)
 
 
@@ -201,12 +201,12 @@ def _expect(value: _Value, tag: int, what: str) -> _Value:
 def _value(data: bytes, at: int, end: int) -> _Value:
     """Return the value that begins at a place and has to end before another. Raises ValueError."""
     if at + 2 > end:
-        raise ValueError(f"malformed certificate: it ends too soon, at byte {end}")
+        raise ValueError(f"malformed certificate: truncated at byte {end}")
     tag, length, start = data[at], data[at + 1], at + 2
     if length & 0x80:
         count = length & 0x7F
         if not 0 < count <= _LENGTH_BYTES_MAX or start + count > end:
-            raise ValueError(f"malformed certificate: a length at byte {at + 1} that is none")
+            raise ValueError(f"malformed certificate: invalid length at byte {at + 1}")
         length, start = int.from_bytes(data[start : start + count], "big"), start + count
     if start + length > end:
         raise ValueError(f"malformed certificate: the value at byte {at} is longer than the rest")

@@ -22,7 +22,7 @@ async def run_decision(decide: Callable[[], T]) -> T:
             return await _run_inline_or_in_thread(decide)
         except MissingInput as missing:
             await missing.fetch()
-    raise Internal("what others answer is never enough")
+    raise Internal("too many rounds of fetching missing inputs")
 
 
 async def _run_inline_or_in_thread(decide: Callable[[], T]) -> T:

@@ -66,7 +66,7 @@ class DefaultRoles:
                 for first in range(0, len(missing), TOGETHER):
                     some = [self._new(each) for each in missing[first : first + TOGETHER]]
                     writing.create_task(self._transactor.add(some))
-            log.info("made", count=len(missing))
+            log.info("created", count=len(missing))
             await self._caches.fresh()
 
     async def mend(self) -> None:
@@ -86,9 +86,9 @@ class DefaultRoles:
                     await self._registry.delete(served, namespace, name, {})
                     await self._registry.create(served, namespace, whole(served, mended), Options())
             except ApiError as error:
-                log.warning("not put right", name=name, why=error.message)
+                log.warning("cannot reconcile a default RBAC object", name=name, why=error.message)
             else:
-                log.info("put right", name=name)
+                log.info("reconciled a default RBAC object", name=name)
 
     def _new(self, wanted: DefaultObject) -> tuple[Resource, Json]:
         """Return an object as it is stored; all are whole and canonical as they are written."""

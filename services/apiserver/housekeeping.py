@@ -36,7 +36,7 @@ async def restarted_on_error(what: str, run: Callable[[], Awaitable[None]]) -> N
         try:
             return await run()
         except Exception:  # boundary: a damaged object must not stop the server
-            get_logger(what).exception("failed; starting again", after_s=RESTART_S)
+            get_logger(what).exception("failed; restarting", after_s=RESTART_S)
         await asyncio.sleep(RESTART_S)
 
 
@@ -51,6 +51,6 @@ async def reconcile_on_wake(
         try:
             await settle()
         except ApiError as error:
-            log.info("not settled", why=error.message)
+            log.info("reconcile failed", why=error.message)
             woken.set()
             await asyncio.sleep(AGAIN_S)

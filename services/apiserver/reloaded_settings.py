@@ -45,6 +45,6 @@ class ReloadedSettings(Generic[T]):
         try:
             self._newest = self._read()
         except ValueError as error:
-            log.error(f"{self._what} settings not taken over", why=str(error))
+            log.error(f"{self._what} settings not reloaded", why=str(error))
         else:
-            log.info(f"{self._what} settings taken over", file=str(self._file))
+            log.info(f"{self._what} settings reloaded", file=str(self._file))

@@ -86,7 +86,7 @@ async def _offer_default_cidr(
     }
     await registry.update(served, "", DEFAULT_CIDR, made, Options(), subresource="status")
     await caches.fresh()
-    log.info("offering service addresses", cidr=cidr)
+    log.info("allocating Service IPs", cidr=cidr)
 
 
 async def _record_missing(resources: ServedResources, registry: Registry, caches: Caches) -> None:

@@ -153,7 +153,9 @@ class Performer:
         seen = action.owner.metadata
         live: Object = await self._client.get(type(action.owner), seen.name, seen.namespace)
         if live.metadata.uid != seen.uid or live.metadata.deletion_timestamp is not None:
-            raise errors.Conflict(f"{seen.namespace}/{seen.name} is gone or going: adopts nothing")
+            raise errors.Conflict(
+                f"{seen.namespace}/{seen.name} is deleted or terminating and cannot adopt"
+            )
         await self._patch(adopted(action), note)
 
     async def _batch(self, batch: Batch, note: Note) -> None:

@@ -131,7 +131,7 @@ class Controller(Generic[K, S]):
                 if await self._sync(key):
                     self.queue.forget(key)
             except _RACES as error:
-                self._log.debug("looking again", key=key, reason=error.reason)
+                self._log.debug("requeueing", key=key, reason=error.reason)
                 if self.queue.retries(key) >= RACES_TOLERATED:
                     self._record(key, error.message)
                 self.queue.retry(key, error)

@@ -56,7 +56,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     client = ObjectsClient(channel, field_manager=FIELD_MANAGER, progress=progress)
     syncs, load, outliers = Syncs(clock), Load(), Outliers()
     engine = Engine(load, outliers)
-    log.info("descriptors", limit=raise_descriptor_limit())
+    log.info("file descriptor limit", limit=raise_descriptor_limit())
     informers = Informers(client, tasks, managed_fields=False)
     events = EventRecorder(client, component=FIELD_MANAGER, clock=clock, ids=SystemIds())
     warnings = ServiceWarnings(events, informers.of(KubeService))
@@ -132,7 +132,7 @@ async def _own_addresses(config: Config, tasks: asyncio.TaskGroup) -> None:
         await asyncio.to_thread(anyip.install, service_cidr)
     except PermissionError as error:
         log.error(
-            "cluster IPs are reachable only if somebody else routes them to this host",
+            "cannot add a route for cluster IPs; they are unreachable without one",
             service_cidr=service_cidr,
             error=str(error),
             hint="run as root, or use a service CIDR in 127.0.0.0/8",

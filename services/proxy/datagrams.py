@@ -85,7 +85,7 @@ class Datagrams:
             except BlockingIOError:
                 return
             except OSError as error:  # of an earlier answer that somebody did not want
-                log.debug("a client has gone", error=str(error))
+                log.debug("client is unreachable", error=str(error))
                 continue
             flow = self._flow(front, client)
             if flow is None:
@@ -111,7 +111,7 @@ class Datagrams:
             try:
                 flow.front.sendto(data, flow.client)
             except OSError as error:
-                log.debug("an answer is lost", error=str(error))
+                log.debug("response dropped", error=str(error))
 
     def _refused(self, flow: _Flow) -> None:
         """Nobody listens there: the client's next datagram goes to somebody else, if there is."""

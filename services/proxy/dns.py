@@ -176,7 +176,7 @@ class DnsServer:
             code = wire.REFUSED if isinstance(verdict, Forward) else wire.SERVER_FAILURE
             send(failure(verdict.query, code))
         elif self._forwards >= FORWARDS_MAX:
-            log.warning("too many forwarded questions", forwards=self._forwards)
+            log.warning("too many forwarded queries", forwards=self._forwards)
             send(failure(verdict.query, wire.SERVER_FAILURE))
         else:
             self._forwards += 1
@@ -223,7 +223,7 @@ def _send_datagram(sock: socket.socket, client: tuple[str, int], answer: bytes) 
     try:
         sock.sendto(answer, client)
     except OSError as error:  # the client retries
-        log.debug("a response is lost", error=str(error))
+        log.debug("response dropped", error=str(error))
 
 
 class _TcpClient(asyncio.Protocol):

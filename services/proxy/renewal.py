@@ -38,7 +38,7 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
         user, (begins, ends) = names_of(der).common_name, validity_of(der)
         if not user.startswith(signers.PROXY_USER):
             log.warning(
-                "this certificate is not renewed; `pybernetes token` gives one that is",
+                "this certificate cannot be renewed; get a renewable one with `pybernetes token`",
                 expires=timestamps.format(ends),
             )
             return

@@ -171,7 +171,7 @@ class Extenders:
                 lambda answer: core.scores(settings, answer),
             )
         except ExtenderError as error:
-            log.warning("no scores from an extender", message=error.message)
+            log.warning("extender returned no scores", message=error.message)
             return {}
         return found
 

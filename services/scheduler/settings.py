@@ -20,5 +20,5 @@ def read(file: Path | None) -> Settings:
     except ValueError as error:
         raise ConfigError(f"--config {file}: {error}") from error
     if idle:
-        log.warning("settings without effect here", file=str(file), fields=" ".join(idle))
+        log.warning("ignoring unsupported settings", file=str(file), fields=" ".join(idle))
     return settings

@@ -81,7 +81,7 @@ def read(path: Path) -> tuple[Head, State]:
     """Return what a backup holds; BrokenBackup when anything is not as it was saved."""
     data = memoryview(path.read_bytes())
     if len(data) % BLOCK_BYTES != DIGEST_BYTES:
-        raise BrokenBackup(f"{path}: its size is not that of a whole backup")
+        raise BrokenBackup(f"{path}: not a complete backup: unexpected file size")
     body, digest = data[:-DIGEST_BYTES], data[-DIGEST_BYTES:]
     if sha256(body).digest() != digest:
         raise BrokenBackup(f"{path}: wrong checksum: it is damaged")
@@ -128,7 +128,7 @@ async def restore(path: Path, wanted: Restore) -> int:
     """
     target = wanted.data_dir
     if target.exists():
-        raise WrongDirectory(f"{target} exists: a backup is restored into a new directory only")
+        raise WrongDirectory(f"{target} exists: a backup can only be restored into a new directory")
     _, state = read(path)
     with path.open("rb") as file:
         file.seek(-DIGEST_BYTES, os.SEEK_END)

@@ -159,4 +159,4 @@ async def _ask(config: Config, tls: TlsFiles | None) -> MembersAre:
         if answer is not None:
             return answer
         await asyncio.sleep(ASK_S)
-    raise CannotJoin(f"no member answers at {', '.join(others) or 'any address'}")
+    raise CannotJoin(f"no member responds at {', '.join(others) or 'any address'}")

@@ -78,7 +78,7 @@ class Candidates:
                     await candidates._write(condition, (DeleteRange(condition.key),), ())
                 except StoreError as error:
                     log.warning(
-                        "candidate stays until its lease ends",
+                        "cannot delete the lock or election key; it expires with its lease",
                         key=condition.key,
                         reason=str(error),
                     )

@@ -116,8 +116,8 @@ def members(initial_cluster: Iterable[str]) -> dict[str, str]:
         address = address.removeprefix("http://").removeprefix("https://")
         if not separator or not name or ":" not in address or name in found:
             raise ValueError(
-                f"--initial-cluster: Invalid value: {text!r}: must be name=host:port, and"
-                " every name once"
+                f"--initial-cluster: Invalid value: {text!r}: must be name=host:port, with unique"
+                " names"
             )
         found[name] = address
     return dict(sorted(found.items()))

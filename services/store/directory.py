@@ -69,13 +69,13 @@ def read_owner(disk: Disk, path: Path, name: str) -> Owner | None:
         raise WrongDirectory(f"{file} cannot be read: {error}") from None
     if owner.name != name:
         raise WrongDirectory(
-            f"{file}: the data is of member {owner.name}, not of {name}: --name must be as it was"
-            " when it was made"
+            f"{file}: the data belongs to member {owner.name}, not {name}: --name cannot change"
+            " after the first start"
         )
     if owner.is_removed:
         raise WrongDirectory(
-            f"{file}: member {owner.name} was removed from its cluster, for good. To let it join"
-            " again, delete the directory and add it as a new member"
+            f"{file}: member {owner.name} was removed from its cluster permanently. To rejoin,"
+            " delete the directory and add it as a new member"
         )
     return owner
 

@@ -29,8 +29,8 @@ FORGET = 0.9
 
 
 DAMAGE_ADVICE = (
-    "Remove the member, delete its data directory and add it again: it learns everything from the"
-    " others. If there are none, restore a backup"
+    "Remove the member, delete its data directory and add it again: it then replicates from the"
+    " other members. If there are none, restore a backup"
 )
 """To whoever has files that are not as they were written."""
 

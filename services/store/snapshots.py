@@ -62,11 +62,11 @@ class SnapshotFiles:
         try:
             head, state = self.read(path)
         except CorruptSnapshot as error:
-            raise BrokenSnapshot(
-                f"{path}: {error}. The disk or a person changed it. {DAMAGE_ADVICE}"
-            ) from None
+            raise BrokenSnapshot(f"{path}: {error}. The file is corrupt. {DAMAGE_ADVICE}") from None
         if (head.index, head.term) != (self.newest.index, self.newest.term):
-            raise BrokenSnapshot(f"{path}: it is of entry {head.index}: it was renamed")
+            raise BrokenSnapshot(
+                f"{path}: the snapshot is at index {head.index}, which does not match its file name"
+            )
         return head, state
 
     def incoming(self) -> Path:

@@ -103,7 +103,7 @@ class Wal:
             disk.unlink(segments.pop())  # a crash just as the segment was made
         numbers = [int(path.stem) for path in segments]
         if numbers and numbers != list(range(numbers[0], numbers[0] + len(numbers))):
-            raise CorruptLog(f"{self._directory}: segments are missing: there are {numbers}")
+            raise CorruptLog(f"{self._directory}: segments are missing: found {numbers}")
         size = 0
         for path, number in zip(segments, numbers, strict=True):
             data = disk.read(path)
@@ -195,7 +195,7 @@ def records(data: bytes, path: Path, *, is_last: bool) -> Iterator[tuple[Record,
         if zlib.crc32(_FIELDS.pack(length, checksum, kind, index, term)) != head:
             if _has_unwritten_sector(data, at, at + _HEAD.size):
                 break
-            raise _corrupt(path, at, "a record's head has a wrong checksum")
+            raise _corrupt(path, at, "a record header has a wrong checksum")
         end += length
         if end > len(data):
             break
@@ -211,7 +211,7 @@ def records(data: bytes, path: Path, *, is_last: bool) -> Iterator[tuple[Record,
         yield record, end
         at = end
     if at < len(data) and not is_last:
-        raise _corrupt(path, at, "a record is cut off, and later segments exist")
+        raise _corrupt(path, at, "a record is truncated, and later segments exist")
 
 
 def _is_begun(data: bytes, path: Path) -> bool:
@@ -231,15 +231,13 @@ def _has_unwritten_sector(data: bytes, at: int, until: int) -> bool:
 
 def _check_start(record: Record, path: Path, number: int) -> None:
     if record.kind is not Kind.SEGMENT:
-        raise _corrupt(path, 0, "a segment does not begin as one")
+        raise _corrupt(path, 0, "invalid segment header")
     format, found = map(int, record.payload.split())
     if format != FORMAT:
         raise CorruptLog(f"{path}: log format {format}: this version of the store reads {FORMAT}")
     if found != number:
-        raise _corrupt(path, 0, f"this is segment {found} under another name")
+        raise _corrupt(path, 0, f"the file name does not match segment {found}")
 
 
 def _corrupt(path: Path, at: int, what: str) -> CorruptLog:
-    return CorruptLog(
-        f"{path}: byte {at}: {what}. The disk or a person changed the log. {DAMAGE_ADVICE}"
-    )
+    return CorruptLog(f"{path}: byte {at}: {what}. The log is corrupt. {DAMAGE_ADVICE}")

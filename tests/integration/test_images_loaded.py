@@ -110,8 +110,8 @@ def test_what_cannot_be_loaded_says_why(
     (tmp_path / "empty").mkdir()
     for source, why in (
         (docker_archive(tmp_path / "nameless", MADE), "has no name in its archive"),
-        (broken, "came as sha256:"),
-        (tmp_path / "text", "is no archive of images"),
+        (broken, "has the wrong digest sha256:"),
+        (tmp_path / "text", "is not an image archive"),
         (tmp_path / "empty", "neither manifest.json nor index.json"),
         ("example.invalid/none", "example.invalid/none is neither a file nor an image"),
     ):
@@ -160,7 +160,7 @@ def test_nodes_with_an_engine_get_archives_by_it(
         if runtime == "docker":
             subprocess.run(["docker", "image", "rm", name], check=True, capture_output=True)
     assert command("images", spec) == 1
-    assert f"those of their runtime, {runtime}" in capsys.readouterr().err
+    assert f"the {runtime} runtime manages this cluster's images" in capsys.readouterr().err
 
 
 def test_an_image_with_more_layers_than_an_overlay_takes_is_refused(

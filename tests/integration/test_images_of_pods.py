@@ -131,8 +131,7 @@ def test_a_command_that_this_machine_has_needs_no_image(pyb: Pyb) -> None:
     assert ended(pyb, "own").image == "example.invalid/none:1"
     assert pyb.logs("own") == "here\n"
     assert dict(events(pyb, "own"))["Created"] == (
-        "Container created on this machine's own files,"
-        ' not on those of image "example.invalid/none:1"'
+        'Container created on the host\'s file system, not on image "example.invalid/none:1"'
     )
 
 

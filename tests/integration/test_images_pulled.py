@@ -205,14 +205,14 @@ async def test_a_connection_that_breaks_is_taken_up_where_it_broke(
     pulled = await pull(store, name)
     assert (store.layer(pulled.layers[0]) / "noise").read_bytes() == noise
     monkeypatch.setattr(registry, "TRIES", 1)
-    with pytest.raises(ImageError, match="broke off after"):
+    with pytest.raises(ImageError, match="was truncated after"):
         await pull(store, registry_.add("app:2", image(layer(Entry("noise", noise[::-1])))))
 
 
 def damaged() -> Iterator[tuple[str, bytes, str]]:
     """Yield layers that must not be unpacked: a name, what is sent, and what is said of it."""
-    yield "huge", layer(Entry("huge", size=1 << 60)), "larger than there is room"
-    yield "cut", layer(Entry("cut", b"x" * 5000))[:3000], "ends in the midst|unexpected end"
+    yield "huge", layer(Entry("huge", size=1 << 60)), "not enough disk space"
+    yield "cut", layer(Entry("cut", b"x" * 5000))[:3000], "layer is truncated|unexpected end"
     yield "strange", layer(Entry("x", kind=b"Z", mode=0)), "not supported|damaged"
     yield "no-twin", layer(Entry("a", kind=tarfile.LNKTYPE, link="gone")), "No such file"
     yield "noise", b"\x1f\x8b" + bytes(range(256)), "damaged"
@@ -239,14 +239,14 @@ async def test_content_that_is_not_what_was_asked_for_is_refused(
     blob, config = digest_of(made.blobs[0]), digest_of(made.config)
     right = dict(registry_.content)
     registry_.content[blob] = image(HELLO).blobs[0].ljust(len(made.blobs[0]), b"\0")
-    with pytest.raises(ImageError, match=f"{blob} came as|damaged|longer than"):
+    with pytest.raises(ImageError, match=f"{blob} has the wrong digest|damaged|longer than"):
         await pull(store, name)
     registry_.content = {**right, config: b"{}"}
-    with pytest.raises(ImageError, match=f"{config} came as"):
+    with pytest.raises(ImageError, match=f"{config} has the wrong digest"):
         await pull(store, name)
     registry_.content = right
     lies = image(HELLO, packed=made.blobs)
-    with pytest.raises(ImageError, match="came as"):
+    with pytest.raises(ImageError, match="has the wrong digest"):
         await pull(store, registry_.add("app:2", lies))
     with pytest.raises(ImageError, match=f"{registry_.host}/app:3: not found"):
         await pull(store, f"{registry_.host}/app:3")

@@ -49,7 +49,7 @@ with tempfile.TemporaryDirectory() as name, ImageRegistry() as registry:
 @pytest.mark.needs("busybox", "setpriv")
 def test_an_image_is_pulled_and_runs_without_root() -> None:
     if subprocess.run([*somebody(), "unshare", "--user", "true"], check=False).returncode != 0:
-        pytest.skip("this machine has no user namespaces for who is not root")
+        pytest.skip("unprivileged user namespaces are not available")
     if subprocess.run([*somebody(), "test", "-r", __file__], check=False).returncode != 0:
         pytest.skip("who is not root cannot read these files")
     run = subprocess.run(

@@ -177,7 +177,7 @@ def test_commands_and_logs_need_no_api_server(node: Node) -> None:
 
 
 def test_what_is_not_served_says_so(node: Node) -> None:
-    why = "the container runtime of this node has no checkpoints"
+    why = "the container runtime of this node does not support checkpoints"
     refused = f"checkpointing of {POD}/asked failed ({why})"
     assert node.ask(f"/checkpoint/{POD}/asked", "POST") == (500, refused)
     assert node.ask("/debug/pprof/heap") == (405, "profiling endpoint is disabled.\n")

@@ -87,7 +87,7 @@ def somebody() -> tuple[str, ...]:
 def test_who_is_not_root_has_volumes_and_users_of_containers() -> None:
     can = subprocess.run([*somebody(), "unshare", "--user", "true"], check=False).returncode
     if can != 0:
-        pytest.skip("this machine has no user namespaces for who is not root")
+        pytest.skip("unprivileged user namespaces are not available")
     if subprocess.run([*somebody(), "test", "-r", __file__], check=False).returncode != 0:
         pytest.skip("who is not root cannot read these files")
     environment = {**os.environ, "HOME": "/", "TMPDIR": "/tmp"}
@@ -101,7 +101,7 @@ def test_who_is_not_root_has_volumes_and_users_of_containers() -> None:
     )
     assert run.returncode == 0, run.stderr
     plain, as_root, command, refused = json.loads(run.stdout)
-    assert refused == "container main is privileged: that needs a node that runs as root"
+    assert refused == "container main is privileged, which a rootless node does not support"
     assert plain == [str(os.getuid() or NOBODY)]
     assert as_root == ["0", "0", "hello", "/proc/1"]
     refused = command.pop(3)

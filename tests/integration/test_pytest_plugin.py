@@ -170,7 +170,7 @@ def test_a_marker_that_makes_no_sense_is_explained(pytester: pytest.Pytester) ->
     )
     run = pytester.runpytest_subprocess()
     run.assert_outcomes(errors=1)
-    run.stdout.fnmatch_lines(["*pytest.mark.pybernetes does not take node; it is pybernetes(*"])
+    run.stdout.fnmatch_lines(["*pytest.mark.pybernetes does not take node; usage: pybernetes(*"])
 
 
 def test_who_uses_no_fixture_loads_nothing_of_ours() -> None:

@@ -263,7 +263,7 @@ async def test_limits_change_or_the_runtime_says_that_it_has_none(bench: Bench) 
     run = (await bench.runtime.inspect(bench.uid)).newest("main")
     assert run is not None
     if run.limits is None:
-        with pytest.raises(StartError, match="limits neither"):
+        with pytest.raises(StartError, match="does not enforce cpu or memory"):
             await bench.runtime.resize_container(bench.uid, "main", wanted)
         return
     await bench.runtime.resize_container(bench.uid, "main", wanted)

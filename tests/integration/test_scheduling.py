@@ -102,14 +102,14 @@ def test_a_pod_is_explained(cluster: Cluster, pyb: Pyb) -> None:
     pyb.settle()
     found = explain(cluster.spec, pyb.namespace, "web").splitlines()
     assert found[0].startswith(f"{pyb.namespace}/web is on node-2, since 20")
-    assert found[1] == "Were it to be placed again now, 1 of 3 nodes could run it."
+    assert found[1] == "If it were rescheduled now, 1 of 3 nodes could run it."
     found = explain(cluster.spec, pyb.namespace, "big").splitlines()
-    assert "waits for a change that could help with NodeAffinity, NodeResourcesFit" in found[0]
+    assert "is unschedulable because of NodeAffinity, NodeResourcesFit" in found[0]
     assert found[4].startswith("2       NodeAffinity       node(s) didn't match Pod's node")
     told = explain(cluster.spec, pyb.namespace, "web", "node-1")
     assert told.endswith("node(s) didn't match Pod's node affinity/selector (NodeAffinity)")
     told = explain(cluster.spec, pyb.namespace, "web", "node-2")
-    assert told.startswith(f"node-2 could run {pyb.namespace}/web; it is number 1 of 1.")
+    assert told.startswith(f"node-2 could run {pyb.namespace}/web; it ranks 1 of 1.")
     with pytest.raises(ClusterError, match='pods "none" not found'):
         explain(cluster.spec, pyb.namespace, "none")
 

@@ -234,7 +234,7 @@ def test_changes_that_would_end_the_store_are_refused(tmp_path: Path) -> None:
         assert others[0].process is not None
         assert others[0].process.wait(WITHIN_S) == 1
         others[0].process = None
-        assert "was removed from its cluster, for good" in others[0].log()
+        assert "was removed from its cluster permanently" in others[0].log()
 
 
 def test_a_member_whose_data_is_gone_must_be_added_again(tmp_path: Path) -> None:

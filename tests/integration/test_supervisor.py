@@ -113,7 +113,7 @@ def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_setting
         assert cluster.data_dir.stat().st_mode & 0o777 == 0o700
         container = start_pod(cluster)
         before = cluster.processes()
-        assert f"{setting}: this cluster is up with another value" in failing(
+        assert f"{setting}: this cluster is running with another value" in failing(
             "up", where, env={**os.environ, setting: "LimitRanger"}
         )
         faults.kill(cluster.spec, "supervisor")
@@ -212,7 +212,7 @@ def test_lost_store_data_is_refused_and_the_documented_remedies_work(tmp_path):
         shell(cluster, "Back up")
         cluster.down()
         shutil.rmtree(cluster.data_dir / "store-2")
-        assert "store-2 does not start" in failing("up", where)
+        assert "store-2 failed to start" in failing("up", where)
         cluster.kubectl("get", "configmap", "kept")
         shell(cluster, "Replace store-2")
         cluster.down()
@@ -252,5 +252,5 @@ def test_the_chaos_command_reports_its_faults_and_refuses_bad_input(shared):
 
 
 def test_the_disk_of_the_whole_machine_is_never_filled():
-    with pytest.raises(ClusterError, match="needs a file system of the cluster's own"):
+    with pytest.raises(ClusterError, match="needs a dedicated file system"):
         faults.check_disk(Path("/"))

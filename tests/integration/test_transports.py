@@ -79,7 +79,7 @@ def test_the_cluster_keeps_its_transport(
     transport_cluster: LocalCluster, without_ngh2: dict[str, str]
 ) -> None:
     where = f"--data-dir={transport_cluster.data_dir}"
-    assert "this cluster is up with grpcio" in failing("up", where, "--transport=h2")
+    assert "this cluster is running with grpcio" in failing("up", where, "--transport=h2")
     run(PYBERNETES, "down", where, env=without_ngh2)
     run(PYBERNETES, "up", where, env=without_ngh2)
     status = json.loads(run(PYBERNETES, "status", where, "--json", env=without_ngh2))
@@ -91,5 +91,5 @@ def test_an_unknown_transport_is_refused(tmp_path: Path) -> None:
     where = f"--data-dir={tmp_path / 'c'}"
     assert 'supported values: "h2", "grpcio"' in failing("up", where, "--transport=smoke")
     env = {**os.environ, VARIABLE: "smoke"}
-    assert f"{VARIABLE}=smoke: there are h2, grpcio" in failing("up", where, env=env)
+    assert f"{VARIABLE}=smoke: supported values: h2, grpcio" in failing("up", where, env=env)
     assert not (tmp_path / "c").exists()

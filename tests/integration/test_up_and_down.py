@@ -106,7 +106,7 @@ def test_nodes_come_and_go_while_a_cluster_is_up_and_other_changes_are_refused(
         assert {pod["spec"]["nodeName"] for pod in pods} == {"node-1"}
         for flag, value in (("--runtime", "fake"), ("--images", "always"), ("--api-port", "1")):
             refused = failing("up", f"--data-dir={cluster.data_dir}", f"{flag}={value}")
-            assert f"{flag}: Invalid value: {value}: this cluster is up with" in refused
+            assert f"{flag}: Invalid value: {value}: this cluster is running with" in refused
 
 
 def test_an_idle_cluster_takes_little_memory(tmp_path: Path) -> None:
@@ -211,7 +211,7 @@ def test_a_process_that_cannot_start_is_named_with_its_reason(tmp_path: Path) ->
         if file.is_file():
             file.write_bytes(b"\xff" * file.stat().st_size)
     message = failing("up", f"--data-dir={cluster.data_dir}", "--timeout=60")
-    assert "store-1 does not start: exited with 1" in message
+    assert "store-1 failed to start: exited with 1" in message
     assert leftovers.locked_by(cluster.data_dir / "run") is None
 
 

@@ -46,7 +46,7 @@ def test_a_cluster_comes_up_and_its_nodes_run_processes(cluster: LocalCluster) -
 
 def test_a_cluster_that_must_have_docker_says_that_there_is_none(cluster: LocalCluster) -> None:
     try:
-        with pytest.raises(AssertionError, match="no Docker engine: DOCKER_HOST names none"):
+        with pytest.raises(AssertionError, match="no Docker engine: DOCKER_HOST is not set"):
             up(cluster, "docker")
     finally:
         cluster.down(purge=True)

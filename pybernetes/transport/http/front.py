@@ -140,7 +140,7 @@ class Front:
         for connection in list(self._connections):
             connection.drain()
         if not await self._are_gone_within(grace_s):
-            log.info("requests cut off", connections=len(self._connections))
+            log.info("requests aborted", connections=len(self._connections))
             for connection in list(self._connections):
                 connection.abort()
             await self._are_gone_within(ABORT_S)

@@ -177,14 +177,14 @@ class Http1Connection(asyncio.Protocol):
         try:
             await self.owner.handler(request, reply)
             if not reply.is_ended and not self.is_lost:
-                log.error("request left unanswered", method=request.method, path=request.path)
+                log.error("handler sent no response", method=request.method, path=request.path)
                 reply.refuse(HttpError(500, "internal error"))
         except asyncio.CancelledError:
             if not reply.is_ended and not self.is_lost:
                 self.abort()
             raise
         except Disconnected:
-            log.debug("client left", path=request.path)
+            log.debug("client disconnected", path=request.path)
         except HttpError as error:
             reply.refuse(error)
         except Exception:
@@ -195,7 +195,7 @@ class Http1Connection(asyncio.Protocol):
         """Let a peer that still sends read our last answer: closing at once would discard it."""
         if self.is_lost or not (self._parser.is_over or self._parser.has_open_body):
             return
-        self._parser.close(HttpError(400, "the request is answered"))
+        self._parser.close(HttpError(400, "the response was already sent"))
         self._is_lingering = True
         self.throttle()
         self._read_deadline = self._loop.time() + self._limits.linger_s
@@ -248,7 +248,7 @@ class Http1Connection(asyncio.Protocol):
         if not self._writable.is_set():
             await self._writable.wait()
         if self.is_lost:
-            raise Disconnected("the client has gone")
+            raise Disconnected("the client disconnected")
 
     def upgraded(self) -> Http1Duplex:
         """Hand over the connection as it is."""
@@ -271,7 +271,7 @@ class Http1Connection(asyncio.Protocol):
     def judge(self, now: float) -> None:
         """End what takes too long. `now` is the loop's time."""
         if now >= self._write_deadline:
-            log.info("client takes nothing", peer=self.peer.address)
+            log.info("client is not reading", peer=self.peer.address)
             self.abort()
         elif now < self._read_deadline:
             return

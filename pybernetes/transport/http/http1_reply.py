@@ -50,7 +50,7 @@ class Http1Reply:
         head = self._head(status, headers, framing)
         self.is_ended = True
         if connection.is_lost:
-            raise Disconnected("the client has gone")
+            raise Disconnected("the client disconnected")
         if not size or not self._has_body:
             connection.transport.write(head)
         elif size <= JOINED_BYTES_MAX:
@@ -67,7 +67,7 @@ class Http1Reply:
         head = self._head(status, headers, b"Content-Length: %d\r\n" % size)
         self.is_ended = True
         if connection.is_lost:
-            raise Disconnected("the client has gone")
+            raise Disconnected("the client disconnected")
         connection.transport.write(head)
         if not self._has_body:
             return
@@ -76,7 +76,7 @@ class Http1Reply:
             size -= len(piece)
         if size:
             connection.abort()
-            raise ValueError(f"{size} bytes were announced and not sent")
+            raise ValueError(f"the body is {size} bytes shorter than its Content-Length")
 
     def start(self, status: int, headers: Fields, size: int | None = None) -> None:
         """Send status and headers of an answer that comes in pieces."""
@@ -95,7 +95,7 @@ class Http1Reply:
         assert self.is_started
         assert not self.is_ended
         if connection.is_lost:
-            raise Disconnected("the client has gone")
+            raise Disconnected("the client disconnected")
         if not data or not self._has_body:
             return
         write = connection.transport.write
@@ -219,7 +219,7 @@ class Http1Duplex:
     async def write(self, data: bytes) -> None:
         """Send; return once the peer is not far behind. Raises Disconnected."""
         if self._connection.is_lost:
-            raise Disconnected("the client has gone")
+            raise Disconnected("the client disconnected")
         self._connection.transport.write(data)
         await self._connection.writable()
 

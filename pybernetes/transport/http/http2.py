@@ -72,13 +72,13 @@ class Http2Exchange:
         try:
             await self._owner.handler(self._request(), self)
             if not self.is_ended and not self._is_lost:
-                log.error("request left unanswered", method=stream.method, path=stream.path)
+                log.error("handler sent no response", method=stream.method, path=stream.path)
                 self._refuse(HttpError(500, "internal error"))
         except asyncio.CancelledError:
             stream.reset(ErrorCode.CANCEL)
             raise
         except Disconnected:
-            log.debug("client left", path=stream.path)
+            log.debug("client disconnected", path=stream.path)
         except HttpError as error:
             self._refuse(error)
         except Exception:
@@ -184,7 +184,7 @@ class Http2Exchange:
             await self._send(piece, end=False)
             size -= len(piece)
         if size:
-            raise ValueError(f"{size} bytes were announced and not sent")
+            raise ValueError(f"the body is {size} bytes shorter than its Content-Length")
         self.end()
 
     def start(self, status: int, headers: Fields, size: int | None = None) -> None:
@@ -225,7 +225,7 @@ class Http2Exchange:
 
     def upgrade(self, headers: Fields) -> Duplex:
         """Raise HttpError: HTTP/2 has no such thing."""
-        raise HttpError(400, "there are no upgrades in HTTP/2")
+        raise HttpError(400, "HTTP/2 does not support upgrades")
 
     def _head(self, status: int, headers: Fields) -> list[tuple[bytes, bytes]]:
         assert not self.is_started
@@ -254,7 +254,7 @@ class Http2Exchange:
         if not stream.is_writable and not end:
             await self._wait()
         if self._is_lost:
-            raise Disconnected("the client has gone")
+            raise Disconnected("the client disconnected")
 
     async def _wait(self) -> None:
         """Wait until the peer has taken most of what is queued. Raises Disconnected."""
@@ -265,11 +265,11 @@ class Http2Exchange:
                     self._writable.clear()
                     await self._writable.wait()
         except TimeoutError:
-            log.info("client takes nothing", peer=self._stream.peer.address)
+            log.info("client is not reading", peer=self._stream.peer.address)
             self._stream.reset(ErrorCode.CANCEL)
-            raise Disconnected("the client takes nothing") from None
+            raise Disconnected("the client is not reading") from None
         if self._is_lost:
-            raise Disconnected("the client has gone")
+            raise Disconnected("the client disconnected")
 
     def _refuse(self, error: HttpError) -> None:
         if self.is_ended or self._is_lost:

@@ -251,7 +251,7 @@ class RequestParser:
             raise HttpError(431, "too many headers")
         version = parser.get_http_version()
         if version not in ("1.1", "1.0"):
-            raise HttpError(505, "HTTP/1.1 is spoken here")
+            raise HttpError(505, "unsupported HTTP version: use HTTP/1.1")
         headers = Headers(pairs)
         fields = headers.fields
         host = fields.get(b"host")
@@ -269,7 +269,7 @@ class RequestParser:
         body = NO_BODY if declared == 0 else Body(self._flow, declared)
         if b"expect" in fields and body is not NO_BODY:
             if fields[b"expect"].lower() != b"100-continue":
-                raise HttpError(417, "only 100-continue can be expected")
+                raise HttpError(417, "only Expect: 100-continue is supported")
             body.is_expected = version == "1.1"
         request = Request(
             method=parser.get_method().decode(),
@@ -307,12 +307,12 @@ _NO_HEADERS: Final = Headers(())
 
 
 def _head_too_large() -> HttpError:
-    return HttpError(431, "request head too large")
+    return HttpError(431, "request headers too large")
 
 
 def _judge_encoding(encoding: bytes, version: str) -> None:
     """Refuse every way to frame a body but one. Raises HttpError."""
     if version != "1.1":
-        raise HttpError(400, "Transfer-Encoding came with HTTP/1.0")
+        raise HttpError(400, "Transfer-Encoding is not allowed in HTTP/1.0")
     if encoding.lower() != b"chunked":
-        raise HttpError(501, "the only Transfer-Encoding is chunked")
+        raise HttpError(501, "only Transfer-Encoding: chunked is supported")

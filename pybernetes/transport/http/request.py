@@ -318,5 +318,5 @@ def split_target(target: bytes) -> bytes:
         if not found.startswith(b"/"):
             found = b"/" + found
     if b"#" in found:
-        raise HttpError(400, "a request target has no fragment")
+        raise HttpError(400, "a request target must not have a fragment")
     return found

@@ -52,14 +52,14 @@ def accept(
     if request.method != "GET" or request.upgrade != "websocket":
         raise HttpError(400, "Upgrade request required")
     if request.header("sec-websocket-version") != VERSION:
-        raise HttpError(400, f"websocket version {VERSION} is spoken here")
+        raise HttpError(400, f"only websocket version {VERSION} is supported")
     key = request.header("sec-websocket-key").encode()
     if not _is_key(key):
         raise HttpError(400, "malformed Sec-WebSocket-Key")
     wanted = [name.strip() for name in request.header("sec-websocket-protocol").split(",")]
     protocol = next((name for name in protocols if name in wanted), "")
     if any(wanted) and protocols and not protocol:
-        raise HttpError(403, f"none of these subprotocols is spoken here: {', '.join(wanted)}")
+        raise HttpError(403, f"none of these subprotocols is supported: {', '.join(wanted)}")
     digest = base64.b64encode(hashlib.sha1(key + GUID).digest()).decode()
     headers = [("Sec-WebSocket-Accept", digest)]
     if protocol:

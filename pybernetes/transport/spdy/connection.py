@@ -204,7 +204,7 @@ class Connection:
         number, _ = frames.numbers(frame.payload, 2)
         stream = number & ID_MASK
         if len(frame.payload) < 10:
-            raise SpdyError("control frame cut short")
+            raise SpdyError("truncated control frame")
         headers = self._headers_in.read(frame.payload[10:])
         if not self._is_new(stream):
             raise SpdyError(f"stream {stream} cannot be opened")

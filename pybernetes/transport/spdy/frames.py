@@ -98,7 +98,7 @@ class FrameReader:
     def _control(self, first: int, flags: int, size: int) -> Control | None:
         version, kind = (first >> 16) & 0x7FFF, first & 0xFFFF
         if version != VERSION:
-            raise SpdyError(f"version {version} is not spoken here")
+            raise SpdyError(f"version {version} is not supported")
         if size > CONTROL_BYTES_MAX:
             raise SpdyError("control frame too large")
         if len(self._buffer) < _HEAD.size + size:
@@ -155,10 +155,10 @@ def parse_headers(plain: bytes) -> dict[str, str]:
             name, at = _text(plain, at)
             value, at = _text(plain, at)
             if not name or name in found:
-                raise SpdyError("a header without a name, or twice the same")
+                raise SpdyError("empty or duplicate header name")
             found[name] = value.partition("\0")[0]
     except struct.error:
-        raise SpdyError("headers cut short") from None
+        raise SpdyError("truncated headers") from None
     return found
 
 
@@ -175,7 +175,7 @@ def _text(plain: bytes, at: int) -> tuple[str, int]:
     (size,) = _U32.unpack_from(plain, at)
     end = at + _U32.size + size
     if end > len(plain):
-        raise SpdyError("headers cut short")
+        raise SpdyError("truncated headers")
     return plain[at + _U32.size : end].decode("latin-1"), end
 
 
@@ -193,7 +193,7 @@ def data(stream: int, content: bytes, *, ends: bool = False) -> bytes:
 def numbers(payload: bytes, count: int) -> Sequence[int]:
     """Return the first 32 bit numbers of a control frame. Raises SpdyError."""
     if len(payload) < 4 * count:
-        raise SpdyError("control frame cut short")
+        raise SpdyError("truncated control frame")
     return struct.unpack_from(f">{count}I", payload)
 
 

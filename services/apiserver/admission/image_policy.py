@@ -63,7 +63,7 @@ class ImagePolicyWebhook:
         try:
             status = await self._status(spec)
         except RemoteError as error:
-            log.warning("image policy webhook does not answer", why=str(error))
+            log.warning("image policy webhook call failed", why=str(error))
             if not self._is_open:
                 raise _refusal(attributes, str(error)) from None
             request_notes.annotate(f"{_NOTES}failed-open", "true")

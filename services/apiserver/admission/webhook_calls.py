@@ -106,7 +106,7 @@ class WebhookCalls:
             if is_rejected:
                 figures.rejected(which, "calling_webhook_error", code)
                 raise internal(text) from None
-            log.warning("webhook not asked", why=text)
+            log.warning("webhook call failed", why=text)
             figures.failed_open(hook.name, self._stage)
             kind = "mutation" if self._stage == ADMIT else "validating"
             round_ = int(asked.rounds.is_second)

@@ -237,6 +237,11 @@ class ExtensionServers:
                 self._served, "", name, tree, Options(), subresource="status"
             )
         except ApiError as error:  # somebody else has written it: that wakes us
-            log.info("condition not written", name=name, why=error.message)
+            log.info("cannot update the APIService condition", name=name, why=error.message)
         else:
-            log.info("judged", name=name, status=condition.status, why=condition.message)
+            log.info(
+                "APIService availability changed",
+                name=name,
+                status=condition.status,
+                why=condition.message,
+            )

@@ -53,7 +53,7 @@ class AuthorizationWebhook:
             if not self._is_concerned(spec):
                 return _OTHERS
         except ValueError as error:
-            log.warning("match condition has no value", why=str(error))
+            log.warning("cannot evaluate a match condition", why=str(error))
             return self._failed()
         key = (_shown(user), access)
         known = self._known.get(key)
@@ -62,7 +62,7 @@ class AuthorizationWebhook:
         try:
             status = await self._review(spec)
         except RemoteError as error:
-            log.warning("authorization webhook does not answer", why=str(error))
+            log.warning("authorization webhook call failed", why=str(error))
             return self._failed()
         verdict = Verdict(
             status.get("allowed") is True and status.get("denied") is not True,

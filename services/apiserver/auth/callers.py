@@ -89,7 +89,7 @@ class Callers:
                 why = f"{why}; {error.message}" if why else error.message
         if not why and path is not None and self._anonymous.may_ask(path):
             return ANONYMOUS
-        log.info("not authenticated", path=path, why=why or "no credentials")
+        log.info("authentication failed", path=path, why=why or "no credentials")
         raise Unauthorized("Unauthorized")
 
     def _certified(self, peer: Peer) -> tuple[User | None, str]:

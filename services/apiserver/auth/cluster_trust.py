@@ -61,7 +61,7 @@ class ClusterTrust:
                     async for _ in batches:
                         await self.settle()
             except ApiError as error:
-                log.info("not settled", why=error.message)
+                log.info("reconcile failed", why=error.message)
             await asyncio.sleep(AGAIN_S)
 
     async def settle(self) -> None:

@@ -92,7 +92,7 @@ class _Keys:
             try:
                 found[str(each.get("kid") or index)] = jwt.PyJWK(each)
             except (jwt.PyJWTError, AttributeError) as error:
-                log.info("key left out", issuer=self._issuer.url, why=str(error))
+                log.info("ignoring a JWKS key", issuer=self._issuer.url, why=str(error))
         self._known = found
 
 

@@ -108,7 +108,7 @@ def _private_key(pem: bytes, file: Path | None) -> "PrivateKey":
         return key
     if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP256R1):
         return key
-    raise ValueError(f"{file}: neither a key on the curve P-256 nor an RSA key")
+    raise ValueError(f"{file}: must be an RSA or ECDSA P-256 key")
 
 
 def _algorithm(key: "PublicKey") -> str:

@@ -43,7 +43,7 @@ class TokenUses:
                     self._secrets, namespace, name, lambda found: _labelled(found, str(today))
                 )
             except ApiError as error:  # the next use will be written down
-                log.warning("use of a token not written down", secret=name, why=error.message)
+                log.warning("cannot record the use of a token", secret=name, why=error.message)
         if labels.get(INVALID_SINCE):
             raise Unauthorized(
                 f"the token in secret {namespace}/{name} for service account {namespace}/{account} "

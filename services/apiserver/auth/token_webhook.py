@@ -87,7 +87,7 @@ class TokenWebhook:
             try:
                 status = await self._review(token, audiences)
             except RemoteError as error:
-                log.warning("token webhook does not answer", why=str(error))
+                log.warning("token webhook call failed", why=str(error))
                 raise Unauthorized(str(error)) from error
             self._remember(key, status)
         return status

@@ -30,7 +30,7 @@ def of_lease(name: str, lease: Json | None, now: datetime) -> Json:
         seconds=trees.count(lease, "spec.leaseDurationSeconds")
     )
     if not holder:
-        return _status(name, "False", f"nobody holds {called}")
+        return _status(name, "False", f"{called} has no holder")
     if until < now:
         return _status(name, "False", f"{holder} has not renewed {called} since {renewed}")
     return _status(name, "True", "ok")

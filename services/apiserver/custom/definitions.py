@@ -83,7 +83,7 @@ class Definitions:
             except (Conflict, NotFound):
                 pass  # it has changed: the cache will say so
             except ApiError as error:
-                log.warning("not settled", definition=name, why=error.message)
+                log.warning("reconcile failed", definition=name, why=error.message)
                 self._queue.retry(name, error)
             else:
                 self._queue.forget(name)

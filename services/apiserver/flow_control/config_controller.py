@@ -102,7 +102,7 @@ class ConfigController:
                 log.info("created", resource=served.resource.plural, name=name)
             elif (better := revised(found[name], default)) is not None:
                 await self._registry.update(served, "", name, better, options)
-                log.info("revised", resource=served.resource.plural, name=name)
+                log.info("updated", resource=served.resource.plural, name=name)
         return found
 
     async def _tell(self, name: str, schema: Json, *, is_dangling: bool) -> None:

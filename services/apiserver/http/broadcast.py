@@ -94,7 +94,7 @@ class Broadcast:
                         break
                 else:
                     if self._has_failed:
-                        raise Internal("an event could not be told")
+                        raise Internal("a watch event could not be sent")
                     await reply.until_writable()
                     self._looked_for.clear()
                     self._woken()

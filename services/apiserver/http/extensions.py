@@ -112,7 +112,7 @@ class Extension(Proxying):
                 head = await exchange.head()
                 body = b"".join([piece async for piece in exchange.body(head)])
         except TimeoutError:
-            raise errors.Timeout("the server behind this group took too long") from None
+            raise errors.Timeout("the aggregated API server timed out") from None
         except Disconnected as error:
             raise errors.Unavailable(f"error trying to reach service: {error}") from None
         if head.status == 200:
@@ -154,5 +154,5 @@ def _status(code: int, body: bytes) -> Json:
         found = None
     if isinstance(found, dict) and found.get("kind") == "Status":
         return found
-    text = body.decode(errors="replace").strip() or f"the server answered {code}"
+    text = body.decode(errors="replace").strip() or f"the server responded with {code}"
     return {"kind": "Status", "status": "Failure", "message": text, "code": code}

@@ -76,7 +76,7 @@ class Health:
             async with asyncio.timeout(CHECK_S):
                 await self._fresh()
         except TimeoutError:
-            problem = f"the store did not answer within {CHECK_S:g} s"
+            problem = f"the store did not respond within {CHECK_S:g} s"
             return dict.fromkeys((*_STORE_CHECKS, "informer-sync"), problem)
         except Timeout as error:
             return {"informer-sync": error.message}

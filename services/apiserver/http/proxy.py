@@ -143,14 +143,14 @@ async def _switched(opening: Opening, head: Head, rest: bytes, pipe: Pipe) -> No
     async def carry(source: Pipe, target: Pipe) -> None:
         while data := await source.read():
             await target.write(data)
-        raise Disconnected("one side has ended")
+        raise Disconnected("one side closed the connection")
 
     try:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(carry(duplex, pipe), name="proxy-up")
             tasks.create_task(carry(pipe, duplex), name="proxy-down")
     except* Disconnected as group:
-        log.debug("conversation over", why=str(group.exceptions[0]))
+        log.debug("proxied connection closed", why=str(group.exceptions[0]))
 
 
 def _unreachable(error: Disconnected) -> Unavailable:

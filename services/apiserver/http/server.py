@@ -237,5 +237,5 @@ async def _upgraded(opening: HttpOpening, answer: Upgrade, notes: Headers) -> No
             raise
         await _whole(request, reply, _error(error, request), notes)
     except Disconnected:
-        log.debug("client left", path=request.path)
+        log.debug("client disconnected", path=request.path)
     await opening.close()

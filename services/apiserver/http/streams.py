@@ -105,7 +105,7 @@ class Streams:
         from .upstreams import of_node
 
         if self._tls is None or not named.port:
-            raise Unavailable(f'node "{named.name}" has no API that can be asked')
+            raise Unavailable(f'node "{named.name}" has no kubelet endpoint')
         context = client_ssl_context(self._tls)
         return Upgrade(KubeletProxying(of_node(node, named), self._nodes, context).run)
 

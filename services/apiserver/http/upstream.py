@@ -90,7 +90,7 @@ class Exchange:
             self._head_bytes += len(data)
             self._feed(data)
             if self._head_bytes > HEAD_BYTES_MAX and not self._heads:
-                raise Unavailable("error trying to reach service: its answer's head is too large")
+                raise Unavailable("error trying to reach service: response headers too large")
 
     async def body(self, head: Head) -> AsyncGenerator[bytes, None]:
         """Yield the answer's body. Raises Unavailable when it is cut short, Disconnected."""

@@ -87,4 +87,4 @@ class Nodes:
                 if address.get("type") == wanted and port:
                     host = address["address"]
                     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        raise errors.Unavailable(f'node "{node_name}" has not said where its agent listens')
+        raise errors.Unavailable(f'node "{node_name}" has not reported its kubelet endpoint')

@@ -108,7 +108,7 @@ class ConvertedWatch(Watch):
         try:
             await at_hand(entries, self._served)
         except ApiError as error:
-            log.warning("watch ends", resource=self.resource.plural, why=error.message)
+            log.warning("watch ended", resource=self.resource.plural, why=error.message)
             self._is_broken = True
         self._is_asking = False
         self._watcher.wake()

@@ -84,7 +84,7 @@ class ResourceMetrics:
             try:
                 served.setdefault(await self._nodes.address(name), []).append(name)
             except ApiError as error:
-                log.warning("a node has no figures", node=name, why=str(error))
+                log.warning("cannot get metrics from a node", node=name, why=str(error))
         async with asyncio.TaskGroup() as tasks:
             asked = [
                 tasks.create_task(
@@ -107,7 +107,9 @@ class ResourceMetrics:
                 agent = pb_grpc.NodeAgentStub(channel)
                 return names, await agent.Usage(request, timeout=ANSWER_S)
         except ApiError as error:
-            log.warning("nodes have no figures", node=names[0], of=len(names), why=str(error))
+            log.warning(
+                "cannot get metrics from nodes", node=names[0], of=len(names), why=str(error)
+            )
             return None
 
 

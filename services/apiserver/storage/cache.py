@@ -237,7 +237,7 @@ class Caches:
             try:
                 await self._follow_once()
             except CompactedError:
-                log.warning("fell behind the store's compaction; loading anew")
+                log.warning("fell behind the store's compaction; reloading")
                 await self.reload()
                 continue
             except ApiError as error:

@@ -92,7 +92,7 @@ class EtcdWatch:
         except asyncio.CancelledError:
             if not self._is_abandoned or _is_cancelled():
                 raise
-            raise Unavailable("the store said nothing for too long") from None
+            raise Unavailable("the watch of the store timed out") from None
         finally:
             if self._call is not None:
                 self._call.cancel()

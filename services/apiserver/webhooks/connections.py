@@ -81,7 +81,7 @@ class Open:
                 pieces.append(piece)
                 size += len(piece)
                 if size > ANSWER_BYTES_MAX:
-                    raise Unavailable(f"the answer has more than {ANSWER_BYTES_MAX} bytes")
+                    raise Unavailable(f"the response has more than {ANSWER_BYTES_MAX} bytes")
         finally:
             self.is_answered = exchange.is_answered
         self.is_sound = exchange.is_kept

@@ -44,5 +44,5 @@ def _mistrust(error: ssl.SSLCertVerificationError) -> str:
         return "certificate has expired or is not yet valid"
     if error.verify_code in _MISNAMED:
         _, _, names = error.verify_message.partition("not valid for ")
-        return f"certificate is valid for others, not {names.strip(chr(39) + '.')}"
+        return f"certificate is not valid for {names.strip(chr(39) + '.')}"
     return "certificate signed by unknown authority"

@@ -95,7 +95,7 @@ class Patch:
                 except ValueError as error:
                     raise Unexplained(str(error)) from None
             case PatchType.APPLY:
-                raise AssertionError("an apply is more than a patch")
+                raise AssertionError("server-side apply is not handled as a plain patch")
         try:
             written = json_bodies.check(patched, 0)
         except JsonError as error:

@@ -172,7 +172,7 @@ class Transactor:
             self._learn(seen, answer)
             if charge is not None:
                 charge.refused(answer.current)
-        raise errors.conflict(resource, name, "too many others write it at the same time")
+        raise errors.conflict(resource, name, "too many concurrent writes to the object")
 
     async def add(self, objects: Sequence[tuple[Resource, Json]]) -> bool:
         """Store new objects, which are complete: all of them, or none if there is one already."""
@@ -271,7 +271,7 @@ def _made_by_us(seen: _Seen, transaction: Transaction, answer: Refused) -> int:
     if seen.found is not None:
         if found is not None and found.revision == seen.found.revision:
             return 0
-        raise Timeout("the store did not say in time whether the change was made")
+        raise Timeout("the store timed out; the change may or may not have been applied")
     if found is None or seen.key not in transaction.puts:
         return 0
     if found.fault or decoding_fault(found.key, found.value, ""):

@@ -77,7 +77,7 @@ class GarbageCollector:
         if not self._followed:
             yield "of all resources"
         elif self._woken.is_set() or self._is_joining:
-            yield "of what definitions have changed"
+            yield "of changed CRDs"
 
     async def run(self, workers: int) -> None:
         """Wait until everything is in the graph, then collect, and keep up with new kinds."""

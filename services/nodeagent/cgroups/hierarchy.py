@@ -253,7 +253,7 @@ def find(mountinfo: str) -> Hierarchy:
     if "memory" in first or "cpu" in first:
         return V1(first | ({"unified": second} if second else {}))
     if second is None:
-        raise Unavailable("no control groups are mounted")
+        raise Unavailable("no cgroup file system is mounted")
     return V2(second)
 
 

@@ -40,6 +40,6 @@ def clear(hierarchy: Hierarchy) -> None:
             if not hierarchy.has_processes(name):
                 hierarchy.remove(name)
         except OSError as error:
-            log.warning("a group is left", group=name, why=str(error))
+            log.warning("cannot remove a cgroup", group=name, why=str(error))
         finally:
             os.close(held)

@@ -91,7 +91,7 @@ class PodGroups:
         try:
             self._hierarchy.make(f"{self._root}/{PODS}", values)
         except OSError as error:  # pods take more than that already: evictions will end some
-            log.warning("what is reserved is not enforced yet", why=str(error))
+            log.warning("cannot enforce reserved resources yet", why=str(error))
 
     def make(self, pod: Pod) -> str:
         """Make a pod's group, or bring it up to date; return it, if there is one."""
@@ -118,7 +118,11 @@ class PodGroups:
                 return
             if error.errno not in (errno.EINVAL, errno.EBUSY):
                 raise
-            log.debug("a pod's containers are larger", pod=pod.metadata.name, why=str(error))
+            log.debug(
+                "cannot lower the pod's cgroup limits below its containers'",
+                pod=pod.metadata.name,
+                why=str(error),
+            )
 
     def remove(self, uid: str) -> None:
         """Remove a pod's group with all that still runs there, whatever its class was."""
@@ -236,13 +240,13 @@ def open_groups(config: Config, settings: Settings) -> PodGroups:
         return PodGroups()
     try:
         if config.node_ip.startswith("127."):
-            raise Unavailable("that needs root")
+            raise Unavailable("cgroups require root")
         hierarchy = find(MOUNTS.read_text())
         held = leftovers.hold(hierarchy, root)
         leftovers.clear(hierarchy)
     except (Unavailable, OSError) as error:
         why_not = str(error)
-        log.warning("limits of pods are not enforced on this node", why=why_not)
+        log.warning("pod resource limits are not enforced on this node", why=why_not)
     groups = PodGroups(hierarchy, root, settings, why_not, held)
     groups.limit_all()
     return groups

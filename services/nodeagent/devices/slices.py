@@ -39,7 +39,7 @@ class PublishedSlices:
             try:
                 await self._tidy()
             except ApiError as error:
-                log.info("slices are looked at again", why=error.message)
+                log.info("cannot clean up ResourceSlices, will retry", why=error.message)
                 continue
             await self._drivers.left.wait()
 
@@ -47,7 +47,7 @@ class PublishedSlices:
         here = f"spec.nodeName={self._node}"
         found = await self._client.list(ResourceSlice, field_selector=here)
         for name in sorted({each.spec.driver for each in found.items} - self._drivers.names()):
-            log.info("driver gone for good", driver=name)
+            log.info("DRA driver did not re-register", driver=name)
             await self._client.delete_collection(
                 ResourceSlice, field_selector=f"{here},spec.driver={name}"
             )

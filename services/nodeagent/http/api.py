@@ -40,7 +40,7 @@ POD_DEPTHS: Final = (3, 4)
 NOT_ALLOWED: Final = text_answer("405: Method Not Allowed", 405)
 PROFILING: Final = "profiling endpoint is disabled.\n"
 FLAGS: Final = "flags endpoint is disabled.\n"
-NO_CHECKPOINTS: Final = "the container runtime of this node has no checkpoints"
+NO_CHECKPOINTS: Final = "the container runtime of this node does not support checkpoints"
 
 
 class Pods(PodLookup, Protocol):

@@ -100,7 +100,7 @@ class KubeletServer:
         try:
             user = await self._callers.identify(request)
         except Unauthorized as error:
-            log.info("not authenticated", path=request.path, why=error.message)
+            log.info("authentication failed", path=request.path, why=error.message)
             raise Refused(401, "Unauthorized") from None
         verb, needed = VERBS.get(request.method, ""), subresources(request.path)
         for subresource in needed:
@@ -109,7 +109,7 @@ class KubeletServer:
                 if await self._callers.may(user, access):
                     return
             except ApiError as error:
-                log.warning("nobody says what callers may do", why=error.message)
+                log.warning("authorization check failed", why=error.message)
                 said = f"user={user.name}, verb={verb}, resource=nodes, subresource={subresource}"
                 raise Refused(500, f"Authorization error ({said})") from None
         said = f"user={user.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(needed)}]"

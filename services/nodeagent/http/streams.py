@@ -148,7 +148,7 @@ async def _opening(request: Request, reply: Reply) -> AsyncGenerator[HttpOpening
     try:
         yield made
     except Disconnected:
-        log.debug("client left", path=request.path)
+        log.debug("client disconnected", path=request.path)
     await made.close()
 
 

@@ -71,7 +71,7 @@ class Archive:
         try:
             index = self._read(OCI)
         except KeyError:
-            raise ImageError(f"there is neither {DOCKER} nor {OCI} in it") from None
+            raise ImageError(f"the archive contains neither {DOCKER} nor {OCI}") from None
         named = [each for each in index["manifests"] if _name(each.get("annotations") or {})]
         for each in named or [index]:
             names = _name(each.get("annotations") or {})
@@ -91,7 +91,7 @@ class Archive:
         try:
             return self._read(_place(digest), digest)
         except KeyError:
-            raise ImageError(f"{digest} is missing in it") from None
+            raise ImageError(f"{digest} is missing from the archive") from None
 
     def _read(self, name: str, digest: str = "") -> Any:
         with self._open(name) as file:
@@ -115,7 +115,7 @@ async def load(store: Store, path: Path, machine: str, name: str = "") -> list[s
         for each in archive.images():
             names = (str(parse(name)),) if name else each.names
             if not names:
-                raise ImageError("the image has no name in its archive: give it one")
+                raise ImageError("the image has no name in its archive: set one with --as")
             await keep(store, each.manifest, each.config, names, archive.content)
             loaded += names
     return loaded
@@ -139,7 +139,7 @@ def opened(path: Path, machine: str) -> Iterator[Archive]:
         try:
             tar = held.enter_context(tarfile.open(fileobj=file, mode="r:"))
         except tarfile.TarError as error:
-            raise ImageError(f"{path} is no archive of images: {error}") from error
+            raise ImageError(f"{path} is not an image archive: {error}") from error
         yield Archive(partial(_in_tar, tar), machine)
 
 
@@ -147,7 +147,7 @@ def _in_directory(root: Path, name: str) -> IO[bytes]:
     path = (root / name).resolve()
     try:
         if not path.is_relative_to(root.resolve()):
-            raise ImageError(f"{name} leads out of {root}")
+            raise ImageError(f"{name} points outside {root}")
         return path.open("rb")
     except FileNotFoundError as error:
         raise KeyError(name) from error

@@ -147,7 +147,7 @@ async def _unpack(
         (layer.diff_id, report["diff_id"]),
     ):
         if wanted.startswith("sha256:") and wanted != found:
-            raise ImageError(f"layer {wanted} came as {found}")
+            raise ImageError(f"layer {wanted} has the wrong digest {found}")
     return list(report["implied"])
 
 

@@ -100,7 +100,7 @@ class LocalImages:
     ) -> tuple[Path, ...]:
         """Return an image's layers, the top first, kept until `held` ends. Raises StartError."""
         if self._mode == NEVER:
-            text = f"volume {config.name}: this node has no images"
+            text = f"volume {config.name}: this node does not use images"
             raise StartError("CreateContainerError", f"{text}; start it with --images=auto")
         image = await self._held(config, held, tell)
         return tuple(map(self._store.layer, image.layers))

@@ -47,7 +47,9 @@ class Puller:
                 try:
                     return await self._pull(image, None, mirror)
                 except ImageError as error:
-                    log.info("mirror passed over", image=str(image), mirror=mirror, why=str(error))
+                    log.info(
+                        "skipping registry mirror", image=str(image), mirror=mirror, why=str(error)
+                    )
         refused: list[Refused] = []
         for login in logins or (None,):
             try:

@@ -130,7 +130,7 @@ class Registry:
             except NETWORK_ERRORS as error:
                 tries = 1 if done > before else tries + 1
                 if tries == TRIES:
-                    text = f"{blob.digest} broke off after {done} of {blob.size} bytes"
+                    text = f"{blob.digest} was truncated after {done} of {blob.size} bytes"
                     raise ImageError(f"{text}: {_reason(error)}") from error
                 await asyncio.sleep(RETRY_S * 2**tries)
 
@@ -139,11 +139,11 @@ class Registry:
             data = await _body(response, path)
         digest = digest_of(data)
         if wanted.startswith("sha256:") and digest != wanted:
-            raise ImageError(f"{path} came as {digest}")
+            raise ImageError(f"{path} has the wrong digest {digest}")
         try:
             return json.loads(data), digest
         except ValueError as error:
-            raise ImageError(f"{path} is no JSON: {error}") from error
+            raise ImageError(f"{path} is not JSON: {error}") from error
 
     @asynccontextmanager
     async def _answered(
@@ -212,9 +212,11 @@ class Registry:
         said = dict(re.findall(r'(\w+)="([^"]*)"', bearer[0]))
         realm = URL(said.get("realm", ""))
         if realm.scheme not in ("http", "https"):
-            raise ImageError(f"{self._image.registry} wants a token, and does not say from where")
+            raise ImageError(f"{self._image.registry} requires a token, but names no realm")
         if login and realm.scheme == "http" and response.url.scheme == "https":
-            raise ImageError(f"{self._image.registry} wants its password sent to {realm} in clear")
+            raise ImageError(
+                f"{self._image.registry} asks for credentials to be sent to {realm} without TLS"
+            )
         wanted = {
             "service": said.get("service", ""),
             "scope": said.get("scope") or f"repository:{self._image.path}:pull",
@@ -238,7 +240,7 @@ class Registry:
                 answer = json.loads(await _body(response, f"the token of {realm}"))
                 return str(answer.get("token") or answer["access_token"])
             except (ValueError, KeyError, AttributeError) as error:
-                raise ImageError(f"{realm} gave no token") from error
+                raise ImageError(f"{realm} returned no token") from error
 
 
 class _Busy(aiohttp.ClientError):
@@ -280,7 +282,7 @@ async def _refusal(response: aiohttp.ClientResponse, image: Reference) -> Except
         for each in json.loads(await _body(response, "the error"))["errors"]:
             text = str(each.get("message") or each.get("code") or text)
     except (ValueError, KeyError, TypeError, AttributeError, ImageError, *NETWORK_ERRORS):
-        log.debug("a registry refused without a reason", url=str(response.url))
+        log.debug("registry error without a message", url=str(response.url))
     if response.status in (UNAUTHORIZED, FORBIDDEN):
         return Refused(f"{image.registry} denies access to {image.path}: {text}")
     if response.status == NOT_FOUND:

@@ -187,7 +187,7 @@ class Layer:
     def _write(self, member, path):
         self._left -= member.size
         if self._left < 0:
-            raise LayerError(f"{member.name}: the layer is larger than there is room")
+            raise LayerError(f"{member.name}: not enough disk space for the layer")
         file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         try:
             for data in self._content(member):
@@ -207,7 +207,7 @@ class Layer:
         while missing:
             data = self._stream.read(min(CHUNK, missing))
             if not data:
-                raise LayerError(f"{member.name}: the layer ends in the midst of it")
+                raise LayerError(f"{member.name}: the layer is truncated")
             missing -= len(data)
             yield data
 
@@ -246,9 +246,7 @@ def confine(directory):
     """Make the directory our root, and keep only what unpacking needs."""
     uid, gid = os.geteuid(), os.getegid()
     if uid and libc.unshare(CLONE_NEWUSER | CLONE_NEWNS):
-        raise LayerError(
-            "without root, images need user namespaces, which this machine does not allow"
-        )
+        raise LayerError("rootless images need user namespaces, which this machine does not allow")
     if uid:
         for name, text in (
             ("setgroups", "deny"),

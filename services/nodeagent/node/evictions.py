@@ -94,7 +94,7 @@ class Evictions:
             try:
                 going = await self._relieve()
             except Exception:  # boundary: a runtime that is away for a while must not end the agent
-                log.exception("the node could not be looked after")
+                log.exception("eviction check failed")
                 going = ()
             if going:
                 await self._until_ended(going)
@@ -123,7 +123,7 @@ class Evictions:
         transition_s = self._settings.eviction_pressure_transition_period
         self._pressure = pressure.look(before, self._thresholds, left, now_s, transition_s)
         if self._pressure.under != before.under:
-            log.warning("pressure turned", under=" ".join(sorted(self._pressure.under)))
+            log.warning("node pressure changed", under=" ".join(sorted(self._pressure.under)))
             self.on_change()
         return left
 
@@ -166,7 +166,7 @@ class Evictions:
         own_disk = self._statistics.has_image_disk
         found = eviction.for_pressure(due, left, pods, stats, grace_s, own_image_disk=own_disk)
         if found is None:
-            log.warning("no pod can go", resource=resource)
+            log.warning("no pod can be evicted", resource=resource)
             self._reclaim_at_s = self._clock.monotonic_s() + STUCK_S
             return ()
         return (found,)

@@ -145,7 +145,7 @@ class Heartbeat:
     def left(self) -> Iterator[str]:
         """Say whether there is something new to tell."""
         if self._news != self._said.news:
-            yield "its status is not written yet"
+            yield "node status update pending"
 
     def not_ready(self, why: str) -> None:
         """Let the node say from now on that it takes no pods."""

@@ -80,5 +80,5 @@ class ImageGarbage:
 
     async def _remove(self, image: Image) -> None:
         """Remove an image; the runtime keeps one that is used."""
-        log.info("image removed unless it is used", names=" ".join(image.names), id=image.id)
+        log.info("removing image if unused", names=" ".join(image.names), id=image.id)
         await self._runtime.remove_image(image.id)

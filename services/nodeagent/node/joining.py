@@ -75,7 +75,7 @@ async def _join(config: Config, clock: Clock, files: KeyFiles, own: Path) -> Non
     """Become a node: get a certificate as one, and note where the cluster is."""
     if config.bootstrap_kubeconfig is None:
         raise ConfigError(
-            f"the certificate in {files.current} has expired: give a --bootstrap-kubeconfig"
+            f"the certificate in {files.current} has expired: set --bootstrap-kubeconfig"
         )
     access = kubeconfigs.load_token(own.parent / "pki", config.bootstrap_kubeconfig)
     log.info("joining", server=access.server, node=config.node_name)
@@ -131,7 +131,10 @@ async def _until_signed(
             log.error("no certificate", why=str(error))
             await in_thread(files.forget_key)
         except (ApiError, TimeoutError, OSError) as error:  # OSError: also a full disk
-            log.warning("cannot ask for a certificate", why=str(error) or "nobody has approved it")
+            log.warning(
+                "cannot create a CertificateSigningRequest",
+                why=str(error) or "the CertificateSigningRequest was not approved",
+            )
         else:
             log.info("certificate renewed", purpose=purpose.file_name)
             return
@@ -148,7 +151,7 @@ async def _request(
     if purpose is SERVING and not files.is_provisional:  # a renewal needs no manual approval
         tree["metadata"]["annotations"] = {PREVIOUS_CERTIFICATE: files.certificate()}
     name = tree["metadata"]["name"]
-    log.info("asking for a certificate", purpose=purpose.file_name, request=name)
+    log.info("requesting a certificate", purpose=purpose.file_name, request=name)
     await in_thread(files.replace, await asker.sign(tree), clock.now())
 
 

@@ -80,7 +80,7 @@ class Plugins:
                     async with asyncio.timeout(wait_s if failures else None):
                         here = await folder.changed()
                 except TimeoutError:
-                    log.debug("plugins are asked again", failures=failures)
+                    log.debug("retrying plugin registration", failures=failures)
                 failures = 0 if await self._look_at(here) else failures + 1
         finally:
             folder.close()
@@ -93,7 +93,7 @@ class Plugins:
         here = set(_sockets(paths))
         for socket in self._known.keys() - here:
             if (gone := self._known.pop(socket)) is not None:
-                log.info("plugin gone", name=gone[1].name, type=gone[0])
+                log.info("plugin unregistered", name=gone[1].name, type=gone[0])
                 await gone[1].close()
         has_failed = False
         for socket in sorted(here - self._known.keys()):
@@ -108,7 +108,7 @@ class Plugins:
                     [each[1] for each in self._known.values() if each and each[0] == type_]
                 )
             except errors.ApiError as error:  # the node may have to register first
-                log.info("plugins not told of", type=type_, why=error.message)
+                log.info("cannot publish registered plugins", type=type_, why=error.message)
                 has_failed = True
         return not has_failed
 
@@ -132,7 +132,7 @@ class Plugins:
                 if found is not None:
                     await found[1].close()
                 raise
-        log.info("plugin", name=about.name, type=about.type, refused=why)
+        log.info("plugin registration", name=about.name, type=about.type, refused=why)
         return found
 
 

@@ -55,7 +55,11 @@ def register(directory: Path) -> None:
     except FileExistsError:  # by another node of the cluster, or an earlier start
         return
     except OSError as error:
-        log.warning("not hidden from pods of other clusters", path=str(directory), why=str(error))
+        log.warning(
+            "cannot hide the directory from pods of other clusters",
+            path=str(directory),
+            why=str(error),
+        )
 
 
 def registered() -> list[Path]:

@@ -58,7 +58,7 @@ class Shutdown:
         """End the pods if the machine shuts down; otherwise they go on."""
         if not self._periods or not await machine_stops(self._config.shutdown_on_sigterm):
             return
-        log.info("the machine shuts down", seconds=self.longest_s)
+        log.info("the host is shutting down", seconds=self.longest_s)
         text = "Shutdown manager detected shutdown event"
         self._recorder.event(self._heartbeat.itself, "Normal", "Shutdown", text)
         self._pods.refusal = REFUSAL
@@ -90,6 +90,6 @@ async def machine_stops(mode: str, systemd: Path = SYSTEMD) -> bool:
             )
             said, _ = await asked.communicate()
     except (OSError, TimeoutError) as error:
-        log.warning("systemd does not say whether the machine stops", why=str(error))
+        log.warning("cannot get the shutdown state from systemd", why=str(error))
         return False
     return said.strip() == b"stopping"

@@ -61,7 +61,7 @@ class PodManager:
     def left(self) -> Iterator[str]:
         """Name the pods that are being started or stopped; nothing is left of one that runs."""
         if not self.known.is_set():
-            yield "those that run already are not known yet"
+            yield "existing pods are not listed yet"
         for worker in self._workers.values():
             if left := worker.left():
                 meta = worker.pod.metadata
@@ -115,13 +115,13 @@ class PodManager:
         try:
             await self._actions.remove(_stranger(uid))
         except OSError as error:  # the worker that it gets will go on trying
-            log.warning("what was begun of a pod stays", uid=uid, why=str(error))
+            log.warning("cannot clean up a partially created pod", uid=uid, why=str(error))
 
     async def _remove_strangers(self) -> None:
         """End what is here of pods that are not in the API, each with a worker of its own."""
         for uid in sorted(await self._actions.pods()):
             if uid not in self._workers:
-                log.info("removing a pod that is gone", uid=uid)
+                log.info("removing an orphaned pod", uid=uid)
                 self._begin(_stranger(uid))
                 self._workers[uid].vanish()
         static = {_name(each.pod) for each in self._workers.values() if is_static(each.pod)}
@@ -136,7 +136,7 @@ class PodManager:
                 Pod, meta.name, meta.namespace, uid=meta.uid, grace_period_s=0
             )
         except ApiError as error:
-            log.warning("mirror pod stays", pod=meta.name, why=error.message)
+            log.warning("cannot delete the mirror pod", pod=meta.name, why=error.message)
 
     def fault(self) -> str:
         """Return what is wrong with the loop over all pods; "" if nothing is."""

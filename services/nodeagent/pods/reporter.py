@@ -89,7 +89,7 @@ class MirrorReporter(Reporter):
         try:
             await super().tell(await self._mirror(pod), wanted)
         except ApiError as error:  # the pod needs nobody; it is told of later
-            log.warning("static pod not reported", pod=pod.metadata.name, why=error.message)
+            log.warning("cannot update the mirror pod", pod=pod.metadata.name, why=error.message)
         return msgspec.structs.replace(pod, status=wanted)
 
     async def delete(self, pod: Pod) -> None:

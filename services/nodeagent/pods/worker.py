@@ -196,12 +196,12 @@ class PodWorker:
         with suppress(TimeoutError):
             async with asyncio.timeout(self._rest_s(plan)):
                 await self._poked.wait()
-        self._left = "being looked at"
+        self._left = "syncing"
 
     def _put_off(self, plan: Plan) -> str:
         """Return why the pod is not as it should be although there is nothing to do right now."""
         if self._errors:
-            return "to be tried again"
+            return "waiting to retry"
         now = self._clock.now()
         held = [each.shown for each in self._failures.values() if each.retry_at > now]
         for reason, message in (*plan.waiting.values(), *held):
@@ -226,7 +226,7 @@ class PodWorker:
         except Conflict:  # the informer is about to deliver the newer pod, which wakes us
             log.debug("pod changed before its status was written", pod=self._pod.metadata.name)
         except ApiError as error:
-            log.warning("api server refused", pod=self._pod.metadata.name, why=error.message)
+            log.warning("API request failed", pod=self._pod.metadata.name, why=error.message)
         except Exception:  # boundary: one bad pod must not stop the others
             log.exception("sync failed", pod=self._pod.metadata.name)
         else:
@@ -306,9 +306,11 @@ class PodWorker:
                 seen = await self._look()
                 await self._report(seen, replace(decide(seen), terminal="", ending=None))
             except ApiError as error:
-                log.debug("not told", pod=self._pod.metadata.name, why=error.message)
+                log.debug(
+                    "cannot update pod status", pod=self._pod.metadata.name, why=error.message
+                )
             except Exception:  # boundary: what is being done goes on
-                log.exception("report failed", pod=self._pod.metadata.name)
+                log.exception("pod status update failed", pod=self._pod.metadata.name)
             await self._poked.wait()
 
     async def _perform_all(self, plan: Plan, observed: Observed) -> None:

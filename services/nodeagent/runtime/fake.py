@@ -132,7 +132,7 @@ class FakeRuntime(ContainerRuntime):
         """Begin to pretend. Raises StartError."""
         pod = self._world.pods.get(uid)
         if pod is None or pod.sandbox is None:
-            raise StartError("CreateContainerError", "the pod's sandbox is gone")
+            raise StartError("CreateContainerError", "the pod sandbox no longer exists")
         program = self._world.program_of(config)
         run = _Run(
             ContainerRun(
@@ -243,7 +243,7 @@ class FakeRuntime(ContainerRuntime):
     async def dial(self, uid: str, port: int) -> socket.socket:
         """Connect to a port of this machine: a pretended pod is nowhere else."""
         if uid not in self._world.pods:
-            raise ConnectionRefusedError("the pod's sandbox is gone")
+            raise ConnectionRefusedError("the pod sandbox no longer exists")
         return await localhost.dial_first(("127.0.0.1",), port)
 
     def _running(self, uid: str, name: str) -> _Run | None:

@@ -56,7 +56,7 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
         pod = await self._client.get(Pod, ref.pod, ref.namespace)
         text = behaviour_of(pod, self._pods.rules).logs
         if not text:
-            text = f"This pod is simulated: its annotation {PREFIX}logs says what it writes."
+            text = f"This pod is simulated: set its log output with the annotation {PREFIX}logs."
         yield pb.LogsChunk(data=text.rstrip("\n").encode() + b"\n")
 
     async def Exec(

@@ -36,7 +36,7 @@ async def changes(file: Path, count: int | None, known: Settings) -> AsyncGenera
             try:
                 found = await in_thread(read, file, count)
             except ConfigError as error:
-                log.error("the settings stay as they were", why=str(error))
+                log.error("keeping the previous settings", why=str(error))
                 continue
             if found != known:
                 known = found

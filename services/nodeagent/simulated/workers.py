@@ -16,10 +16,10 @@ async def work(queue: WorkQueue[str], do: Callable[[str], Awaitable[None]]) -> N
         try:
             await do(key)
         except ApiError as error:
-            log.warning("to be tried again", key=key, why=error.message)
+            log.warning("sync failed, will retry", key=key, why=error.message)
             queue.retry(key, error)
         except Exception as error:  # one bad object must not stop the rest
-            log.exception("to be tried again", key=key)
+            log.exception("sync failed, will retry", key=key)
             queue.retry(key, error)
         else:
             queue.forget(key)

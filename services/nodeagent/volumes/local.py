@@ -52,7 +52,7 @@ class LocalVolumes:
                 try:
                     await self._remove(name)
                 except (errors.ApiError, OSError) as error:
-                    log.warning("volume stays", volume=name, why=str(error))
+                    log.warning("cannot remove the volume", volume=name, why=str(error))
                     self._queue.retry(name, error)
                 else:
                     self._queue.forget(name)
@@ -87,7 +87,7 @@ async def give_up(client: ObjectsClient, volume: PersistentVolume) -> None:
     try:
         await client.patch(PersistentVolume, meta.name, change)
     except errors.NotFound:
-        log.debug("volume is gone already", volume=meta.name)
+        log.debug("volume already removed", volume=meta.name)
 
 
 def is_over(volume: PersistentVolume) -> bool:

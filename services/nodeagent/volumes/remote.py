@@ -42,7 +42,7 @@ async def _mount(volume: Remote, target: Path) -> None:
     except TimeoutError as error:
         process.kill()
         await process.wait()
-        raise ConfigError(f"mount failed: no answer from {volume.source}") from error
+        raise ConfigError(f"mount failed: no response from {volume.source}") from error
     if process.returncode:
         text = f"mount failed: exit status {process.returncode}\nMounting command: mount\n"
         output = said.decode(errors="replace")

@@ -25,7 +25,7 @@ def opened(volume: Path, relative: str, *, make: bool = True) -> int:
     root = Path(os.path.realpath(volume))
     path = Path(os.path.realpath(root / relative))  # links are followed here, and only here
     if not path.is_relative_to(root):
-        raise ConfigError("the path leads out of its volume")
+        raise ConfigError("the path points outside its volume")
     here = os.open(root, STEP)
     mode = stat.S_IMODE(os.fstat(here).st_mode)
     for name in path.relative_to(root).parts:
@@ -66,5 +66,5 @@ def _step(directory: int, name: str, mode: int | None) -> int:
             os.chmod(f"/proc/self/fd/{found}", mode)
     if stat.S_ISLNK(os.fstat(found).st_mode):  # it was none a moment ago
         os.close(found)
-        raise ConfigError("the path leads over a link that was made just now")
+        raise ConfigError("the path contains a symlink that was created concurrently")
     return found

@@ -64,7 +64,7 @@ class Compiler:
                     continue
                 loser = _loser(route, service, owners.get(route.front), self._reserved)
                 if loser is not None:
-                    refusals.append(Refusal(loser, f"{route.front} is taken"))
+                    refusals.append(Refusal(loser, f"{route.front} is already in use"))
                 if loser != route.service:
                     routes[route.front], owners[route.front] = route, service
         self._known = known

@@ -38,7 +38,7 @@ def routes(
             address = node.address if is_anywhere else claim.address
             made = _route(claim, address)
             if isinstance(made, Route) and made.front in held:
-                made = Refusal(claim.pod, f"{made.front} is taken", claim.uid)
+                made = Refusal(claim.pod, f"{made.front} is already in use", claim.uid)
             if isinstance(made, Route):
                 held.add(made.front)
             if is_anywhere:

@@ -63,7 +63,7 @@ class Route:
             if fault := _fault_of(address):
                 raise Inconsistent(f"{self.service}: {fault}")
         if itself in self.backends:
-            raise Inconsistent(f"{self.service}: {self.front} would call itself")
+            raise Inconsistent(f"{self.service}: {self.front} is its own backend")
 
 
 @lru_cache(maxsize=ADDRESSES_MAX)
@@ -97,7 +97,9 @@ class Table:
         """Refuse a table in which a route is filed under another's front."""
         for front, route in self.routes.items():
             if route.front != front:
-                raise Inconsistent(f"{route.service}: {route.front} is filed under {front}")
+                raise Inconsistent(
+                    f"{route.service}: the route for {route.front} is stored under {front}"
+                )
 
     def backends(self) -> set[Backend]:
         """Return everybody who may be sent a connection."""

@@ -111,12 +111,12 @@ def record(rtype: int, ttl_s: int, data: bytes, owner: bytes = OWNER_IS_QUESTION
 def parse_query(message: bytes) -> Query:
     """Parse one question. Raises Malformed, also for what is an answer."""
     if len(message) < HEADER_BYTES:
-        raise Malformed("shorter than a header")
+        raise Malformed("message shorter than a DNS header")
     flags, questions, _, _, additional = struct.unpack_from(">2xH4H", message)[0:5]
     if flags & 0x8000:
-        raise Malformed("an answer")
+        raise Malformed("a response, not a query")
     if questions != 1:
-        raise Malformed("not one question")
+        raise Malformed("expected exactly one question")
     name, end = decode_name(message, HEADER_BYTES)
     if end + 4 > len(message):
         raise Malformed("no type and class")
@@ -136,7 +136,7 @@ def parse_query(message: bytes) -> Query:
 def parse_verdict(message: bytes) -> Verdict:
     """Return what the header of a response says. Raises Malformed."""
     if len(message) < HEADER_BYTES:
-        raise Malformed("shorter than a header")
+        raise Malformed("message shorter than a DNS header")
     return Verdict(message[3] & 0x0F, bool(message[2] & 0x02))
 
 
@@ -153,7 +153,7 @@ def parse_answers(message: bytes) -> list[Record]:
             rtype, _, ttl_s, length = struct.unpack_from(">HHIH", message, place)
             place += 10
             if place + length > len(message):
-                raise Malformed("a record is cut")
+                raise Malformed("truncated record")
             data = message[place : place + length]
             if rtype in (CNAME, NS, PTR):
                 data = decode_name(message, place)[0]

@@ -58,7 +58,7 @@ class Missing(Enum):
 
     NO_DATA = "the name has no records of this type"
     NO_NAME = "there is no such name"
-    OUTSIDE = "the name is not ours"
+    OUTSIDE = "the name is outside the cluster's zones"
 
 
 @dataclass(frozen=True, slots=True)

@@ -117,15 +117,15 @@ def judge(
 def unasked(pod: Pod, profiles: Mapping[str, Profile]) -> str:
     """Return why a pod is none that we decide on; empty if it is, or was."""
     if pod.status.phase in ("Succeeded", "Failed"):
-        return f"has ended: {pod.status.phase}"
+        return f"has terminated: {pod.status.phase}"
     if pod.metadata.deletion_timestamp is not None:
         return "is being deleted"
     profile = profiles.get(scheduler_of(pod))
     if profile is None:
         here = ", ".join(profiles)
-        return f"is a matter of the scheduler {scheduler_of(pod)}; this one is {here}"
+        return f"uses schedulerName {scheduler_of(pod)}, but this scheduler is {here}"
     if not pod.spec.node_name and (delay := profile.delay(pod)):
-        return f"is not to be decided on yet: {delay[1]} ({delay[0]})"
+        return f"is gated: {delay[1]} ({delay[0]})"
     return ""
 
 
@@ -134,15 +134,15 @@ def waits(queued: Queued, now_s: float) -> str:
     due_s = max(0.0, queued.due_s - now_s)
     match queued.state:
         case State.ACTIVE:
-            return "waits for its turn"
+            return "is in the scheduling queue"
         case State.IN_FLIGHT:
-            return "is being decided on"
+            return "is being scheduled"
         case State.BACKING_OFF:
-            return f"failed {_times(queued.attempts)} and is tried again in {due_s:.1f} s"
+            return f"failed {_times(queued.attempts)} and will be retried in {due_s:.1f} s"
         case State.REFUSED:
-            who = ", ".join(sorted(filter(None, queued.refused_by))) or "there being no node"
-            told = f"waits for a change that could help with {who}"
-            return f"{told}; it was refused {_times(queued.attempts)}"
+            who = ", ".join(sorted(filter(None, queued.refused_by))) or "the lack of nodes"
+            told = f"is unschedulable because of {who}"
+            return f"{told}; it was rejected {_times(queued.attempts)}"
 
 
 def _times(count: int) -> str:

@@ -60,7 +60,7 @@ def refusals(extender: Extender, answer: Any, asked: Sequence[NodeInfo]) -> dict
     left = [node.name for node in asked]
     if strangers := sorted({*names} - {*left}):
         raise ValueError(f'claims a filtered node "{strangers[0]}" which is not among those sent')
-    refused = {name: "node(s) were refused by an extender" for name in left if name not in names}
+    refused = {name: "node(s) were rejected by an extender" for name in left if name not in names}
     final = found.get("failedandunresolvablenodes") or {}
     refused |= {**(found.get("failednodes") or {}), **final}
     return {
@@ -73,7 +73,7 @@ def refusals(extender: Extender, answer: Any, asked: Sequence[NodeInfo]) -> dict
 def scores(extender: Extender, answer: Any) -> dict[str, int]:
     """Return an extender's weighted scores, by node. Raises ValueError."""
     if not isinstance(answer, list):
-        raise ValueError("the answer is no list of hosts and scores")
+        raise ValueError("the response is not a list of hosts and scores")
     weight = extender.weight * (SCORE_MAX // EXTENDER_SCORE_MAX)
     given = map(_fields, answer)
     return {str(each["host"]): int(each.get("score", 0)) * weight for each in given}
@@ -123,5 +123,5 @@ def preemptions(
 def _fields(answer: Any) -> Json:
     """Return an object's fields, their names in small letters: Go reads them in any case."""
     if not isinstance(answer, dict):
-        raise ValueError(f"{answer!r} is no JSON object")
+        raise ValueError(f"{answer!r} is not a JSON object")
     return {str(key).lower(): value for key, value in answer.items()}

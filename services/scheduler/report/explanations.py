@@ -62,9 +62,9 @@ class Explainer:
         else:
             state = "" if queued is None else waits(queued, self._clock.monotonic_s())
         if promised := self._nominations.node_of(uid):
-            state = f"{state}; others make room for it on {promised}"
+            state = f"{state}; it is preempting pods on {promised}"
         if self._extenders.judges(pod):
-            state = f"{state}; what extenders say is not asked here"
+            state = f"{state}; extenders are not included here"
         info = self._cluster.pod(uid) or PodInfo.of(pod)
         profile = self._profiles[scheduler_of(pod)]
         world = self._cluster, self._nominations, self._preempting

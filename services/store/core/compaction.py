@@ -93,7 +93,9 @@ def compaction(mode: str, retention: str) -> Compaction:
     Raises ValueError for what they cannot say.
     """
     if mode not in ("periodic", "revision"):
-        raise ValueError(f"--auto-compaction-mode: Invalid value: {mode!r}: periodic or revision")
+        raise ValueError(
+            f"--auto-compaction-mode: Invalid value: {mode!r}: must be periodic or revision"
+        )
     if retention.isdecimal():
         amount = int(retention)
         if not amount:

@@ -127,7 +127,7 @@ def decode(data: bytes | memoryview) -> tuple[Head, State]:
     frames = _frames(memoryview(data))
     head = next(frames, None)
     if not isinstance(head, Head):
-        raise CorruptSnapshot("it does not begin with its head")
+        raise CorruptSnapshot("the header is missing")
     base: list[KeyValue] = []
     history: list[KeyValue] = []
     for content in frames:
@@ -137,28 +137,28 @@ def decode(data: bytes | memoryview) -> tuple[Head, State]:
             return head, _state(head, base, history)
         else:
             raise CorruptSnapshot("frames are missing")
-    raise CorruptSnapshot("it has no end")
+    raise CorruptSnapshot("the end marker is missing")
 
 
 def read_head(data: bytes | memoryview) -> Head:
     """Return what a snapshot says of itself, without reading it all."""
     head = next(_frames(memoryview(data)), None)
     if not isinstance(head, Head):
-        raise CorruptSnapshot("it does not begin with its head")
+        raise CorruptSnapshot("the header is missing")
     return head
 
 
 def _frames(data: memoryview) -> Iterator[Head | Slice | End]:
     if data[: len(MAGIC)] != MAGIC:
-        raise CorruptSnapshot("it is no snapshot of this version of the store")
+        raise CorruptSnapshot("not a snapshot of this version of the store")
     at = len(MAGIC)
     while at < len(data):
         if at + _FRAME.size > len(data):
-            raise CorruptSnapshot(f"it is cut off at byte {at}")
+            raise CorruptSnapshot(f"truncated at byte {at}")
         length, checksum = _FRAME.unpack_from(data, at)
         payload = data[at + _FRAME.size : at + _FRAME.size + length]
         if length > FRAME_BYTES_MAX or len(payload) < length:
-            raise CorruptSnapshot(f"it is cut off at byte {at}")
+            raise CorruptSnapshot(f"truncated at byte {at}")
         if zlib.crc32(payload) != checksum:
             raise CorruptSnapshot(f"wrong checksum at byte {at}")
         yield _decoder.decode(payload)

@@ -142,7 +142,8 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
     ) -> pb.DowngradeResponse:
         """Not here: the data has one format, which no other version reads."""
         await context.abort(
-            grpc.StatusCode.UNIMPLEMENTED, "this store has one storage format: no downgrade"
+            grpc.StatusCode.UNIMPLEMENTED,
+            "downgrade is not supported: this store has only one storage format",
         )
 
 

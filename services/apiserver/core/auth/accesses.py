@@ -77,7 +77,7 @@ def _term(requirement: Json) -> Term:
     values: list[str] = requirement.get("values") or []
     operator = requirement.get("operator")
     if operator not in ("In", "NotIn") or len(values) != 1:
-        raise ValueError("a field has one value, or has it not")
+        raise ValueError("a field selector requirement must be In or NotIn with exactly one value")
     return Term(requirement.get("key", ""), values[0], operator == "NotIn")
 
 

@@ -96,7 +96,7 @@ def read(payload: Mapping[str, Any]) -> Claims:
             warn_after_s=int(private.get("warnafter", 0)),
         )
     except (KeyError, TypeError, AttributeError) as error:
-        raise ValueError(f"claims of no service account: {error}") from error
+        raise ValueError(f"not the claims of a service account: {error}") from error
     if payload.get("sub") != claims.subject:
         raise ValueError("sub and the private claims name different accounts")
     return claims

@@ -129,7 +129,7 @@ def volume(wanted: NodeWrite) -> str | None:
     trimmed = [_without_finalizer(tree) for tree in (wanted.new, wanted.old)]
     if trimmed[0] == trimmed[1]:
         return None
-    return f'node "{wanted.node}" may only give up the finalizer {local_volumes.FINALIZER}'
+    return f'node "{wanted.node}" may only remove the finalizer {local_volumes.FINALIZER}'
 
 
 def token(wanted: NodeWrite) -> str | None:

@@ -91,7 +91,7 @@ class _Compressed:
         if not self._is_begun:
             return b""
         if not self._inflate.eof:
-            raise ValueError("malformed compressed page: it ends too soon")
+            raise ValueError("malformed compressed page: truncated")
         return self._deflate.compress(self._links.finish()) + self._deflate.flush()
 
     def _begin(self, data: bytes) -> None:

@@ -41,6 +41,6 @@ async def follow(file: Path, vault: Transformer) -> None:
         try:
             vault.use(read(file))
         except ValueError as error:
-            log.error("encryption settings not taken over", why=str(error))
+            log.error("encryption settings not reloaded", why=str(error))
         else:
-            log.info("encryption settings taken over", file=str(file))
+            log.info("encryption settings reloaded", file=str(file))

@@ -184,8 +184,8 @@ def _explain(seen: Observed, overdue: list[Pod]) -> Iterator[Action]:
     alone = [pod.metadata.name for pod in seen.pods if controller_of(pod.metadata) is None]
     if alone and needs_scales(budget):
         text = (
-            f"{len(alone)} of the pods selected have no controller and are not expected to be "
-            'there; to count them, set ".spec.minAvailable" to an integer'
+            f"{len(alone)} of the selected pods have no controller and are not counted as expected"
+            ' pods; to count them, set ".spec.minAvailable" to an integer'
         )
         yield Announce(budget, "Warning", "UnmanagedPods", text)
     for pod in overdue:

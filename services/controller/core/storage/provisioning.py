@@ -63,7 +63,11 @@ def _make(
     ]
     if not usable:
         selected = claim.metadata.annotations.get(volumes.SELECTED_NODE)
-        text = f'node "{selected}" offers no directories' if selected else "no node offers any"
+        text = (
+            f'node "{selected}" does not provide local volumes'
+            if selected
+            else "no node provides local volumes"
+        )
         yield Announce(claim, "Warning", _FAILED, f"failed to provision volume: {text}")
         if selected:
             yield Patch(claim, {"metadata": {"annotations": {volumes.SELECTED_NODE: None}}})
@@ -109,9 +113,9 @@ def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Nod
 def _objection(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str:
     """Return why a directory is not what the claim asks for."""
     if claim.spec.volume_mode == "Block":
-        return "a directory is no block device"
+        return "block volumes are not supported by the provisioner"
     if claim.spec.data_source is not None or claim.spec.data_source_ref is not None:
-        return "directories are made empty, without a data source"
+        return "data sources are not supported by the provisioner"
     if claim.spec.selector is not None:
         return "claim Selector is not supported"
     if storage_class.mount_options:

@@ -95,7 +95,7 @@ class Autoscalers:
         try:
             found = await self._client.list(PodMetrics, namespace, label_selector=selector)
         except errors.ApiError as error:
-            log.warning("no figures", namespace=namespace, selector=selector, why=error.message)
+            log.warning("no metrics", namespace=namespace, selector=selector, why=error.message)
             return ()
         return found.items
 

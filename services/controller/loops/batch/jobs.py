@@ -62,7 +62,7 @@ class JobLoop:
         if min(self._jobs.revision, self._caches.pods.revision) < self._written_before:
             if self._loop.queue.retries(key) >= RETRIES_BEFORE_ASKING_AGAIN:
                 await self._parts.client.request_progress()
-            raise errors.Conflict("the caches are older than our term")
+            raise errors.Conflict("the caches have not caught up since the leader election")
         owner = self._jobs.get(*key)
         if owner is None:
             return None

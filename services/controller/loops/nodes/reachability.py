@@ -42,7 +42,7 @@ class Reachability:
             else:
                 if self._is_overdue():
                     self._since = self._clock.now()
-                    log.debug("API server is reachable: nodes get a whole grace period")
+                    log.debug("API server is reachable again: restarting node grace periods")
                 self._responded_s = self._clock.monotonic_s()
             await asyncio.sleep(self._period_s)
 

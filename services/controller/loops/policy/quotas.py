@@ -60,7 +60,7 @@ def resource_quotas(parts: Parts, _: Config) -> Loop:
         if late:
             if loop.queue.retries(key) >= PATIENCE:
                 await parts.client.request_progress()
-            raise errors.Conflict(f"older than the last charge: {', '.join(late)}")
+            raise errors.Conflict(f"caches are older than the last quota update: {', '.join(late)}")
 
     def begin() -> Iterator[Key]:
         """Begin to lead: whoever counted before may have seen more than our caches have."""

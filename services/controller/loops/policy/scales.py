@@ -54,7 +54,7 @@ class Scales:
                 return f"{name} does not implement the scale subresource"
             scale = {"metadata": {}}
         if scale["metadata"].get("uid") != ref.uid:
-            return f"{ref.kind} {ref.name}, which controls pods, is gone"
+            return f"{ref.kind} {ref.name}, the controller of selected pods, was not found"
         return int(scale.get("spec", {}).get("replicas", 0))
 
 

@@ -61,7 +61,7 @@ def edits(names: Iterable[str], files: Iterable[Json]) -> Edits:
 def _add(found: Edits, name: str, told: Json) -> None:
     for key in REFUSED:
         if told.get(key):
-            raise ConfigError(f"{FAILED}: {name} has {key}, which need a runtime that speaks CRI")
+            raise ConfigError(f"{FAILED}: {name} has {key}, which require a CRI runtime")
     try:
         found.env.update(_pairs(told.get("env") or ()))
         for mount in told.get("mounts") or ():
@@ -71,7 +71,7 @@ def _add(found: Edits, name: str, told: Json) -> None:
             found.devices[node["path"]] = node.get("hostPath") or node["path"]
         found.groups += told.get("additionalGids") or ()
     except KeyError as error:
-        raise ConfigError(f"{FAILED}: {name} is described without {error}") from error
+        raise ConfigError(f"{FAILED}: the CDI spec of {name} lacks {error}") from error
 
 
 def _pairs(variables: Iterable[str]) -> Iterator[tuple[str, str]]:

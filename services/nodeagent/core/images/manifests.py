@@ -91,9 +91,9 @@ def parse(document: Any) -> Manifest:
     """Return the parts of an image. Raises ImageError for what is none, or too large."""
     tree = _mapping(document)
     if tree.get("schemaVersion") == 1:
-        raise ImageError("its manifest has schema version 1, which no registry makes any more")
+        raise ImageError("manifest schema version 1 is not supported")
     if "config" not in tree or "layers" not in tree:
-        raise ImageError("its manifest names no configuration and layers")
+        raise ImageError("the manifest lacks config or layers")
     layers = tuple(_blob(each) for each in _sequence(tree["layers"]))
     check_layer_count(len(layers))
     return Manifest(_blob(tree["config"]), layers)
@@ -104,7 +104,9 @@ def diff_ids(config: Any, layers: int) -> tuple[str, ...]:
     found = _mapping(_mapping(config).get("rootfs") or {}).get("diff_ids") or []
     ids = tuple(_digest(each) for each in _sequence(found))
     if len(ids) != layers:
-        raise ImageError(f"its configuration speaks of {len(ids)} layers, its manifest of {layers}")
+        raise ImageError(
+            f"the image config lists {len(ids)} layers, but the manifest lists {layers}"
+        )
     return ids
 
 
@@ -130,23 +132,23 @@ def _platform(listed: Any) -> str:
 def _blob(tree: Any) -> Blob:
     size = _mapping(tree).get("size")
     if not isinstance(size, int) or size < 0:
-        raise ImageError(f"its manifest gives {size!r} as a size")
+        raise ImageError(f"invalid size {size!r} in the manifest")
     return Blob(_digest(tree.get("digest")), size)
 
 
 def _digest(text: Any) -> str:
     if not isinstance(text, str) or not DIGEST.fullmatch(text):
-        raise ImageError(f"{text!r} is not a digest of a kind that is supported (sha256)")
+        raise ImageError(f"{text!r} is not a supported digest (sha256)")
     return text
 
 
 def _mapping(tree: Any) -> Mapping[str, Any]:
     if not isinstance(tree, Mapping):
-        raise ImageError("its manifest is not what the specification says")
+        raise ImageError("the manifest is malformed")
     return tree
 
 
 def _sequence(tree: Any) -> Sequence[Any]:
     if not isinstance(tree, list):
-        raise ImageError("its manifest is not what the specification says")
+        raise ImageError("the manifest is malformed")
     return tree

@@ -12,7 +12,8 @@ def mirrors(given: Sequence[str]) -> list[tuple[str, str]]:
     for (registry, mirror), text in zip(pairs, given, strict=True):
         if not registry or not mirror or "/" in text:
             raise ValueError(
-                f'--registry-mirrors: Invalid value: "{text}": must be as docker.io=mirror:port'
+                f'--registry-mirrors: Invalid value: "{text}": must have the form'
+                " docker.io=mirror:port"
             )
     return pairs
 

@@ -104,7 +104,7 @@ def taints(given: Iterable[str], setting: str = "--register-with-taints") -> tup
         if effect not in EFFECTS:
             faults.append(f"the effect must be one of {', '.join(EFFECTS)}")
         if (key, effect) in found:
-            faults.append("there is one with the same key and effect")
+            faults.append("duplicate taint key and effect")
         if faults:
             why = "; ".join(faults)
             raise ValueError(f"{setting}: Invalid value: {text!r}: {why}")

@@ -180,7 +180,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
             if getattr(self, name) and getattr(self, name) < 1:
                 raise ValueError(f"{_camel(name)}: must be either zero or otherwise >= 1 sec")
         if whole and self.shutdown_grace_period_by_pod_priority:
-            text = "cannot be specified beside shutdownGracePeriod"
+            text = "cannot be specified together with shutdownGracePeriod"
             raise ValueError(f"shutdownGracePeriodByPodPriority: {text}")
 
 

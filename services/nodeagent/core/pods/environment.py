@@ -136,7 +136,7 @@ def _expand_words(words: Sequence[str], variables: Mapping[str, str], field: str
     expanded, total = [], 0
     for index, word in enumerate(words):
         expanded.append(expand(word, variables, f"{field}[{index}]"))
-        total = _within_total(total + len(expanded[-1]), f"words of {field}")
+        total = _within_total(total + len(expanded[-1]), f"elements of {field}")
     return expanded
 
 

@@ -137,7 +137,7 @@ def resize(pod: Pod, observed: Observed, lack: str = "") -> Resize:
             resources[name] = before[name]
             stuck.append(name)
     if stuck:
-        why = f"this node limits neither cpu nor memory (containers: {', '.join(stuck)})"
+        why = f"this node does not enforce cpu or memory limits (containers: {', '.join(stuck)})"
         return Resize(pending=(INFEASIBLE, why), resources=resources)
     return Resize(tuple(changes), resources=resources)
 

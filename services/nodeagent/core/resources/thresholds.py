@@ -124,7 +124,7 @@ def _amount(field: str, signal: str, text: str) -> Amount:
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from error
     if amount.units < 0 or not 0 <= amount.share <= 1:
-        raise ValueError(f"{path}: must be positive, and no more than there is, got {text}")
+        raise ValueError(f"{path}: must be positive and at most 100%, got {text}")
     return amount
 
 

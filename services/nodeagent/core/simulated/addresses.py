@@ -99,7 +99,7 @@ class Blocks:
 
     def _free(self) -> int:
         if len(self._taken) >= NODES_MAX:
-            raise LookupError(f"no addresses are left for another node in {NETWORK}")
+            raise LookupError(f"no pod CIDR is left for another node in {NETWORK}")
         while self._next in self._taken:
             self._next = (self._next + 1) % NODES_MAX
         return self._next

@@ -88,7 +88,7 @@ class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
         except BadRequest as error:
             raise ValueError(f"selector: {error.message}") from error
         if self.load and self.load.is_range:
-            raise ValueError("load: must be one value: it is that of all pods together")
+            raise ValueError("load: must be a single value, the total for all pods")
 
     def matches(self, pod: Pod) -> bool:
         """Whether it is about a pod."""
@@ -144,7 +144,7 @@ def convert(type_: type, value: Any) -> Any:
     low, _, high = str(value).partition("..")
     ends = [_PARSERS[type_](end) for end in (low, high or low)]
     if not 0 <= ends[0] <= ends[1]:
-        raise ValueError(f"must be 0 or more, or a range that begins with the less: {value!r}")
+        raise ValueError(f"must be 0 or more, or an ascending range: {value!r}")
     return type_(ends)
 
 

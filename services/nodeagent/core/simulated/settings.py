@@ -77,12 +77,12 @@ def settings_of(tree: Any, count: int | None) -> Settings:
     except msgspec.ValidationError as error:
         raise ValueError(named(error)) from error
     if said.silence_s < LEASE_MIN_S or said.silence.is_range:
-        raise ValueError(f"silence: must be one value, {LEASE_MIN_S}s or more")
+        raise ValueError(f"silence: must be a single value, {LEASE_MIN_S}s or more")
     groups = _counted(said.nodes, count)
     if len({group.name for group in groups}) < len(groups):
-        raise ValueError("nodes: each group needs a name of its own")
+        raise ValueError("nodes: group names must be unique")
     if sum(group.count or 0 for group in groups) > NODES_MAX:
-        raise ValueError(f"nodes: must be {NODES_MAX} or less together")
+        raise ValueError(f"nodes: the total count must be {NODES_MAX} or less")
     return msgspec.structs.replace(said, nodes=groups)
 
 
@@ -90,7 +90,7 @@ def _counted(groups: tuple[Group, ...], count: int | None) -> tuple[Group, ...]:
     """Give the nodes of the command line to the group without a count, or to one of their own."""
     open_ones = [index for index, group in enumerate(groups) if group.count is None]
     if len(open_ones) > 1:
-        raise ValueError(f"nodes[{open_ones[1]}].count: Required value: one group may be without")
+        raise ValueError(f"nodes[{open_ones[1]}].count: Required value: only one group may omit it")
     if open_ones and count is None:
         raise ValueError(f"nodes[{open_ones[0]}].count: Required value, or --simulated-nodes")
     if not open_ones:

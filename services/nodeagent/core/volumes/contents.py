@@ -145,9 +145,11 @@ def _refused(volume: Volume) -> ConfigError:
     for kind, driver in _MIGRATED.items():
         if getattr(volume, kind) is not None:
             what = f"driver name {driver} not found in the list of registered CSI drivers"
-            return ConfigError(f"{what}; claim a volume of that driver")
+            return ConfigError(f"{what}; use a PVC with that driver")
     for kind in _NOT_HERE:
         if getattr(volume, kind) is not None:
-            return ConfigError(f"this node mounts no volumes of the kind {kind.replace('_v', 'V')}")
+            return ConfigError(
+                f"this node does not support volumes of type {kind.replace('_v', 'V')}"
+            )
     why = f'failed to get Plugin from volumeSpec for volume "{volume.name}" err='
     return unmounted(volume, f"{why}no volume plugin matched")

@@ -42,7 +42,7 @@ class Changes:
                         self._on_change(labels[POD])
             except RpcError as error:
                 if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
-                    log.warning("the runtime's events broke off", why=error.details())
+                    log.warning("CRI event stream interrupted", why=error.details())
             await asyncio.sleep(LOOK_S)
             before = await self._look(before)
 

@@ -69,7 +69,7 @@ class CriImages:
                 continue
             if found := await self.find_image(config.image):
                 return found
-            failure = f"{config.image} is gone again"
+            failure = f"{config.image} was removed right after it was pulled"
         raise StartError("ErrImagePull", failure)
 
 

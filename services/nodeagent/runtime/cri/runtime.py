@@ -139,7 +139,7 @@ class CriRuntime(ContainerRuntime):
         refuse_root(pod, config, image.user)
         sandbox = await self._sandboxes.ready(uid)
         if sandbox is None:
-            raise StartError("CreateContainerError", "the pod's sandbox is gone")
+            raise StartError("CreateContainerError", "the pod sandbox no longer exists")
         await self._forget_runs(uid, config)
         described = container_config(
             self._config,
@@ -232,7 +232,7 @@ class CriRuntime(ContainerRuntime):
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> Sequence[Path]:
         """Refuse: such a runtime does not say where its images' files are. Raises StartError."""
-        text = f"volume {config.name}: this runtime has no volumes of images"
+        text = f"volume {config.name}: this runtime does not support image volumes"
         raise StartError("CreateContainerError", text)
 
     def logs(
@@ -276,7 +276,7 @@ class CriRuntime(ContainerRuntime):
         """Connect to a TCP port as the pod's own programs do at localhost. Raises OSError."""
         sandbox = await self._sandboxes.ready(uid)
         if sandbox is None:
-            raise ConnectionRefusedError("the pod's sandbox is gone")
+            raise ConnectionRefusedError("the pod sandbox no longer exists")
         return await localhost.dial(await self._sandboxes.namespace(sandbox.id), port)
 
 

@@ -44,7 +44,7 @@ class Session:
     async def write(self, data: bytes) -> None:
         """Send to its standard input; returns when it may take more."""
         if self._writer.is_closing():
-            raise BrokenPipeError("the command has ended")
+            raise BrokenPipeError("the command has exited")
         self._spdy.send(self._streams["stdin"], data)
         await self._flush()
 

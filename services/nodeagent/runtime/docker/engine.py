@@ -37,7 +37,7 @@ def connect() -> Docker:
         return Docker()
     except (AssertionError, ValueError) as error:  # one of its ways to say that it finds no socket
         raise ConnectionError(
-            "no Docker engine: DOCKER_HOST names none, and there is no /run/docker.sock"
+            "no Docker engine: DOCKER_HOST is not set and /run/docker.sock does not exist"
         ) from error
 
 

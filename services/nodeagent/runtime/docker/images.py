@@ -70,7 +70,9 @@ class DockerImages:
             failure = await self._pull(str(reference), reference.registry, login)
             if not failure and (found := await self.find_image(config.image)):
                 return found
-        raise StartError("ErrImagePull", failure or f"{config.image} is gone again")
+        raise StartError(
+            "ErrImagePull", failure or f"{config.image} was removed right after it was pulled"
+        )
 
     async def layers(self, id: str, copies: Path) -> Sequence[Path]:
         """Return where an image's layers are, the top first. Raises StartError.

@@ -129,7 +129,7 @@ class DockerRuntime(ContainerRuntime):
             try:
                 await self._follow_events()
             except (DockerError, aiohttp.ClientError, OSError) as error:
-                log.warning("the engine's events broke off", why=str(error))
+                log.warning("Docker event stream interrupted", why=str(error))
                 self.fault = f"container runtime is down: {error}"
             await asyncio.sleep(RECONNECT_S)
 

@@ -83,7 +83,7 @@ class DockerSandboxes:
         for each in await self._of(uid):
             if each["State"] == "running":
                 return await self._namespace(each["Id"])
-        raise ConnectionRefusedError("the pod's sandbox is gone")
+        raise ConnectionRefusedError("the pod sandbox no longer exists")
 
     async def _namespace(self, container: str) -> Path:
         pid = (await self._containers.show(container))["State"]["Pid"]

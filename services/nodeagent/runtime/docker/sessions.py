@@ -42,7 +42,7 @@ class DockerExec:
         """
         connection = self._stream._resp.connection
         if connection is None or connection.transport is None or connection.transport.is_closing():
-            raise BrokenPipeError("the command has ended")
+            raise BrokenPipeError("the command has exited")
         await self._stream.write_in(data)
 
     async def close_stdin(self) -> None:

@@ -56,7 +56,7 @@ class ProcessAttach:
 
     async def _tell(self, kind: int, data: bytes) -> None:
         if self._writer.is_closing():
-            raise BrokenPipeError("the container has ended")
+            raise BrokenPipeError("the container has exited")
         self._writer.write(HEAD.pack(kind, len(data)) + data)
         await self._writer.drain()
 

@@ -16,7 +16,7 @@ def mode_without_network(config: ContainerConfig, has_image: bool) -> str:
     StartError for one that wants more than this agent may do.
     """
     if config.security.privileged and not is_root():
-        text = f"container {config.name} is privileged: that needs a node that runs as root"
+        text = f"container {config.name} is privileged, which a rootless node does not support"
         raise StartError("CreateContainerError", text)
     needs_files = has_image or config.security.read_only_root or bool(config.devices)
     is_other = config.user not in (None, os.getuid()) or config.group not in (None, os.getgid())

@@ -186,7 +186,7 @@ class ProcessRuntime(ContainerRuntime):
         files = PodFiles(self._root / uid)
         sandbox = files.sandbox()
         if sandbox is None:
-            raise StartError("CreateContainerError", "the pod's sandbox is gone")
+            raise StartError("CreateContainerError", "the pod sandbox no longer exists")
         target = self._running(uid, config.target).state() if config.target else None
         group = str(sandbox.get("cgroup", ""))
         with ExitStack() as held:
@@ -196,17 +196,17 @@ class ProcessRuntime(ContainerRuntime):
             try:
                 spec |= await in_thread(self._groups.place, group, config.name, config.limits)
             except OSError as error:
-                raise StartError("CreateContainerError", f"control group: {error}") from error
+                raise StartError("CreateContainerError", f"cgroup: {error}") from error
             try:
                 number_of(str(spec["stop_signal"]))
             except ValueError as error:
                 raise StartError("CreateContainerError", str(error)) from error
             await finish(self._start(uid, files.new_run(config.name, config.attempt, spec)))
         if "cgroups" not in spec and (config.limits.cpu_milli or config.limits.memory_bytes):
-            why = self._groups.why_not or "its pod has no control group"
-            tell("LimitsNotEnforced", f"cpu and memory are not limited here: {why}")
+            why = self._groups.why_not or "the pod has no cgroup"
+            tell("LimitsNotEnforced", f"cpu and memory limits are not enforced: {why}")
         if image is None and self._config.images != NEVER:
-            text = f'this machine\'s own files, not on those of image "{config.image}"'
+            text = f'the host\'s file system, not on image "{config.image}"'
             tell("Created", f"Container created on {text}")
 
     async def _start(self, uid: str, run: RunFiles) -> None:
@@ -239,7 +239,7 @@ class ProcessRuntime(ContainerRuntime):
         running, sandbox = self._running(uid, name), PodFiles(self._root / uid).sandbox()
         group = str(sandbox.get("cgroup", "")) if sandbox else ""
         if not group:
-            raise StartError("ResizeError", "this node limits neither cpu nor memory")
+            raise StartError("ResizeError", "this node does not enforce cpu or memory limits")
         try:
             await in_thread(self._groups.resize, group, name, limits)
         except OSError as error:
@@ -322,7 +322,7 @@ class ProcessRuntime(ContainerRuntime):
         files = PodFiles(self._root / uid)
         sandbox = files.sandbox()
         if sandbox is None:
-            raise ConnectionRefusedError("the pod's sandbox is gone")
+            raise ConnectionRefusedError("the pod sandbox no longer exists")
         if sandbox["netns"]:
             return await localhost.dial(Path(str(sandbox["netns"])), port)
         hosts = ("127.0.0.1", "::1") if self._privileged else (str(sandbox["ip"]), "127.0.0.1")

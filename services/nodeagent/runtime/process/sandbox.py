@@ -52,7 +52,7 @@ def first_user(ip: str) -> int:
 def refused(config: SandboxConfig, *, has_namespaces: bool) -> str:
     """Return why a pod cannot be as it wants; empty: it can."""
     if not (config.host_users or has_namespaces):
-        return "hostUsers: without root a pod has no users of its own"
+        return "hostUsers: false is not supported on a rootless node"
     for name in config.sysctls:
         if not has_namespaces:
             return f'sysctl "{name}" cannot be set without root'

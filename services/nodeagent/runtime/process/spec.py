@@ -30,9 +30,8 @@ def spec_of(
     if not config.command and image is None:
         raise StartError(
             "CreateContainerError",
-            "this node runs containers on the machine's own files, where there is no image to"
-            f" take a command from: set `command` of container {config.name}, or start the node"
-            " with --images=auto",
+            "this node runs containers on the host's file system, so no image provides a command:"
+            f" set `command` of container {config.name}, or start the node with --images=auto",
         )
     has_network = not node.node_ip.startswith("127.")
     mode = "root" if has_network else mode_without_network(config, image is not None)

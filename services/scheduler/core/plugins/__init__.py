@@ -113,7 +113,9 @@ def profile_of(
 
     for point, name in _NEEDED.items():
         if name not in at(point):
-            raise ValueError(f'plugins.{json_name(point)}: Required value: "{name}" has no rival')
+            raise ValueError(
+                f'plugins.{json_name(point)}: Required value: "{name}" cannot be disabled'
+            )
     binding = [at(each) for each in ("filter", "reserve", "pre_bind")]
     binds_volumes = all("VolumeBinding" in each for each in binding)
     return Profile(
@@ -169,5 +171,5 @@ def _check(
         if name not in POINTS and name not in out_of_tree:
             raise ValueError(f'plugins.{path}: Not found: "{name}": there is no such plugin')
         if point != "multi_point" and not does(name, point):
-            told = f'plugin "{name}" does nothing at {json_name(point)}'
+            told = f'plugin "{name}" does not implement {json_name(point)}'
             raise ValueError(f'plugins.{path}: Invalid value: "{name}": {told}')

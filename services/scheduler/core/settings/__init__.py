@@ -164,7 +164,7 @@ def _argument_faults(said: _Profile, profile: ProfileSettings, path: str) -> Fau
         seen.add(each.name)
         args, kind = profile.args[each.name], f"{each.name}Args"
         if each.name in REMOVED:
-            yield invalid(f"{path}[{at}]", each.name, "there is no such plugin any more")
+            yield invalid(f"{path}[{at}]", each.name, "this plugin has been removed")
         if isinstance(args, Arguments):
             if args.kind not in ("", kind):
                 yield invalid(f"{path}[{at}].args.kind", args.kind, f"must be {kind}")

@@ -20,7 +20,7 @@ from .part import Faults, Part, forbidden, invalid, within
 
 ACTIONS: Final = ("DoNotSchedule", "ScheduleAnyway")
 OPERATORS: Final = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")
-GATE_OFF: Final = "the feature gate of this field is off in Kubernetes, and there is none here"
+GATE_OFF: Final = "this field requires a feature gate that is not supported"
 WEIGHT_MAX: Final = 100
 
 

@@ -41,7 +41,7 @@ class TlsConfig(Part, frozen=True):
     def faults(self, path: str) -> Faults:
         """Yield what is wrong with it."""
         if self.insecure and (self.ca_file or self.ca_data):
-            yield forbidden(f"{path}.insecure", "may not be set where an authority is given")
+            yield forbidden(f"{path}.insecure", "may not be set together with a CA")
         if bool(self.cert_file or self.cert_data) != bool(self.key_file or self.key_data):
             yield required(f"{path}.keyFile" if self.cert_file else f"{path}.certFile")
         for name in ("cert_data", "key_data", "ca_data"):

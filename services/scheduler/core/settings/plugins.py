@@ -34,7 +34,7 @@ class PluginSet(Part, frozen=True):
         for at, each in enumerate(self.enabled):
             where = f"{path}.enabled[{at}].name"
             if each.name in REMOVED:
-                yield invalid(where, each.name, "there is no such plugin any more")
+                yield invalid(where, each.name, "this plugin has been removed")
             if each.name in seen:
                 yield duplicate(where, each.name)
             if (each.weight or 0) < 0:

@@ -43,10 +43,10 @@ async def cluster(fake: FakeObjects, **parts: Component) -> AsyncIterator[Compon
 
 def test_a_round_is_compared_with_the_one_before() -> None:
     before = Round({"scheduler": 1, "controller": 5})
-    assert before.busy_since(Round()) == dict.fromkeys(before.writes, ("writes again and again",))
+    assert before.busy_since(Round()) == dict.fromkeys(before.writes, ("keeps writing",))
     assert Round({"scheduler": 1, "controller": 5}).busy_since(before) == {}
     assert Round({"scheduler": 1, "controller": 6}).busy_since(before) == {
-        "controller": ("writes again and again",)
+        "controller": ("keeps writing",)
     }
     left = {"controller": ("deployment: default/web",)}
     assert Round({"scheduler": 1, "controller": 6}, left).busy_since(before) == left
@@ -79,10 +79,10 @@ async def test_who_writes_for_ever_is_named_when_the_time_is_over(fake: FakeObje
     async with cluster(fake, one=Component(), other=Component(is_restless=True)) as found:
         with pytest.raises(NotSettledError) as caught:
             await found.settle(0.2)
-    assert caught.value.left == {"other": ("writes again and again",)}
+    assert caught.value.left == {"other": ("keeps writing",)}
 
 
 async def test_a_component_that_does_not_answer_is_named(fake: FakeObjects) -> None:
     async with components(fake.target, {"gone": "127.0.0.1:1"}, None) as found:
-        with pytest.raises(NotSettledError, match="gone: does not answer"):
+        with pytest.raises(NotSettledError, match="gone: does not respond"):
             await found.settle(0.1)

@@ -66,7 +66,7 @@ def test_a_cluster_is_supervised_once(tmp_path: Path) -> None:
         assert process.stdout is not None
         process.stdout.readline()
         assert leftovers.locked_by(tmp_path) == process.pid
-        with pytest.raises(ClusterError, match="is up already"):
+        with pytest.raises(ClusterError, match="is already running"):
             leftovers.lock(tmp_path)
         process.kill()
         assert leftovers.wait_gone(process.pid, 5)

@@ -63,7 +63,7 @@ def test_who_joins_gets_addresses_that_no_other_node_ever_has(spec: ClusterSpec)
     first = free_cidr(spec, set())
     assert first == "10.244.201.0/24"
     assert free_cidr(spec, {first}) == "10.244.202.0/24"
-    with pytest.raises(ClusterError, match="no addresses are left"):
+    with pytest.raises(ClusterError, match="no pod CIDR is left"):
         free_cidr(spec, {spec.node_cidr(number) for number in range(256)})
 
 

@@ -30,7 +30,7 @@ def test_a_strangers_directory_is_refused(tmp_path: Path) -> None:
     (tmp_path / "thesis.doc").touch()
     with pytest.raises(ClusterError, match=r"is not a cluster's data directory.*thesis.doc"):
         load(tmp_path)
-    with pytest.raises(ClusterError, match=r"thesis.doc is a file; give a directory"):
+    with pytest.raises(ClusterError, match=r"thesis.doc is a file; --data-dir must be a directory"):
         load(tmp_path / "thesis.doc")
 
 
@@ -66,7 +66,7 @@ def test_nodes_may_change_between_starts_but_stores_may_not() -> None:
     saved = spec(stores=3, nodes=1)
     assert reconcile(saved, spec(nodes=2), frozenset({"nodes"})).nodes == 2
     assert reconcile(saved, spec(nodes=2), frozenset()).nodes == 1
-    with pytest.raises(ClusterError, match="was made with 3 and cannot change"):
+    with pytest.raises(ClusterError, match="was created with 3, which cannot be changed"):
         reconcile(saved, spec(stores=1), frozenset({"stores"}))
 
 

@@ -31,7 +31,7 @@ def test_what_is_left_is_named_and_much_of_it_is_counted() -> None:
     progress.follow(pods)
     assert progress.left(3) == ["deployment: default/web"]
     assert progress.left(5) == [
-        "cache of pods: has seen revision 3 of 5",
+        "cache of pods: at revision 3, waiting for 5",
         "deployment: default/web",
     ]
     queue.keys = [str(number) for number in range(NAMED_MAX + 2)]

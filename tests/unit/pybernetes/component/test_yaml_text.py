@@ -41,7 +41,7 @@ def test_a_file_reads_the_same_however_it_was_saved(
         (b"a: 1\nb: [2", "line 3: did not find expected ',' or ']'"),
         (b"a: 1\nb: \0", "line 2: control characters are not allowed"),
         (b"a: 1\nb: gr\xfcn", "line 2: the text is neither UTF-8 nor UTF-16"),
-        (b"\na: .inf", "line 2: inf has no JSON"),
+        (b"\na: .inf", "line 2: inf cannot be converted to JSON"),
     ],
 )
 def test_errors_name_the_line(raw: bytes, message: str, tmp_path: Path) -> None:

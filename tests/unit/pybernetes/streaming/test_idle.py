@@ -19,7 +19,7 @@ async def test_a_session_lasts_for_as_long_as_something_moves() -> None:
                 idle.moved()
             await asyncio.Event().wait()
 
-    with pytest.raises(Disconnected, match="nothing has moved"):
+    with pytest.raises(Disconnected, match="idle timeout"):
         await session()
     assert loop.time() - moved_s > 0.049
 

@@ -96,5 +96,5 @@ def test_methods_are_as_light_as_their_functions() -> None:
 
     assert is_light(Servicer().get)
     assert not is_light(Servicer().put)
-    with pytest.raises(TypeError, match="no coroutine function"):
+    with pytest.raises(TypeError, match="not a coroutine function"):
         light(lambda: None)

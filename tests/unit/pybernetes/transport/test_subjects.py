@@ -157,12 +157,12 @@ def names_or_refusal(certificate: bytes) -> str:
 @pytest.mark.parametrize(
     ("data", "said"),
     [
-        (b"", "ends too soon"),
+        (b"", "truncated"),
         (b"\x31\x00", "the certificate has type 0x31, not 0x30"),
-        (b"\x30\x80\x00\x00", "a length at byte 1 that is none"),
+        (b"\x30\x80\x00\x00", "invalid length at byte 1"),
         (b"\x30\x05\x00", "the value at byte 0 is longer than the rest"),
         (b"\x30\x00", "no signed part"),
-        (WHOLE.replace(b"\x0c\x04jane", b"\x02\x04jane"), "a name of type 0x02 is no text"),
+        (WHOLE.replace(b"\x0c\x04jane", b"\x02\x04jane"), "a name of type 0x02 is not a string"),
         (WHOLE.replace(b"jane", b"\xffane"), "a name is not utf-8"),
     ],
 )

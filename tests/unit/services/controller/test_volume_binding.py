@@ -219,8 +219,8 @@ def test_a_node_that_offers_no_directory_is_not_asked_again() -> None:
             storage_class(),
             {"volumeMode": "Block"},
             "ProvisioningFailed",
-            'failed to provision volume with StorageClass "standard": a directory is no block'
-            " device",
+            'failed to provision volume with StorageClass "standard": block volumes are not'
+            " supported by the provisioner",
         ),
     ],
 )

@@ -126,7 +126,7 @@ def test_nested_references_are_refused_before_they_exhaust_memory() -> None:
     ("args", "why"),
     [
         (["-c", "$(BIG)x"], r"args\[1\] expands to more than 128 KiB"),
-        (["$(BIG)"] * 50, "words of args expand to more than 6 MiB"),
+        (["$(BIG)"] * 50, "elements of args expand to more than 6 MiB"),
     ],
 )
 def test_arguments_have_the_same_limits(args: list[str], why: str) -> None:

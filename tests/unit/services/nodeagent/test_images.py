@@ -98,11 +98,14 @@ def test_of_several_manifests_the_machines_own_is_taken() -> None:
 @pytest.mark.parametrize(
     ("document", "why"),
     [
-        ([], "not what the specification says"),
+        ([], "manifest is malformed"),
         ({"schemaVersion": 1}, "schema version 1"),
-        ({"config": {}}, "names no configuration and layers"),
-        ({"config": {"digest": "md5:1", "size": 1}, "layers": []}, "'md5:1' is not a digest"),
-        ({"config": {"digest": f"sha256:{HEX}", "size": -1}, "layers": []}, "-1 as a size"),
+        ({"config": {}}, "lacks config or layers"),
+        (
+            {"config": {"digest": "md5:1", "size": 1}, "layers": []},
+            "'md5:1' is not a supported digest",
+        ),
+        ({"config": {"digest": f"sha256:{HEX}", "size": -1}, "layers": []}, "invalid size -1"),
         (
             {"config": {"size": 1}, "layers": [{"digest": f"sha256:{HEX}", "size": 1}] * 128},
             "it has 128 layers",
@@ -119,7 +122,7 @@ def test_a_layer_is_called_by_all_that_is_below_it() -> None:
     both = manifests.layer_names([one, two])
     assert both[0] == manifests.layer_names([one])[0] == "1" * 24
     assert both[1] not in manifests.layer_names([two, one])
-    with pytest.raises(ImageError, match="speaks of 1 layers, its manifest of 2"):
+    with pytest.raises(ImageError, match="lists 1 layers, but the manifest lists 2"):
         manifests.diff_ids({"rootfs": {"diff_ids": [one]}}, 2)
 
 

@@ -228,7 +228,7 @@ def test_taints_are_written_as_kubectl_writes_them() -> None:
         ("--node-labels=node-restriction.kubernetes.io/x=y", "must begin with one of"),
         ("--node-labels=a=b c", "--node-labels: Invalid value: 'a=b c'"),
         ("--register-with-taints=a=b", "the effect must be one of"),
-        ("--register-with-taints=a:NoSchedule,a=b:NoSchedule", "one with the same key and effect"),
+        ("--register-with-taints=a:NoSchedule,a=b:NoSchedule", "duplicate taint key and effect"),
     ],
 )
 def test_what_a_node_may_not_call_itself_is_refused(flag: str, why: str) -> None:

@@ -62,7 +62,7 @@ def test_without_a_period_pods_are_left_alone() -> None:
                     {"priority": 0, "shutdownGracePeriodSeconds": 1}
                 ],
             },
-            "ByPodPriority: cannot be specified beside",
+            "ByPodPriority: cannot be specified together with",
         ),
     ],
 )

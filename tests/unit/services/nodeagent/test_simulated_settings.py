@@ -51,15 +51,18 @@ def test_the_command_line_counts_the_nodes_that_the_file_does_not(
     [
         ({"pod": []}, "Object contains unknown field `pod`"),
         ({"pods": [{"lasts": 5}]}, "pods[0].lasts: time: missing unit in duration"),
-        ({"pods": [{"ready": "5s..1s"}]}, "pods[0].ready: must be 0 or more, or a range"),
+        (
+            {"pods": [{"ready": "5s..1s"}]},
+            "pods[0].ready: must be 0 or more, or an ascending range",
+        ),
         ({"pods": [{"selector": "a=b=c"}]}, "pods[0]: selector: "),
         ({"nodes": [{"name": "a"}]}, "nodes[0].count: Required value, or --simulated-nodes"),
         ({"nodes": [{"name": "a"}, {}]}, "nodes[1].count: Required value"),
         ({"nodes": [{"count": 1, "taints": ["x"]}]}, "nodes[0]: taints: Invalid value: 'x'"),
         ({"nodes": [{"count": 1, "capacity": {"cpu": "x"}}]}, "nodes[0]: capacity.cpu: Invalid"),
         ({"nodes": [{"count": 1, "capacity": {"pods": 999}}]}, "nodes[0]: capacity.pods: must"),
-        ({"pods": [{"load": "1..2"}]}, "pods[0]: load: must be one value"),
-        ({"silence": "1s"}, "silence: must be one value, 10s or more"),
+        ({"pods": [{"load": "1..2"}]}, "pods[0]: load: must be a single value"),
+        ({"silence": "1s"}, "silence: must be a single value, 10s or more"),
     ],
 )
 def test_what_is_wrong_is_named(tree: Json, message: str) -> None:

@@ -137,7 +137,7 @@ def test_a_front_claimed_twice_stays_with_the_older_service() -> None:
     for order in ([old, young], [young, old]):
         made = table(order, [])
         assert made.routes[WEB].service == "default/zz-old"
-        assert made.refusals == (Refusal("default/aa-young", "10.96.0.20:80 is taken"),)
+        assert made.refusals == (Refusal("default/aa-young", "10.96.0.20:80 is already in use"),)
 
 
 def test_a_service_that_makes_no_sense_does_not_stop_the_others() -> None:
@@ -150,7 +150,7 @@ def test_a_service_that_makes_no_sense_does_not_stop_the_others() -> None:
 def test_a_service_may_not_take_the_name_servers_address() -> None:
     made = Compiler(reserved=[WEB]).compile([service()], {}, {})
     assert made.routes == {}
-    assert made.refusals == (Refusal("default/web", "10.96.0.20:80 is taken"),)
+    assert made.refusals == (Refusal("default/web", "10.96.0.20:80 is already in use"),)
 
 
 def test_an_unchanged_service_keeps_its_very_routes() -> None:
@@ -188,11 +188,11 @@ def test_a_route_without_backends_has_no_listener() -> None:
 
 
 def test_an_inconsistent_table_is_refused() -> None:
-    with pytest.raises(Inconsistent, match="filed under"):
+    with pytest.raises(Inconsistent, match="stored under"):
         Table(1, {WEB: route(1)})
     with pytest.raises(Inconsistent, match="not newer"):
         list(changes(Table(2), Table(2)))
-    with pytest.raises(Inconsistent, match="call itself"):
+    with pytest.raises(Inconsistent, match="its own backend"):
         Route("default/web", "", WEB, (Backend(WEB.address, WEB.port),))
 
 
@@ -247,6 +247,8 @@ def test_a_host_port_that_a_service_has_or_that_makes_no_sense_is_refused() -> N
     exposed = service(type="NodePort", ports=[{"port": 80, "nodePort": 30080}])
     claims = (claim("late", port=30080), claim("six", address="::1"))
     made = claimed(NodeClaims("10.244.1.1", claims), services=[exposed])
-    assert made.refusals[0] == Refusal("default/late", "10.244.1.1:30080 is taken", "uid-late")
+    assert made.refusals[0] == Refusal(
+        "default/late", "10.244.1.1:30080 is already in use", "uid-late"
+    )
     assert made.refusals[1].pod_uid == "uid-six"
     assert set(owners(made).values()) == {"web"}

@@ -69,9 +69,11 @@ def test_pods_that_wait_for_others_say_for_whom() -> None:
         return unasked(pod(**spec), profiles)
 
     assert told() == ""
-    assert "the scheduler mine; this one is default-scheduler" in told(schedulerName="mine")
+    assert "schedulerName mine, but this scheduler is default-scheduler" in told(
+        schedulerName="mine"
+    )
     assert told(schedulingGates=[{"name": "a"}]).endswith("gates: [a] (SchedulingGates)")
-    assert told(phase="Succeeded") == "has ended: Succeeded"
+    assert told(phase="Succeeded") == "has terminated: Succeeded"
 
 
 def test_what_a_pod_waits_for_is_said_at_each_stage() -> None:
@@ -79,12 +81,10 @@ def test_what_a_pod_waits_for_is_said_at_each_stage() -> None:
     queue.set(info)
     queued = queue.find("a")
     assert queued is not None
-    assert waits(queued, 0.0) == "waits for its turn"
+    assert waits(queued, 0.0) == "is in the scheduling queue"
     queue.pop(0.0)
     queue.failed("a", 0.0)
-    assert waits(queued, 0.1) == "failed once and is tried again in 0.1 s"
+    assert waits(queued, 0.1) == "failed once and will be retried in 0.1 s"
     queue.pop(1.0)
     queue.refused("a", frozenset({"Fit"}), 1.0)
-    assert waits(queued, 2.0) == (
-        "waits for a change that could help with Fit; it was refused 2 times"
-    )
+    assert waits(queued, 2.0) == ("is unschedulable because of Fit; it was rejected 2 times")

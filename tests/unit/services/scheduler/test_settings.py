@@ -237,7 +237,10 @@ def test_what_cannot_be_honoured_is_refused_by_its_path(tree: Any, told: str) ->
 @pytest.mark.parametrize(
     ("plugins", "told"),
     [
-        ({"score": {"enabled": [{"name": "NodeName"}]}}, 'plugin "NodeName" does nothing at score'),
+        (
+            {"score": {"enabled": [{"name": "NodeName"}]}},
+            'plugin "NodeName" does not implement score',
+        ),
         ({"filter": {"enabled": [{"name": "Mine"}]}}, "plugins.filter.enabled[0].name: Not found"),
         ({"queueSort": {"disabled": [{"name": "*"}]}}, "plugins.queueSort: Required value"),
     ],

@@ -49,7 +49,7 @@ IGNORED = ("rw", "ro", "release_agent=")
 def make_own(path: str) -> None:
     """Make a directory for the kernel's files, which has to be where it seems to be."""
     if os.path.islink(path):
-        raise StartError(f"the image's {path} is a link")
+        raise StartError(f"the image's {path} is a symlink")
     os.makedirs(path, exist_ok=True)
 
 

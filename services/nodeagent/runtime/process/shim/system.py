@@ -137,7 +137,7 @@ def pivot_root(root: str) -> int:
     """Make a mounted directory the root; return the old one, which is still there, unseen."""
     number = SYS_PIVOT_ROOT.get(os.uname().machine)
     if number is None:
-        raise StartError(f"the process runtime does not know machine {os.uname().machine}")
+        raise StartError(f"the process runtime does not support architecture {os.uname().machine}")
     old = os.open("/", os.O_PATH | os.O_DIRECTORY)
     os.chdir(root)
     call("syscall", number, b".", b".")

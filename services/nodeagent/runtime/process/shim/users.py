@@ -30,13 +30,13 @@ def hold(directory: str, first: int, asker: socket.socket) -> int:
     its.close()
     try:
         if not ours.recv(1):
-            raise StartError("this machine has no user namespaces")
+            raise StartError("user namespaces are not available")
         for name in ("uid_map", "gid_map"):
             with open(f"/proc/{pid}/{name}", "w") as file:
                 file.write(f"0 {first} {USERS}")
         ours.sendall(b"1")
         if not ours.recv(1):
-            raise StartError("this machine has no namespaces within user namespaces")
+            raise StartError("namespaces cannot be created inside a user namespace")
         for name in ("user", "net", "ipc"):
             path = f"{directory}/{name}ns"
             os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
@@ -117,8 +117,8 @@ def unshare_users() -> None:
         call("unshare", CLONE_NEWUSER)
     except OSError as error:
         raise StartError(
-            "this machine has no user namespaces for who is not root, without which there are"
-            f" neither images nor volumes: {os.strerror(error.errno or 0)}"
+            "rootless images and volumes need unprivileged user namespaces, which are not"
+            f" available: {os.strerror(error.errno or 0)}"
         ) from error
 
 

@@ -23,7 +23,7 @@ RENEWED = "2026-01-02T03:04:00.000000Z"
         (
             {"holderIdentity": "", "renewTime": RENEWED, "leaseDurationSeconds": 15},
             "False",
-            "nobody holds the Lease kube-system/kube-scheduler",
+            "the Lease kube-system/kube-scheduler has no holder",
         ),
         (None, "Unknown", "the Lease kube-system/kube-scheduler does not exist"),
     ],

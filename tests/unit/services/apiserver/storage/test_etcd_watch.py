@@ -52,7 +52,7 @@ async def test_a_watch_that_is_abandoned_is_a_failure_of_the_store_and_not_ours(
             following = asyncio.ensure_future(follow())
             await store.is_watched.wait()
             watch.abandon()
-            with pytest.raises(Unavailable, match="said nothing"):
+            with pytest.raises(Unavailable, match="timed out"):
                 await following
     finally:
         await etcd.close()

@@ -77,7 +77,7 @@ async def test_a_service_is_called_by_its_name_in_the_cluster(
     config = {"namespace": "far", "name": "guard", "port": server.port, "path": "/x"}
     assert await client.call({"service": config, "caBundle": bundle}, {"a": 1}, 10) == {"a": 1}
     config["name"] = "other"
-    with pytest.raises(Unavailable, match="x509: certificate is valid for others, not other.far"):
+    with pytest.raises(Unavailable, match="x509: certificate is not valid for other.far"):
         await client.call({"service": config, "caBundle": bundle}, {}, 10)
     await client.close()
 

@@ -266,7 +266,7 @@ async def test_who_never_wins_is_told_so(world: World) -> None:
         await given(Transaction(guards, {key: value_of(made)}))
 
     world.given = plain
-    with pytest.raises(Conflict, match="too many others"):
+    with pytest.raises(Conflict, match="too many concurrent writes"):
         await world.transactor.write(MAPS, "default", "a", decide)
 
 
@@ -386,7 +386,7 @@ async def test_a_change_that_may_have_been_made_is_not_made_twice(world: World) 
     await world.given(MAPS, tree(MAPS, "a", data={"n": "1"}))
     world.catch_up()
     await lose_answers(world, tree(MAPS, "a", data={"n": "others"}))
-    with pytest.raises(Timeout, match="did not say in time"):
+    with pytest.raises(Timeout, match="the store timed out"):
         await world.transactor.write(MAPS, "default", "a", lambda old: Store(tree(MAPS, "a")))
 
 

@@ -79,7 +79,7 @@ def test_what_is_not_compressed_is_refused(data: bytes) -> None:
 
 
 def test_half_a_page_is_refused() -> None:
-    with pytest.raises(ValueError, match="ends too soon"):
+    with pytest.raises(ValueError, match="truncated"):
         passed(page("gzip"), gzip.compress(PAGE)[:-9])
 
 
