@@ -1,4 +1,4 @@
-"""What a scheduler plugin of one's own is written with. docs/scheduling.md has an example.
+"""The public API for out-of-tree scheduler plugins. docs/scheduling.md has an example.
 
 A plugin is a class that is made with the `args` of its profile's `pluginConfig`. It has one or more
 of the methods of `PreFilter`, `Filter`, `PreScore` and `Score`; `name`, `wakes_on` and `normalise`

@@ -1,1 +1,1 @@
-"""CEL, the language of validation rules and policies, as Kubernetes 1.36 speaks it."""
+"""CEL (Common Expression Language) for validation rules and policies, as in Kubernetes 1.36."""

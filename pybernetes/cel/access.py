@@ -1,4 +1,4 @@
-"""Reading what a JSON tree holds: fields, keys and items, each converted as its type demands."""
+"""Field, key and index access on JSON trees, converting each value to its CEL type."""
 
 from base64 import b64decode
 from binascii import Error as NotBase64

@@ -1,4 +1,4 @@
-"""Gives every part of an expression its type. Source: cel-go checker/checker.go."""
+"""The CEL type checker. Source: cel-go checker/checker.go."""
 
 from collections.abc import Mapping
 from typing import Final

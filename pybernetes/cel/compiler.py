@@ -1,4 +1,4 @@
-"""Makes a Python function of a checked tree: it reads a frame, which holds the variables.
+"""Compiles a type-checked AST into a Python function that reads its variables from a frame.
 
 What is certain to be paid is summed up here and taken from the budget at once; what depends on
 values, or on which branch is taken, is paid as it happens. Source: cel-go

@@ -1,4 +1,7 @@
-"""`int()`, `string()` and their like. Source: the ConvertToType of each type in cel-go."""
+"""Type conversions such as `int()` and `string()`.
+
+Source: the ConvertToType of each type in cel-go.
+"""
 
 import re
 from decimal import Decimal

@@ -1,4 +1,4 @@
-"""Expressions that select devices: `device.attributes['example.com'].model == 'a'`.
+"""DRA device selectors: `device.attributes['example.com'].model == 'a'`.
 
 Devices are the typed views of `pybernetes.api`, which stands above this layer.
 Source: Kubernetes staging/src/k8s.io/dynamic-resource-allocation/cel/compile.go.

@@ -1,4 +1,4 @@
-"""Compiles expressions, and runs them.
+"""The CEL environment: compiles expressions into programs and evaluates them.
 
 environment = Environment({"self": types.INT})
 program = environment.compile("self > 2", types.BOOL)

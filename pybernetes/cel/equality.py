@@ -1,4 +1,4 @@
-"""Which values are equal: Python says that 1 is True, and CEL does not.
+"""CEL equality. Unlike in Python, 1 is not equal to true.
 
 What is in lists and maps is compared step by step, and counted: the cost of a comparison as
 Kubernetes has it looks at the outermost sizes only.

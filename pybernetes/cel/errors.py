@@ -1,4 +1,4 @@
-"""What can go wrong with an expression: when it is compiled, and when it runs."""
+"""CEL compile errors and evaluation errors."""
 
 
 class CompileError(Exception):

@@ -1,4 +1,4 @@
-"""How expressions spell the names of fields: `self.x__dash__kubernetes` for `x-kubernetes`.
+"""Escaping of field names in CEL: `self.x__dash__kubernetes` for `x-kubernetes`.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/escaping.go.
 """

@@ -1,4 +1,4 @@
-"""The highest cost that an expression can have, by the sizes that a schema allows.
+"""Static cost estimation: an expression's worst-case cost, from the schema's size limits.
 
 Source: cel-go checker/cost.go with Kubernetes' estimators: sizeEstimator in apiextensions-apiserver
 pkg/apiserver/schema/cel/compilation.go, and apiserver pkg/cel/library/cost.go.

@@ -1,4 +1,4 @@
-"""Expressions that take long end early where others wait, to be run again where nobody does.
+"""A cost budget for CEL on the event loop; costlier expressions are rerun in a thread.
 
 An event loop calls `begin()` before it evaluates, and `end()` afterwards. It leaves what raised
 `InlineBudgetExceeded` to a thread, which has time.

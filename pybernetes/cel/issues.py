@@ -1,4 +1,4 @@
-"""What is wrong with an expression, in the words and the layout of cel-go."""
+"""Compile error messages, in the wording and layout of cel-go."""
 
 from typing import Final
 

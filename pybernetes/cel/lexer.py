@@ -1,4 +1,4 @@
-"""Splits an expression into tokens. Source: the grammar of cel-go, parser/gen/CEL.g4."""
+"""The CEL lexer. Source: the grammar of cel-go, parser/gen/CEL.g4."""
 
 import re
 from collections.abc import Callable

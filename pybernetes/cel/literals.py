@@ -1,4 +1,4 @@
-"""What can be told of literals before an expression runs. Source: cel-go cel/validator.go."""
+"""Compile-time validation of literals. Source: cel-go cel/validator.go."""
 
 from collections.abc import Callable, Iterable
 from typing import Any, Final

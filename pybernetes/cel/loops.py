@@ -1,4 +1,4 @@
-"""What `all`, `exists`, `exists_one`, `map`, `filter` and their like do at run time.
+"""Comprehensions at run time: `all`, `exists`, `exists_one`, `map`, `filter` and others.
 
 Each step pays for what the macro stands for in cel-go: comparing, adding to a list, and so on.
 """

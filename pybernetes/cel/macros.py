@@ -1,4 +1,4 @@
-"""Calls that are none: `has`, `all`, `map`, `cel.bind` and their like get trees of their own.
+"""Macro expansion: `has`, `all`, `map`, `cel.bind` and others become their own AST nodes.
 
 Source: cel-go parser/macro.go, ext/comprehensions.go, ext/bindings.go, cel/library.go (optMap).
 """

@@ -1,4 +1,4 @@
-"""What libraries of functions are made of.
+"""Function overloads, the building blocks of CEL libraries.
 
 One overload, and a library of it:
 

@@ -1,4 +1,4 @@
-"""Reads an expression into a tree. Source: the grammar of cel-go, parser/gen/CEL.g4."""
+"""The CEL parser: text to AST. Source: the grammar of cel-go, parser/gen/CEL.g4."""
 
 from collections.abc import Callable
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""Regular expressions in expressions. Their time grows with the text only."""
+"""Regular expressions in CEL, matched in time linear in the input."""
 
 from ..machinery import regexps
 from .errors import EvaluationError

@@ -1,4 +1,4 @@
-"""Equality of values by their schema: the order of sets does not count, nor how a time is written.
+"""Schema-aware equality: ignores the order of sets and the format of timestamps.
 
 Source: Equal of unstructuredMap, unstructuredMapList and unstructuredSetList in apiserver
 pkg/cel/common/valuesunstructured.go.

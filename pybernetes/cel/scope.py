@@ -1,4 +1,4 @@
-"""The variables, constants, types and functions that expressions can name."""
+"""The variables, constants, types and functions that are in scope for an expression."""
 
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""The functions and operators that every expression has. Source: cel-go common/stdlib/standard.go.
+"""The CEL standard library of functions and operators. Source: cel-go common/stdlib/standard.go.
 
 `_==_`, `_!=_`, `@in`, `_[_]` and `_[?_]` are here for the checker only.
 """

@@ -1,4 +1,4 @@
-"""Timestamps and durations: reading and writing them, and their parts in any time zone."""
+"""CEL timestamps and durations: parsing, formatting, and accessors with time zones."""
 
 import re
 from datetime import UTC, datetime, timedelta, timezone, tzinfo

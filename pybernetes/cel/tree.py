@@ -1,4 +1,4 @@
-"""The tree of an expression, as the parser makes it. The checker adds the types.
+"""The CEL abstract syntax tree (AST). The parser builds it and the checker adds types.
 
 `at` is the offset of the character that error messages point at.
 """

@@ -1,4 +1,4 @@
-"""The types of CEL: what the checker compares, and how a value in a JSON tree is to be read.
+"""CEL types, used by the checker and to read values from JSON trees.
 
 Two types are equal if kind, name and parameters are; fields and sizes do not count.
 """

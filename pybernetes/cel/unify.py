@@ -1,4 +1,4 @@
-"""Which types fit which, and what type parameters stand for. Source: cel-go checker/types.go."""
+"""Type assignability, and unification of type parameters. Source: cel-go checker/types.go."""
 
 from collections.abc import Iterable
 

@@ -1,4 +1,4 @@
-"""Values that Python has no type of its own for, and what all values have in common.
+"""CEL values that have no Python type, and operations common to all values.
 
 All others are plain: None, bool, int, float, str, bytes, list and dict, as JSON trees have them.
 """

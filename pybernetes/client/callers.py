@@ -1,4 +1,4 @@
-"""Who calls a component, and what they may do there: the API server is asked.
+"""Delegated authentication and authorization: a component asks the API server about callers.
 
 Certificates are judged here, and administrators may do everything.
 Source: kubelet, cmd/kubelet/app/auth.go, and the defaults of its configuration.

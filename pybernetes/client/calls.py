@@ -1,4 +1,4 @@
-"""Calls of the Objects service on bytes: deadlines, retries of reads, errors as ApiError.
+"""Low-level calls to the Objects service: deadlines, read retries, errors as ApiError.
 
 The only place in the client that knows gRPC's status codes. Reads are retried within their
 deadline while the server is away. Writes are not: whether a broken call was carried out is

@@ -1,4 +1,4 @@
-"""A client for whoever has a kubeconfig."""
+"""Creates a client from a kubeconfig."""
 
 import tempfile
 from collections.abc import AsyncIterator

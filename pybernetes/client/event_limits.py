@@ -1,4 +1,4 @@
-"""What keeps one object's troubles from filling the store: similar events become one, few a minute.
+"""Event aggregation and spam filtering, so that one object cannot fill the store.
 
 Source: client-go, tools/record/events_cache.go.
 """

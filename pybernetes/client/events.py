@@ -1,4 +1,4 @@
-"""Events for humans: what was done to an object, and why something was not.
+"""The event recorder: creates Kubernetes Events about objects.
 
 Recording never waits and never fails. What is recorded goes through a bounded queue; when that is
 full the oldest is dropped and counted. An event that repeats (same object, reason and message)

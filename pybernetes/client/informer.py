@@ -1,4 +1,4 @@
-"""Informers: caches of whole collections that follow the API server.
+"""Informers: caches of whole collections, kept current by list and watch.
 
 One task a collection asks what its Reflector wants, applies the answer to the cache and its
 indexes, and tells the handlers. When the server is away the caches stay as they were and the

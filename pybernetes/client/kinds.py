@@ -1,4 +1,4 @@
-"""What the client asks of an object's type: where its collection is, and what it is called."""
+"""Looks up the API resource of an object's type, and the key of an object."""
 
 from collections.abc import Mapping
 from datetime import datetime

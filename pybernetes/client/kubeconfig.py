@@ -1,4 +1,4 @@
-"""Where the cluster is and who we are, from the file that kubectl reads.
+"""Reads the server address and the credentials from a kubeconfig file.
 
 Source: https://kubernetes.io/docs/concepts/configuration/organize-cluster-access-kubeconfig/.
 """

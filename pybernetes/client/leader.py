@@ -1,4 +1,4 @@
-"""Leader election by a coordination/v1 Lease: of several replicas one acts.
+"""Leader election with a coordination/v1 Lease: only one of several replicas is active.
 
 The leader renews its lease every `retry_s`. When it could not renew for `renew_s`, counted from the
 start of the last renewal that succeeded, it stops acting. Others take the lease when they have not

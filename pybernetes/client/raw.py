@@ -1,4 +1,4 @@
-"""The Kubernetes API on plain JSON trees: what the typed client stands on.
+"""The dynamic client: the Kubernetes API on plain JSON trees. The typed client builds on it.
 
 For objects whose kind is known only at run time, and for whoever wants to see every field.
 """

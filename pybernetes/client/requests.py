@@ -1,4 +1,4 @@
-"""What a component asks of the API server, as its metrics tell it.
+"""Metrics of a component's requests to the API server.
 
 Source: client-go tools/metrics, and Kubernetes' component-base/metrics/prometheus/restclient.
 """

@@ -1,4 +1,4 @@
-"""settle: wait until nothing is left to do in a cluster.
+"""`settle`: waits until no component of a cluster has pending work.
 
     async with components(apiserver, {"scheduler": "127.0.0.1:10259", …}, tls) as cluster:
         await client.create(Deployment, web, "default")

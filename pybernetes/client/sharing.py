@@ -1,4 +1,4 @@
-"""Decoding objects for caches: what many of them have in common is there once.
+"""Decodes objects for caches, sharing identical parts between them to save memory.
 
 Pods of one workload differ by their names, places and states. Their containers and volumes are the
 same bytes each time: who has decoded them once has them for all. Half of what a pod takes otherwise

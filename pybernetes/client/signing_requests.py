@@ -1,4 +1,4 @@
-"""Getting a certificate through a CertificateSigningRequest."""
+"""Requests a certificate through a CertificateSigningRequest (CSR)."""
 
 import asyncio
 import base64

@@ -1,4 +1,4 @@
-"""Read your writes: whether the cache has seen what I wrote.
+"""Read-your-writes consistency: tracks whether a cache has seen a client's own writes.
 
 A controller that decides on a cache older than its own last write does the same thing twice. So it
 notes its writes under the key it works on, and leaves that key alone until the caches have caught

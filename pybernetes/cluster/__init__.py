@@ -1,1 +1,1 @@
-"""A whole cluster on this machine: plan its processes, make certificates, supervise, tear down."""
+"""Local clusters: plans the processes, creates certificates, supervises and tears down."""

@@ -1,4 +1,4 @@
-"""The certificates and the kubeconfig of a cluster: made when missing or due for renewal.
+"""Creates a cluster's certificates and kubeconfig when missing or due for renewal.
 
 A process of its own makes them, while the supervisor loads the services: keys have no business in
 the memory that node agents are forked from. A note says for which cluster, and until when, what is

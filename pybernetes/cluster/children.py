@@ -1,4 +1,4 @@
-"""A cluster's processes as their supervisor knows them, and when each is started again. Pure."""
+"""The state of a supervisor's child processes, and their restart backoff. Pure."""
 
 from collections.abc import Iterable
 from dataclasses import field

@@ -1,4 +1,4 @@
-"""Undoing what a cluster's node agents and proxy did to this machine."""
+"""Undoes the changes that a cluster's node agents and proxy made to the host."""
 
 from collections.abc import Callable, Iterable
 from pathlib import Path

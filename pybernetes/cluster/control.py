@@ -1,4 +1,4 @@
-"""What a supervisor tells on its control socket, as `up` and `status` read it."""
+"""The status that a supervisor reports on its control socket to `up` and `status`."""
 
 import socket
 import time

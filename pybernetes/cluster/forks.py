@@ -1,4 +1,4 @@
-"""Copies of this process that do one thing and end."""
+"""Forked processes that run one function and exit."""
 
 import os
 import sys

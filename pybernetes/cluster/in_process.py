@@ -1,4 +1,4 @@
-"""A whole cluster as tasks of the running event loop: for tests, which want one in no time.
+"""An in-process cluster: all services as tasks of the running event loop, for fast tests.
 
 The same programs run with the same flags as in processes of their own, over the same sockets with
 the same TLS. What differs: a crash of one service ends the cluster, there is nothing to `kill -9`,

@@ -1,4 +1,4 @@
-"""How further nodes join: bootstrap tokens, and what their owners may do.
+"""Joining nodes: bootstrap tokens and their RBAC permissions.
 
 Source: https://kubernetes.io/docs/reference/access-authn-authz/kubelet-tls-bootstrapping/, whose
 names the bindings have.

@@ -1,4 +1,4 @@
-"""The kubeconfigs with which kubectl, every client library and new nodes find the cluster."""
+"""Writes the kubeconfigs for kubectl, client libraries and joining nodes."""
 
 import base64
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""Images that were built on this machine, for the nodes of a cluster: no registry is needed."""
+"""Loads locally built images into a cluster's nodes, without a registry."""
 
 import asyncio
 import platform

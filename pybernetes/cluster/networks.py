@@ -1,4 +1,4 @@
-"""Addresses for clusters that are up at the same time on one machine.
+"""Allocates separate networks to clusters that run on one machine at the same time.
 
 A network is reserved by an abstract socket of its name: the kernel knows these by network
 namespace, as it does routes, and lets go of them when the supervisor dies.

@@ -1,4 +1,4 @@
-"""Certificates of a cluster: one authority, one certificate for each identity."""
+"""The cluster's PKI: one certificate authority (CA), and one certificate for each identity."""
 
 import ipaddress
 from collections.abc import Sequence

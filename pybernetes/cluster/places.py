@@ -1,4 +1,4 @@
-"""Where clusters live: one directory each, and below a home directory those that have names."""
+"""Cluster data directories: one per cluster, with named clusters under a home directory."""
 
 import hashlib
 import os

@@ -1,4 +1,4 @@
-"""From a cluster's shape to its processes: names, flags, certificates. Pure."""
+"""Derives a cluster's processes from its spec: names, flags, certificates. Pure."""
 
 from collections.abc import Iterator
 from pathlib import Path

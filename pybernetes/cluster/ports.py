@@ -1,4 +1,4 @@
-"""Ports for services that must find them again after a crash.
+"""Allocates ports that services keep across a crash.
 
 The kernel lends the ports of `ip_local_port_range` to outgoing connections. One that it lent while
 its service was being restarted is lost to that service for as long as the connection lasts, so ours

@@ -1,4 +1,4 @@
-"""What must hold before a cluster can start here; each problem is one clear message."""
+"""Preflight checks before a cluster starts; each problem gets one clear message."""
 
 import errno
 import ipaddress

@@ -1,4 +1,4 @@
-"""Running the programs of a cluster as forks of a process that has loaded them."""
+"""Runs a cluster's programs as forks of a process that has preloaded them."""
 
 import gc
 import importlib

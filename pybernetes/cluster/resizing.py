@@ -1,4 +1,4 @@
-"""Gives a cluster that is up more nodes, or fewer."""
+"""Adds nodes to a running cluster, or removes them."""
 
 import os
 import signal

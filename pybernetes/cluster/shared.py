@@ -1,4 +1,4 @@
-"""What services share, since it is loaded or made before they are forked."""
+"""Preloads modules and data before the services are forked, so that they share the memory."""
 
 import importlib
 import ssl

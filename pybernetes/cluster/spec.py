@@ -1,4 +1,4 @@
-"""What a cluster on this machine is made of: decided at the first `up`, kept in cluster.json."""
+"""The spec of a local cluster: fixed at the first `up` and stored in cluster.json."""
 
 import hashlib
 import ipaddress

@@ -1,4 +1,4 @@
-"""Keeps the processes of a cluster running: it has loaded all their programs, and forks them.
+"""The supervisor: preloads a cluster's programs, forks them and keeps them running.
 
 So a cluster costs the loading of its modules once, and a process that died is back in no time. This
 is a plain loop over `poll`: no event loop, no thread, no TLS, nothing that would be in the way of a

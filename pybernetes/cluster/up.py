@@ -1,4 +1,4 @@
-"""`pybernetes up`: becomes two, of which one waits, and the other is the cluster's supervisor."""
+"""`pybernetes up`: forks the cluster's supervisor and waits for it."""
 
 import os
 import socket

@@ -1,4 +1,4 @@
-"""`pybernetes why`: what the scheduler says about a pod, to read."""
+"""`pybernetes why`: prints the scheduler's explanation for a pod."""
 
 import asyncio
 from collections.abc import Iterator, Sequence

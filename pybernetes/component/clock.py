@@ -1,4 +1,4 @@
-"""Clock: the only door through which time comes in."""
+"""The Clock interface: the only source of time, so that tests can replace it."""
 
 import time
 from datetime import UTC, datetime, timedelta

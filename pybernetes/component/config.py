@@ -1,4 +1,4 @@
-"""Configuration: one frozen dataclass is the flags, the environment and the help of a program."""
+"""Configuration: one frozen dataclass defines a program's flags, environment variables and help."""
 
 import argparse
 import dataclasses

@@ -1,4 +1,4 @@
-"""A grpc.aio server that behaves as ours does: the same errors, and callers behind a front."""
+"""A grpc.aio server that behaves like ours: same errors, same identity for relayed callers."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing

@@ -1,4 +1,4 @@
-"""`/healthz` and `/metrics/slis`: the checks of a component, and how often each went well.
+"""`/healthz` and `/metrics/slis`: a component's health checks and their success counts.
 
 Source: Kubernetes, staging/src/k8s.io/apiserver/pkg/server/healthz and
 staging/src/k8s.io/component-base/metrics/prometheus/slis.

@@ -1,4 +1,4 @@
-"""Ids: the only door through which the system's randomness comes in."""
+"""The Ids interface: the only source of system randomness, so that tests can replace it."""
 
 import random
 import uuid

@@ -1,4 +1,4 @@
-"""Metrics for Prometheus: plain numbers where the work is done, read when somebody asks.
+"""Prometheus metrics: plain counters on the hot path, formatted when scraped.
 
 Counting must cost a hot path nothing: the parts of a service keep integers and Histograms, and
 one function per service makes metric families of them at each scrape. Prometheus' library, which

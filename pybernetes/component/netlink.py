@@ -1,4 +1,4 @@
-"""Links, addresses and routes, asked of the kernel directly; IPv4.
+"""A netlink client for IPv4 links, addresses and routes.
 
 All that the node agent and the proxy need of rtnetlink; a library for the whole of it would take
 80 ms and 10 MiB of each process. Everything here blocks, for microseconds.

@@ -1,4 +1,4 @@
-"""Processes by pid: whether they are still who they were, and when they end.
+"""Processes by pid: detects pid reuse and waits for exit.
 
 asyncio is loaded by those who wait: short commands have no use for it.
 """

@@ -1,4 +1,4 @@
-"""What `ps` shows of a forked process: without this its parent's command line."""
+"""Sets the title that `ps` shows for a forked process, instead of its parent's command line."""
 
 import ctypes
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Progress: whether a component has anything left to do, and how far it has seen, over gRPC.
+"""The Progress gRPC service: a component's pending work and the revision that it has seen.
 
 One object for each service, which its parts report to: caches say which revision they reflect, and
 whoever has a queue names what is in it. Nothing here asks again and again: whoever becomes idle

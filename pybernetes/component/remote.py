@@ -1,4 +1,4 @@
-"""Asks servers outside of the cluster in JSON: issuers of tokens, webhooks, scheduler extenders.
+"""A JSON client for external servers: OIDC issuers, webhooks, scheduler extenders.
 
 What it takes is loaded with the first of them: most clusters have none.
 """

@@ -1,4 +1,4 @@
-"""Dialling another service: TLS, keepalive, message sizes, quick reconnection."""
+"""gRPC channels to other services: TLS, keepalive, message sizes, fast reconnection."""
 
 import ssl
 from collections.abc import Callable

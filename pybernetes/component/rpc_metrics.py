@@ -1,4 +1,4 @@
-"""What a gRPC server tells Prometheus of its calls, under the names that Go's middleware gave them.
+"""Prometheus metrics of gRPC servers, named as in go-grpc-prometheus.
 
 Source: github.com/grpc-ecosystem/go-grpc-prometheus, server_metrics.go.
 """

@@ -1,4 +1,4 @@
-"""Which implementation of gRPC this process uses: ours on HTTP/2, or grpc.aio."""
+"""Selects this process's gRPC implementation: our own on HTTP/2, or grpc.aio."""
 
 import os
 from enum import StrEnum

@@ -1,4 +1,4 @@
-"""serve(): how every process starts, runs and stops."""
+"""The lifecycle of every service process: startup, running and shutdown."""
 
 import asyncio
 import gc

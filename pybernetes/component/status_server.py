@@ -1,4 +1,4 @@
-"""The one port of scheduler, controller and proxy: gRPC, and pages about the component itself.
+"""The one port of scheduler, controller and proxy: gRPC, health checks and metrics.
 
 `/healthz`, `/livez` and `/readyz` answer everybody; `/metrics` and `/metrics/slis` those whom the
 API server lets read them. gRPC is for those who show a certificate. Without TLS there is neither

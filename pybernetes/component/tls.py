@@ -1,4 +1,4 @@
-"""Mutual TLS: certificates from files, for gRPC and for HTTP.
+"""Mutual TLS (mTLS) with certificates from files, for gRPC and HTTP.
 
 A certificate or key that is replaced on disk is used from the next connection on.
 """

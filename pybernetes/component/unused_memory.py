@@ -1,4 +1,4 @@
-"""Giving back memory that a process has taken, and will hardly use again."""
+"""Returns unused memory to the operating system."""
 
 import asyncio
 import ctypes

@@ -1,4 +1,4 @@
-"""WorkQueue: which keys need another look.
+"""WorkQueue: the keys that a controller has to reconcile.
 
 Fair (first come, first served), stingy (a key waits at most once, and is with one worker at most:
 what is added meanwhile is handed out again afterwards), bounded by the number of keys that exist.

@@ -1,4 +1,4 @@
-"""What work queues tell Prometheus, under the names of Kubernetes' own.
+"""Prometheus metrics of work queues, with Kubernetes' metric names.
 
 Source: client-go util/workqueue, and Kubernetes' component-base/metrics/prometheus/workqueue.
 """

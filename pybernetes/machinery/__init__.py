@@ -1,1 +1,1 @@
-"""Verbs over any object: pure pieces that every service needs (Kubernetes' apimachinery)."""
+"""Pure building blocks for API objects that every service needs (Kubernetes' apimachinery)."""

@@ -1,4 +1,4 @@
-"""Back-off: from the number of the attempt to a delay, however many there were."""
+"""Exponential backoff: the delay for an attempt, however large its number."""
 
 import random
 

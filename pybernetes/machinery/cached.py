@@ -1,4 +1,4 @@
-"""`cached_property` as Python 3.12 has it.
+"""A backport of Python 3.12's `cached_property`.
 
 That of 3.11 holds one lock for all instances of a class while it computes: two threads whose
 properties need one another's wait for ever. Here both may compute, and what is first there stays.

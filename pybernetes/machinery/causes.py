@@ -1,4 +1,4 @@
-"""Cause: one field of an object that breaks a rule."""
+"""Cause: a validation error in one field of an object."""
 
 from .dataclass import dataclass
 

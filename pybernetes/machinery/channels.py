@@ -1,4 +1,4 @@
-"""The channels of exec and attach: how each subprotocol of websockets frames them. Pure.
+"""The stream channels of exec and attach, as each WebSocket subprotocol frames them. Pure.
 
 Binary protocols put the channel's number in a message's first byte; the `base64` ones put it there
 as a digit, and the rest in base64. From v4 on the outcome is a Status in JSON, before it is a text

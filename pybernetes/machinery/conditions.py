@@ -1,4 +1,4 @@
-"""Conditions in JSON trees: find one, set one and keep honest transition times."""
+"""Status conditions in JSON trees: find one, or set one and maintain its transition time."""
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime

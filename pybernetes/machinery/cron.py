@@ -1,4 +1,4 @@
-"""Schedules in cron's format: when a minute, hour, day and month are in them.
+"""Cron schedules: parsing, and matching of minute, hour, day and month.
 
 Source: github.com/robfig/cron v3, parser.go, ParseStandard, whose errors Kubernetes passes on.
 """

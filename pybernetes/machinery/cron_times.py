@@ -1,4 +1,4 @@
-"""When a schedule in cron's format comes next, whatever the clocks of a zone do.
+"""Computes the next time of a cron schedule, across daylight saving time changes.
 
 A time that the clock skips does not come that day; one that the clock shows twice comes twice.
 Source: github.com/robfig/cron v3, spec.go and constantdelay.go.

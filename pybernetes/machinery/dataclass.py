@@ -1,4 +1,4 @@
-"""`dataclass` as the standard library has it, defined in a fraction of the time.
+"""A `dataclass` decorator like the standard library's that defines classes much faster.
 
 The programs define some 300 of them before a cluster can start, and the standard library compiles
 up to six methods for each. Here only `__init__` is compiled, and the others are shared.

@@ -1,4 +1,4 @@
-"""Which ResourceClaims a pod uses: what control loops and the scheduler must agree on.
+"""The DRA ResourceClaims that a pod uses; shared by controllers and the scheduler.
 
 Pods and claims are the typed views of `pybernetes.api`, which stands above this layer.
 Source: Kubernetes staging/src/k8s.io/dynamic-resource-allocation/resourceclaim/resourceclaim.go.

@@ -1,4 +1,4 @@
-"""Durations as Go spells them: `1h30m0s`, `1.5s`, `300ms`; in nanoseconds.
+"""Durations in Go's format (`1h30m0s`, `1.5s`, `300ms`), as nanoseconds.
 
 Source: Go time.ParseDuration and time.Duration.String.
 """

@@ -1,4 +1,4 @@
-"""What endpoints say beside where they are."""
+"""The last-change-trigger-time annotation of Endpoints and EndpointSlices."""
 
 from typing import Final
 

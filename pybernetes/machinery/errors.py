@@ -1,4 +1,4 @@
-"""Every error that crosses a process boundary, and how each is spelled on each wire.
+"""API errors that cross process boundaries, and their form in REST and gRPC.
 
 ApiError
 ├── BadRequest             malformed: not even an object

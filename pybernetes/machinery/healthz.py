@@ -1,4 +1,4 @@
-"""What `/healthz`, `/livez` and `/readyz` say of the checks of a component. Pure.
+"""Formats the results of health checks for `/healthz`, `/livez` and `/readyz`. Pure.
 
 Source: Kubernetes, staging/src/k8s.io/apiserver/pkg/server/healthz/healthz.go.
 """

@@ -1,4 +1,4 @@
-"""Ports of the node that pods take, and which cannot be taken twice.
+"""The hostPorts of pods, and conflicts between them.
 
 Source: Kubernetes scheduler framework/types.go (HostPortInfo).
 """

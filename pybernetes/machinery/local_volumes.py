@@ -1,4 +1,4 @@
-"""Volumes that are directories of nodes: what binder and node agents agree on.
+"""Local PersistentVolumes (PVs), which are node directories; shared by binder and agents.
 
 The binder makes a volume below the path that its node says; the node's agent makes the directory
 and removes it.

@@ -1,4 +1,4 @@
-"""Names: what may be called how, and the random ends of generated names.
+"""Name validation, and the random suffixes of generateName.
 
 The validators return what is wrong, in Kubernetes' words; nothing means valid.
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/validation/validation.go.

@@ -1,4 +1,4 @@
-"""Where a node's agent listens."""
+"""Finds the address of a node's agent (its kubelet endpoint)."""
 
 from typing import Final
 

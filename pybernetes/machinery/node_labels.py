@@ -1,4 +1,4 @@
-"""Which labels a node may give itself; others say what nodes are trusted with, and are not its own.
+"""The labels that a node may set on itself under NodeRestriction; others convey trust.
 
 Source: Kubernetes, staging/src/k8s.io/kubelet/pkg/apis/well_known_labels.go and
 plugin/pkg/admission/noderestriction.

@@ -1,4 +1,4 @@
-"""Node selectors: which nodes the terms of an affinity mean.
+"""Node selectors: matches the terms of a node affinity against nodes.
 
 Source: Kubernetes component-helpers/scheduling/corev1/nodeaffinity.
 """

@@ -1,4 +1,4 @@
-"""Owner references in JSON trees: who controls an object, who keeps it alive."""
+"""Owner references in JSON trees: an object's controller and its other owners."""
 
 from collections.abc import Mapping
 from typing import Any

@@ -1,4 +1,4 @@
-"""What a pod asks of a node, and what a node has to give, as whole numbers.
+"""A pod's resource requests and a node's allocatable resources, as integers.
 
 CPU counts in thousandths of a core, memory and storage in bytes, everything else in units.
 Source: Kubernetes staging/src/k8s.io/component-helpers/resource/helpers.go.

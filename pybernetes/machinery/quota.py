@@ -1,4 +1,4 @@
-"""What objects take from the ResourceQuotas of their namespace.
+"""Computes the ResourceQuota usage of objects.
 
 Everything is by JSON trees, so that who charges an object before it is stored, and who counts what
 is there, agree. Source: Kubernetes pkg/quota/v1/evaluator/core.

@@ -1,4 +1,4 @@
-"""A resource: the coordinates of one collection of objects in the API."""
+"""Resource: identifies one collection of objects in the API."""
 
 from typing import Any
 

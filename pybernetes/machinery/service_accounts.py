@@ -1,4 +1,4 @@
-"""Service accounts as users: what they are called, and the groups they are in.
+"""The user names and groups of ServiceAccounts.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/serviceaccount/util.go.
 """

@@ -1,4 +1,4 @@
-"""Names by which joined machines and the controller agree on the renewal of certificates."""
+"""CSR signer names for certificate renewal, shared by joined machines and the controller."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Which taints a pod puts up with.
+"""Matches a pod's tolerations against taints.
 
 Source: Kubernetes staging/src/k8s.io/api/core/v1/toleration.go.
 """

@@ -1,4 +1,4 @@
-"""Timestamps as the API spells them: RFC 3339 in UTC, to the second or to the microsecond.
+"""API timestamps: RFC 3339 in UTC, with second or microsecond precision.
 
 What is no time is refused in Go's words. Source: Go src/time/format.go (Parse, ParseError).
 """

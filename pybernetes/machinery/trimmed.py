@@ -1,4 +1,4 @@
-"""Bytes that are kept for long."""
+"""Trims the spare capacity of long-lived bytes objects."""
 
 
 def trimmed(raw: bytes) -> bytes:

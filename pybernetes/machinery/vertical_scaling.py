@@ -1,4 +1,4 @@
-"""What a VerticalPodAutoscaler gives a container: its recommendation, within its policy.
+"""Applies the resource policy of a VerticalPodAutoscaler (VPA) to its recommendation.
 
 New pods get it from the API server, old ones from a control loop. Objects are JSON trees.
 Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/utils/vpa.

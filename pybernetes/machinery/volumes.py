@@ -1,4 +1,4 @@
-"""Which PersistentVolume suits which claim: what the binder and the scheduler must agree on.
+"""Matches PersistentVolumes (PVs) to claims (PVCs); shared by the binder and the scheduler.
 
 Claims, volumes and classes are the typed views of `pybernetes.api`, which stands above this layer.
 Source: Kubernetes staging/src/k8s.io/component-helpers/storage/volume (helpers.go, pv_helpers.go).

@@ -1,4 +1,4 @@
-"""Kubernetes clusters for pytest: fixtures that come with the package.
+"""The pytest plugin: fixtures that provide Kubernetes clusters.
 
     def test_a_deployment_becomes_available(pyb: Pyb) -> None:
         pyb.apply("deploy/web.yaml")

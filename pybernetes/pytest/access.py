@@ -1,4 +1,4 @@
-"""Speaking to a cluster: our client for objects, HTTP for what streams out of containers."""
+"""Access to a cluster: our client for objects, HTTP for container streams."""
 
 import ssl
 from collections.abc import Sequence

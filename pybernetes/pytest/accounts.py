@@ -1,4 +1,4 @@
-"""Kubeconfigs for programs under test: in a namespace, as a service account."""
+"""Kubeconfigs for programs under test, scoped to a namespace or a ServiceAccount."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""An event loop in a thread of its own, for tests that block or have a loop themselves."""
+"""An event loop in a background thread, for tests that block or run their own loop."""
 
 import asyncio
 import threading

@@ -1,4 +1,4 @@
-"""Clusters for tests: processes, tasks of this process, or one that is there already."""
+"""Clusters for tests: separate processes, in-process tasks, or an existing cluster."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""What a failed test leaves: objects, events and logs of its namespace, as files."""
+"""Failure artifacts: saves the objects, events and logs of a failed test's namespace."""
 
 from collections.abc import Iterator
 from pathlib import Path

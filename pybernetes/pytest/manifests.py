@@ -1,4 +1,4 @@
-"""What `apply` takes: trees, Structs, YAML in files or texts."""
+"""Loads the manifests that `apply` accepts: dicts, Structs, YAML files or YAML text."""
 
 from collections.abc import Iterator, Mapping
 from os import PathLike

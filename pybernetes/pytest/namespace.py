@@ -1,4 +1,4 @@
-"""What tests do in a namespace, as coroutines in the thread where clients live."""
+"""The operations of a test in its namespace, as coroutines on the client's thread."""
 
 import asyncio
 import os

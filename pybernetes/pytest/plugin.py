@@ -1,4 +1,4 @@
-"""What pytest loads: options, the marker, the fixtures, and what a failed test leaves.
+"""The pytest entry point: options, the marker, the fixtures and failure artifacts.
 
 Every run of pytest in an environment with pybernetes imports this, so it imports nothing else of
 ours until a fixture is used.

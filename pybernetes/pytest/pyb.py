@@ -1,4 +1,4 @@
-"""`pyb`, as tests have it: `Pyb` waits for everything, `AsyncPyb` is awaited."""
+"""The `pyb` fixture's API: `Pyb` is blocking, `AsyncPyb` is asynchronous."""
 
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import wraps

@@ -1,4 +1,4 @@
-"""Waiting until a cluster has nothing left to do."""
+"""Waits until a cluster has no pending work."""
 
 from contextlib import AsyncExitStack
 

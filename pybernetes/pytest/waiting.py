@@ -1,4 +1,4 @@
-"""Waiting for an object by a watch, and what to say when it was in vain."""
+"""Waits for an object with a watch, and explains a timeout."""
 
 import asyncio
 from collections.abc import Callable, Iterable

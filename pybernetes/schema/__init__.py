@@ -1,4 +1,4 @@
-"""What the protos say about the Kubernetes API: tables, and all that is derived from them.
+"""The Kubernetes API schema from the protos: type tables and everything derived from them.
 
 Pure. `scheme.load()` reads the descriptors once; `types` turns messages and their options into
 tables, lazily; every other module turns the tables of a type into one operation on JSON trees:

@@ -1,4 +1,4 @@
-"""What server-side apply does to trees: which fields one has, which differ, merged, without some.
+"""Server-side apply on JSON trees: list fields, compare, merge and remove fields.
 
 Nothing here changes a tree that it is given; results share the parts that stay.
 

@@ -1,4 +1,4 @@
-"""What CEL is told of the built-in kinds.
+"""CEL types of the built-in kinds.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/common/schemas.go, for the schemas that
 OpenAPI has.

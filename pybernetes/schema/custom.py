@@ -1,4 +1,4 @@
-"""Types without a message: what is asked about objects that have a schema of their own."""
+"""The interface to types that have an OpenAPI schema instead of a protobuf message (CRDs)."""
 
 from collections.abc import Callable, Iterator
 from typing import Protocol

@@ -1,4 +1,4 @@
-"""managedFields as objects carry them: entries of who owns which fields, and since when.
+"""managedFields entries: which field manager owns which fields, and since when.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/
 {managedfields,capmanagers}.go.

@@ -1,4 +1,4 @@
-"""Equality as Kubernetes means it: amounts count, not their spelling, and an empty list is none.
+"""Semantic equality: quantities compare by value, and an empty list equals a missing one.
 
 Two trees that were normalised may still differ where Kubernetes sees no difference: `1e9` is `1G`.
 Instead of a comparison of our own for each rule, an update first brings both into one spelling;

@@ -1,4 +1,4 @@
-"""Sets of fields, as managedFields spells them: nested objects whose keys are steps of a path.
+"""Field sets in the FieldsV1 format of managedFields: nested objects keyed by path element.
 
 `f:name` is a member of an object, `k:{…}` an item of a list by its keys, `v:…` one by its value. A
 field belongs to the set if nothing is below it, or if `.` stands there. The same objects are the

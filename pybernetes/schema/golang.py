@@ -1,4 +1,4 @@
-"""JSON values as Go prints them, for messages that tools and people know from Kubernetes.
+"""Formats JSON values as Go does, so that error messages match Kubernetes'.
 
 Source: Go's package fmt.
 """

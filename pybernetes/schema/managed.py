@@ -1,4 +1,4 @@
-"""managedFields: who owns which field of an object, and what a write does to that.
+"""The field manager: how a write changes the ownership of fields in managedFields.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal and
 structured-merge-diff merge/update.go.

@@ -1,4 +1,4 @@
-"""Strategic merge: a patch that knows which lists are sets of things with names.
+"""Strategic merge patch: a patch that merges lists by their merge keys.
 
     {"spec": {"containers": [{"name": "web", "image": "web:2"}]}}
 

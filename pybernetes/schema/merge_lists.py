@@ -1,4 +1,4 @@
-"""Lists that strategic merge patches: which items are the same, and in which order they end up.
+"""Lists in a strategic merge patch: matching items by merge key, and ordering the result.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch.go.
 """

@@ -1,4 +1,4 @@
-"""Bring a JSON tree into the form the API server stores, in one pass and in place.
+"""Normalises a JSON tree into the form that the API server stores, in one pass and in place.
 
 What Go's decoder and encoder do on the way through a typed object, we do on the tree: nulls and
 empty values vanish unless the field keeps them, values get their canonical spelling, plain defaults

@@ -1,4 +1,4 @@
-"""Every path and operation of the API, for both versions of OpenAPI to write down.
+"""Every path and operation of the API, for OpenAPI v2 and v3.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/installer.go and openapi/openapi.go
 (names of operations, tags, which verb answers what).

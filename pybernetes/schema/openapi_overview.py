@@ -1,4 +1,4 @@
-"""The paths that say what there is: versions, groups, resources, and the server's own version."""
+"""The OpenAPI paths of discovery: versions, groups, resources and the server version."""
 
 from .openapi_operations import Operation, Path, names, root
 from .openapi_schemas import VERSION_INFO

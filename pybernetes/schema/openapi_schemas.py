@@ -1,4 +1,4 @@
-"""The schemas of OpenAPI: what a kind's fields are, how lists of them merge, what is default.
+"""OpenAPI schemas of kinds: fields, list merge strategies and defaults.
 
 Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/generators, whose conventions clients expect.
 """

@@ -1,4 +1,4 @@
-"""OpenAPI v2 (Swagger): the whole API in one document, which elder clients and generators read.
+"""OpenAPI v2 (Swagger): the whole API in one document, for older clients and generators.
 
 What v2 cannot say is left out or said more simply, as Kubernetes does: no defaults, no
 alternatives, and a reference that stands among its neighbours.

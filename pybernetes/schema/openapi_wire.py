@@ -1,4 +1,4 @@
-"""OpenAPI documents as gnostic's protobuf, in which Go clients ask for them.
+"""Encodes OpenAPI documents as gnostic protobuf, which Go clients request.
 
 The messages (protos/openapi) follow the JSON with four rules: maps are lists of names and values,
 `x-` keys are extensions, values of any type are JSON text, and alternatives are wrapped in a

@@ -1,4 +1,4 @@
-"""Types whose schemas are at hand, and follow from no message: those of custom resources."""
+"""Types built from published OpenAPI schemas instead of protobuf messages: those of CRDs."""
 
 from collections.abc import Callable, Mapping
 

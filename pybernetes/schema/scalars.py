@@ -1,4 +1,4 @@
-"""Values with a JSON form of their own: quantities, times, IntOrString, base64, and their zeros."""
+"""Scalars with a special JSON form: quantities, times, IntOrString, base64, and zero values."""
 
 import base64
 import json

@@ -1,4 +1,4 @@
-"""The registry of kinds: kind ⇄ type ⇄ plural ⇄ scope ⇄ short names. There is no other."""
+"""The scheme, the only registry of kinds: kind ⇄ type ⇄ plural ⇄ scope ⇄ short names."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache

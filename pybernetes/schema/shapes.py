@@ -1,4 +1,4 @@
-"""How server-side apply sees values: whole, or as objects and lists whose parts are owned apart.
+"""Merge topology for server-side apply: which values are atomic and which are granular.
 
 Source: structured-merge-diff typed/{tofieldset,compare,merge,remove}.go.
 """

@@ -1,4 +1,4 @@
-"""Specs that were normalised before, and what became of them.
+"""A cache of normalised specs.
 
 The pods of one workload, and the updates of one object's status, carry the same spec again and
 again: looking it up takes a quarter of the time that normalising it takes.

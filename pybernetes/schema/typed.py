@@ -1,4 +1,4 @@
-"""What an applied configuration must be to be merged: fields of the schema, of its types.
+"""Checks that an apply configuration has only the schema's fields, with the right types.
 
 Stricter than what a create takes: whoever applies must own what is meant, so nothing is dropped.
 

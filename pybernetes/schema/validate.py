@@ -1,4 +1,4 @@
-"""What the structure alone forbids: missing values, values not allowed, duplicates, late changes.
+"""Structural validation: required values, enums, duplicates and immutable fields.
 
 Rules that a kind adds (a selector must match its template, a port must be in range) are not here.
 Status is not looked at: components report what they see.

@@ -1,4 +1,4 @@
-"""Messages with a JSON form of their own on the wire: times, quantities, IntOrString, raw JSON.
+"""Protobuf encoding of messages with a special JSON form: times, quantities, IntOrString, raw.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/apis/meta/v1/time_proto.go and
 pkg/api/resource/quantity_proto.go.

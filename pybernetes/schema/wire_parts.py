@@ -1,4 +1,4 @@
-"""The grammar of protobuf messages: tags, varints, lengths, and how to pass over a field."""
+"""The protobuf wire format: tags, varints, lengths, and skipping a field."""
 
 from typing import Final
 

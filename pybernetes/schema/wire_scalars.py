@@ -1,4 +1,4 @@
-"""Scalars of Kubernetes' protobuf messages, as JSON has them."""
+"""Converts protobuf scalars to and from their JSON values."""
 
 import base64
 import math

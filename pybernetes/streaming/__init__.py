@@ -1,5 +1,4 @@
-"""What clients of exec, attach and port-forward speak: websockets and SPDY on one side, the calls
-of a node agent on the other.
+"""Bridges exec, attach and port-forward from WebSocket and SPDY clients to a node agent's gRPC.
 
 The API server and a node's own HTTPS API both speak so.
 """

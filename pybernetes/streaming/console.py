@@ -1,4 +1,4 @@
-"""The client's side of exec and attach, and the one that websockets carry."""
+"""The client side of exec and attach, and its WebSocket implementation."""
 
 from collections.abc import AsyncGenerator
 from typing import Protocol

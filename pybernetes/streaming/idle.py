@@ -1,4 +1,4 @@
-"""Sessions last for as long as something moves in them."""
+"""The idle timeout of streaming sessions."""
 
 import asyncio
 from collections.abc import AsyncGenerator

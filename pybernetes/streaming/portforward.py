@@ -1,4 +1,4 @@
-"""kubectl port-forward: connections to a pod's ports, many at once over one connection of ours.
+"""kubectl port-forward: many connections to a pod's ports, multiplexed over one.
 
 kubectl speaks SPDY, today inside a websocket and formerly by itself: each connection is a pair of
 streams, one for data and one for what went wrong. Other clients use a websocket with two channels

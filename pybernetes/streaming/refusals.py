@@ -1,4 +1,4 @@
-"""What the errors of a node agent mean to whoever asked for something there."""
+"""Translates a node agent's errors for the client."""
 
 import grpc
 import orjson

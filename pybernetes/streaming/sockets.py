@@ -1,4 +1,4 @@
-"""Websockets as browsers open them, and those on which only we speak.
+"""WebSockets as browsers open them, and send-only WebSockets.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/request/websocket/protocol.go.
 """

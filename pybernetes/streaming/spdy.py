@@ -1,4 +1,4 @@
-"""SPDY/3.1 over anything that carries bytes: streams that are read and written by themselves."""
+"""SPDY/3.1 over any byte stream, with streams that are read and written independently."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping

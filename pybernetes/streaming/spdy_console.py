@@ -1,4 +1,4 @@
-"""Exec and attach as elder clients speak them: SPDY, a stream for each of stdin, stdout and so on.
+"""Exec and attach over SPDY, for older clients: one stream each for stdin, stdout and so on.
 
 Source: Kubernetes staging/src/k8s.io/kubelet/pkg/cri/streaming/remotecommand/httpstream.go.
 """

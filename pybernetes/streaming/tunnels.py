@@ -1,4 +1,4 @@
-"""TCP connections to pods and nodes, made by the node agent that is there."""
+"""TCP tunnels to pods and nodes, through the node agent."""
 
 import asyncio
 from collections.abc import AsyncGenerator

@@ -1,1 +1,1 @@
-"""The world that tests run in; imported by tests only."""
+"""Fakes, simulators and harnesses; imported by tests only."""

@@ -1,4 +1,4 @@
-"""Admission plugins without a server: the objects that they find, and what they say of a write.
+"""Runs admission plugins without a server, on given objects and writes.
 
 objects = Objects(priority_class)
 pod = await admitted(Priority(objects), "Pod", spec={"priorityClassName": "high"})

@@ -1,4 +1,4 @@
-"""One user's requests to a live API server, over a connection that is kept.
+"""One user's requests to a live API server, over a persistent connection.
 
 Source: Kubernetes API conventions, "HTTP status codes", "Warnings"
 """

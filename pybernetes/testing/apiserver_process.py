@@ -1,4 +1,4 @@
-"""A store and an API server as real processes, for tests that speak to them from outside."""
+"""A store and an API server as real processes, for black-box tests."""
 
 import os
 import shutil

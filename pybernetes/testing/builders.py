@@ -1,4 +1,4 @@
-"""The smallest valid objects, in one line: what is not mentioned does not matter."""
+"""One-line builders of minimal valid objects."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,4 +1,4 @@
-"""Requests for certificates, as people and nodes make them."""
+"""Builds the CertificateSigningRequests (CSRs) of users and nodes."""
 
 import base64
 import ipaddress

@@ -1,4 +1,4 @@
-"""A world for control loops: objects with preconditions, and everything that may go wrong.
+"""A simulated cluster for controller tests: objects with preconditions, and injected faults.
 
     world = World(Loop(ReplicaSet, passes_of_replicasets), nodes=ready_nodes)
     world.create(ReplicaSet, tree)

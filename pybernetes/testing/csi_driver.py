@@ -1,4 +1,4 @@
-"""A CSI driver whose volumes are folders of this machine, for tests and as an example.
+"""A CSI driver whose volumes are host directories, for tests and as an example.
 
 python -m pybernetes.testing.csi_driver NAME SOCKET FOLDER
 """

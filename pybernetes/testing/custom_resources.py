@@ -1,4 +1,4 @@
-"""Definitions of custom resources for tests, and objects of theirs."""
+"""CRDs and custom resources for tests."""
 
 import time
 from typing import Any

@@ -1,4 +1,4 @@
-"""A disk in memory that is as cruel as a real one may be.
+"""A simulated in-memory disk with the failures of a real one.
 
 Every reader sees what was written. A crash leaves what was synced; of the rest each sector is
 kept or lost, as the generator says, and what is lost in the middle of a longer file reads as

@@ -1,4 +1,4 @@
-"""A driver of devices that are only names, for tests and as an example.
+"""A DRA driver for fake devices that are only names, for tests and as an example.
 
 A container with a claim to them finds `CLAIM`, the claim's name, in its environment.
 

@@ -1,4 +1,4 @@
-"""What etcd's KV service answers at each revision, told naively from a list of all events.
+"""A naive reference model of etcd's KV service, computed from a list of all events.
 
 Made for judging histories: it is given what happened, and says what a request must have been
 answered at a revision. It shares nothing with the store but the messages on the wire.

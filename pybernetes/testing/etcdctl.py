@@ -1,4 +1,4 @@
-"""What etcdctl says to a store, so written that it can be compared with what it says to another."""
+"""Runs etcdctl against a store and normalises its output for comparison with another store."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Programs of ours as forks of a process that has loaded them.
+"""Starts our programs as forks of a process that has preloaded them.
 
 Starting a store or an API server from nothing costs most of a second's computing; a test that ends
 and starts them again and again pays it each time. Here each process of tests has one helper that

@@ -1,4 +1,4 @@
-"""Clusters and pods made up from a seed: small enough that rules meet each other all the time."""
+"""Random clusters and pods from a seed, small enough that scheduling rules often interact."""
 
 from random import Random
 from typing import Any

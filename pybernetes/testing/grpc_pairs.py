@@ -1,4 +1,4 @@
-"""Every server of gRPC beside every client of it, so that one test can hold all to one contract."""
+"""Every combination of gRPC server and client, for contract tests."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping

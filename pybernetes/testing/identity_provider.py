@@ -1,4 +1,4 @@
-"""An OpenID Connect issuer, and a webhook that knows tokens, on a port of this machine."""
+"""An OpenID Connect (OIDC) issuer and a token review webhook on a local port."""
 
 import json
 import ssl

@@ -1,4 +1,4 @@
-"""Images that a test makes: layers of a few files, and what ties them together."""
+"""Builds small container images for tests: layers, configurations and manifests."""
 
 import gzip
 import hashlib

@@ -1,4 +1,4 @@
-"""A registry of images for tests: on a port of this machine, with the faults that they want."""
+"""An image registry for tests, on a local port, with fault injection."""
 
 import base64
 import gzip

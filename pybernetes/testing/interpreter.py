@@ -1,4 +1,4 @@
-"""Which build of Python runs: one that was not optimised takes 15 to 45 % more CPU for our work.
+"""Detects an unoptimised Python build, which needs 15 to 45 % more CPU for our work.
 
 Run by any interpreter, with nothing installed, it tells as JSON what `tools/interpreter.py` asks.
 """

@@ -1,4 +1,4 @@
-"""Ends work wherever it can be ended: cancelled at each await, or killed at each line."""
+"""Interrupts work at every possible point: cancels at each await, or kills at each line."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Kubernetes' own scheduler on our API server, asked for its reasons: they are in its log."""
+"""Runs kube-scheduler against our API server, and reads its reasons from its log."""
 
 import os
 import queue

@@ -1,4 +1,4 @@
-"""Sessions of kubectl written down as a terminal shows them, played against a real server."""
+"""Replays kubectl terminal transcripts against a real server."""
 
 import difflib
 import os

@@ -1,4 +1,4 @@
-"""Is there an order of these operations that their callers could have seen?
+"""A linearizability checker for histories of operations.
 
 Wing and Gong's search for such an order, with Lowe's memory of what was tried: a set of finished
 operations together with the state that they left is looked at once. Histories of independent

@@ -1,4 +1,4 @@
-"""Pods of a real cluster, waited for by a watch."""
+"""Waits for the pods of a real cluster with a watch."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable

@@ -1,4 +1,4 @@
-"""A containerd of its own, beside any other on the machine, for tests of the CRI runtime."""
+"""A private containerd, separate from any other on the host, for CRI runtime tests."""
 
 import io
 import json

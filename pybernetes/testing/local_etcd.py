@@ -1,4 +1,4 @@
-"""Debian's etcd for a test: what our store is compared with."""
+"""Runs Debian's etcd as the reference that our store is compared with."""
 
 import subprocess
 import time

@@ -1,4 +1,4 @@
-"""Real store members for a test: processes on loopback that are started, killed and asked."""
+"""Real store members for a test: processes on loopback to start, kill and query."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""What drivers on a node have in common: they say who they are, and listen at a socket."""
+"""Shared code of CSI and DRA test drivers: plugin registration, and serving on a socket."""
 
 import os
 from collections.abc import AsyncIterator, Callable

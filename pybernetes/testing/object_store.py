@@ -1,4 +1,4 @@
-"""An API server's objects in memory: what its contract promises, without rules per kind.
+"""An in-memory object store with the API server's contract, without per-kind rules.
 
 Revisions, optimistic concurrency, preconditions, finalizers, graceful deletion of pods, binding,
 selectors and the history that watches read. No validation, no defaults, no admission.

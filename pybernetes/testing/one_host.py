@@ -1,4 +1,4 @@
-"""A loop in virtual time on one simulated host: servers and clients meet without any socket."""
+"""A virtual-time event loop on one simulated host: servers and clients need no sockets."""
 
 import asyncio
 import random

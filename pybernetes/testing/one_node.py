@@ -1,4 +1,4 @@
-"""A node without its agent: what acts on pods there, and what is left of them on the machine."""
+"""A node without an agent: runs its pod actions, and finds what pods leave on the host."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""A network of its own for a test: what it makes there disturbs nobody, and goes with it."""
+"""A private network namespace for a test, removed with everything in it afterwards."""
 
 import ctypes
 import os

@@ -1,4 +1,4 @@
-"""A node whose agent a test plays, with one pod on it."""
+"""A node with one pod, for which the test acts as the node agent."""
 
 import asyncio
 from collections.abc import AsyncIterator

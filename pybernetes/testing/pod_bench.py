@@ -1,4 +1,4 @@
-"""Pods on a node whose agent runs here, with an API server in memory: to see how they live."""
+"""An in-process node agent with an in-memory API server, for pod lifecycle tests."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable

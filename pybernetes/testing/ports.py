@@ -1,4 +1,4 @@
-"""Ports and networks of a test, while other tests on this machine look for theirs."""
+"""Allocates ports and networks to a test without colliding with concurrent tests."""
 
 import socket
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""Many processes in one event loop and virtual time: each with a clock of its own.
+"""Simulated processes in one virtual-time event loop, each with its own clock.
 
 What a process does runs in its context: timers go by its clock, which may be fast or slow; while
 it is frozen nothing of it runs, as after SIGSTOP; when it is killed its tasks end, and what it

@@ -1,4 +1,4 @@
-"""An image with Python for tests on machines that reach no registry."""
+"""Builds an image with Python, for tests on machines without a registry."""
 
 import io
 import os

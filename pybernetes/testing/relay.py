@@ -1,4 +1,4 @@
-"""A way between a client and a server that a test can cut, freeze or break."""
+"""A relay between a client and a server that a test can cut, freeze or break."""
 
 import asyncio
 from typing import Any, cast

@@ -1,4 +1,4 @@
-"""A container runtime under test, and the agents that come and go over it."""
+"""A container runtime under test, with node agents that restart on top of it."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""Valid objects of every kind, from a file of templates, and where they live.
+"""Valid sample objects of every kind, from a template file, and their API paths.
 
 Source: Kubernetes API conventions, "Resources"
 """

@@ -1,4 +1,4 @@
-"""Our store and Debian's etcd, told the same stories: what they answer must not differ."""
+"""Differential testing: our store and Debian's etcd must respond alike to the same requests."""
 
 import tempfile
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""TCP between simulated processes: what is sent arrives in order, late, in pieces, or never.
+"""Simulated TCP between simulated processes: data arrives in order, late, in pieces, or never.
 
 A packet between two hosts that are cut off is sent again until it comes through: the connection
 stands still, and nobody is told. A reset connection loses what was under way. A process that is

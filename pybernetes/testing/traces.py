@@ -1,4 +1,4 @@
-"""What there is of a cluster on the machine outside its directory: `down` must leave nothing."""
+"""Finds what a cluster has on the host outside its directory; `down` must leave nothing."""
 
 import shutil
 import socket

@@ -1,4 +1,4 @@
-"""Requests in a loop while something is broken on purpose; every failure is kept."""
+"""Sends requests in a loop while faults are injected, and records every failure."""
 
 import http.client
 import threading

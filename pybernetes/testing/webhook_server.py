@@ -1,4 +1,4 @@
-"""A webhook for tests: an HTTPS server of this process that answers what it is told to."""
+"""A webhook for tests: an in-process HTTPS server with scripted responses."""
 
 import json
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Writes as the API server judges them, without a server: what it would store, what it says.
+"""Runs the API server's write pipeline without a server: the stored object, or the error.
 
 obj = create("Deployment", "apps/v1", spec={...})
 assert refused("Pod", spec={"containers": []}) == ["spec.containers: Required value"]

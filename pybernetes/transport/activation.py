@@ -1,4 +1,4 @@
-"""What a service is given by whoever started it: listening sockets, and an ear for its state.
+"""Socket activation: inherited listening sockets, and state notification to the parent.
 
 As with systemd's socket activation and sd_notify. The giver keeps the sockets open, so clients of a
 service that is being started again wait in the kernel's queue instead of being refused.

@@ -1,4 +1,4 @@
-"""Requests whose `:authority` is a URL: etcd's Go client up to 3.4 sends such to Maintenance.
+"""Accepts a URL as `:authority`, which etcd's Go client up to 3.4 sends to Maintenance.
 
 It dials the endpoint as it was typed, `http://127.0.0.1:2379`, and gives that as the authority.
 Servers in Go do not look at it; libnghttp2 refuses the request, because no authority may hold a

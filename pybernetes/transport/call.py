@@ -1,4 +1,4 @@
-"""Calls as the client holds them: grpc.aio's call objects on our own HTTP/2."""
+"""Client-side calls: grpc.aio's call objects on our own HTTP/2."""
 
 import asyncio
 from collections.abc import Callable, Generator

@@ -1,4 +1,4 @@
-"""Certificates of clients that TLS lets in whatever they show, and that are judged all the same.
+"""Client certificates that the TLS handshake accepts unverified and that are verified later.
 
 OpenSSL ends a handshake in which a client shows a certificate that is not good, and Python's `ssl`
 has no hook to overrule it. Kubernetes lets such a client in: it is told 401, or known by a token.

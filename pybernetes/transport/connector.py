@@ -1,4 +1,4 @@
-"""A connection to the first of several targets that answers: made when it is needed, and again."""
+"""Connects on demand to the first of several targets that responds, and reconnects."""
 
 import asyncio
 import ssl

@@ -1,4 +1,4 @@
-"""What a handler may ask and say about its call: grpc.aio's servicer context."""
+"""The servicer context of a call, compatible with grpc.aio's."""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence

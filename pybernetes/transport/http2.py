@@ -1,4 +1,4 @@
-"""The server's end of HTTP/2: streams with bodies, back pressure both ways, and a drain.
+"""The HTTP/2 server connection: streams, flow control in both directions, and draining.
 
 Whoever serves something on HTTP/2, gRPC or plain HTTP, gives `ServerConnection` a function that
 accepts a stream and returns its handler. Nothing here knows what the bytes mean.

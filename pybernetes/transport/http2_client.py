@@ -1,4 +1,4 @@
-"""The client's end of HTTP/2: requests out, responses back, on one connection."""
+"""The HTTP/2 client connection: requests and responses on one connection."""
 
 from collections.abc import Callable
 from typing import Any, Protocol

@@ -1,4 +1,4 @@
-"""What a call may know of its peer, in grpcio's words."""
+"""The peer identity and auth context of a call, in grpcio's format."""
 
 import ssl
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""Messages that arrived on a stream and wait for a reader; a full one stops the peer."""
+"""A stream's queue of received messages; when full, it applies backpressure to the peer."""
 
 import asyncio
 from collections import deque

@@ -1,4 +1,4 @@
-"""Handlers that need no task: the first step of their coroutine is run where the request came in.
+"""Handlers without a task: the first step of the coroutine runs inline when a request arrives.
 
 A task costs more than many a call. A handler marked `@light` promises to use nothing that needs
 one (`asyncio.timeout`, `asyncio.TaskGroup`, `asyncio.current_task`); it may await futures. Under

@@ -1,4 +1,4 @@
-"""How much one peer may ask of us: every bound of an HTTP/2 connection, with its reason."""
+"""The limits of an HTTP/2 connection, each with its reason."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Log lines of our own: an event and its fields, one line each.
+"""The transport's structured log lines: an event and its fields.
 
 They are apart from structlog's global configuration, which belongs to whoever imports us. Where
 they go is a context variable, since several services may share one process.

@@ -1,4 +1,4 @@
-"""Files that are in memory only, for libraries that read what they need from files."""
+"""In-memory files, for libraries that read only from files."""
 
 import os
 

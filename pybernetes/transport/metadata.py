@@ -1,4 +1,4 @@
-"""gRPC's metadata and HTTP/2's headers: one to the other."""
+"""Converts between gRPC metadata and HTTP/2 headers."""
 
 import re
 from base64 import b64decode, b64encode

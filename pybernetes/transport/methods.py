@@ -1,4 +1,4 @@
-"""The methods of a server, by path, with what their messages are made of."""
+"""A server's gRPC methods by path, with their message serializers."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any

@@ -1,4 +1,4 @@
-"""Who is at the other end of a connection."""
+"""The peer of a connection and its identity."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence

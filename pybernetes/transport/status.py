@@ -1,4 +1,4 @@
-"""gRPC's statuses and timeouts as the wire writes them.
+"""The wire format of gRPC statuses and timeouts.
 
 Source: PROTOCOL-HTTP2.md and http-grpc-status-mapping.md in https://github.com/grpc/grpc/tree/master/doc
 """

@@ -1,4 +1,4 @@
-"""Calls with many requests or many responses, as the client holds them."""
+"""Client-side streaming calls."""
 
 import asyncio
 from collections.abc import AsyncIterable, Iterable

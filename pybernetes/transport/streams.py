@@ -1,4 +1,4 @@
-"""What a stream of either end does: queue a body, report what was consumed, reset."""
+"""HTTP/2 stream behaviour shared by client and server: send queue, flow control, reset."""
 
 from typing import Final
 

@@ -1,5 +1,4 @@
-"""Whom a certificate names, read without a library that takes as long to load as a service needs
-to start.
+"""Parses the subject of an X.509 certificate, without a library that would slow down startup.
 
 TLS has judged the certificate before; here it is only read, as DER as far as its names.
 Source: RFC 5280, sections 4.1 and 4.2.1.6, and X.690.

@@ -1,4 +1,4 @@
-"""The objects without which no cluster works, made at every start if they are missing."""
+"""Creates the objects that every cluster needs at startup, if they are missing."""
 
 import ipaddress
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""Services by which monitoring finds the components that are no pods, as kube-prometheus looks.
+"""Services through which kube-prometheus finds the components that are not pods.
 
 They have no selector: where a component listens is what our settings say.
 """

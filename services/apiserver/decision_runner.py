@@ -1,4 +1,4 @@
-"""Decisions that evaluate what users wrote: most take no time, and a few would stop everybody."""
+"""Runs decisions that evaluate users' CEL: inline when cheap, in a thread when costly."""
 
 import asyncio
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""The roles and bindings that every cluster has: made at a start, or put right.
+"""Creates and reconciles the default RBAC roles and bindings at startup.
 
 Source: Kubernetes pkg/registry/rbac/rest/storage_rbac.go.
 """

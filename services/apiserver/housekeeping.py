@@ -1,4 +1,4 @@
-"""What this server keeps right in its own store: it looks whenever something has changed."""
+"""Runs the API server's internal controllers, which reconcile whenever something changes."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator

@@ -1,4 +1,4 @@
-"""What the API server tells Prometheus, under Kubernetes' names, so that its dashboards fit."""
+"""The API server's Prometheus metrics, with Kubernetes' names so that its dashboards work."""
 
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING

@@ -1,4 +1,4 @@
-"""Parts of the API server that settings bring in or leave out."""
+"""Optional parts of the API server, enabled by its settings."""
 
 import asyncio
 from contextlib import AsyncExitStack

@@ -1,4 +1,4 @@
-"""What a file of settings says, read again when it has changed."""
+"""A configuration file that is reloaded when it changes."""
 
 from collections.abc import Callable
 from pathlib import Path

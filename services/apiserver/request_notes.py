@@ -1,4 +1,4 @@
-"""What is said beside the answer to a request: warnings, and annotations for the audit log.
+"""Collects a request's warnings and audit annotations.
 
 Whoever serves a request begins; whatever runs for it adds to them, however deep inside.
 """

@@ -1,4 +1,4 @@
-"""What this server offers of the schema's resources: those that it really implements."""
+"""The resources of the schema that this server implements and serves."""
 
 import dataclasses
 from collections.abc import Iterator, Sequence

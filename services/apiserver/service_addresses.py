@@ -1,4 +1,4 @@
-"""ServiceCIDR and IPAddress objects: the ranges of service addresses, and who holds which.
+"""ServiceCIDR and IPAddress objects: the ClusterIP ranges and their allocations.
 
 Source: KEP-1880; Kubernetes pkg/controlplane/controller/defaultservicecidr.
 """

@@ -1,4 +1,4 @@
-"""Settings that are too rich for flags: files in the form of Kubernetes' configuration kinds.
+"""Reads configuration files in the format of Kubernetes' configuration kinds.
 
 Source: Kubernetes' serializer with strict decoding, as kube-apiserver reads them.
 """

@@ -1,4 +1,4 @@
-"""Makes again what no cluster works without, as soon as it is gone.
+"""Recreates the system namespaces and the `kubernetes` Service when they are deleted.
 
 Source: Kubernetes pkg/controlplane/controller/systemnamespaces, .../kubernetesservice.
 """

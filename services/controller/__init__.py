@@ -1,4 +1,4 @@
-"""pybernetes-controller: every control loop of the cluster, in one process.
+"""pybernetes-controller: the controller manager, which runs all controllers in one process.
 
 Owns nothing but the decisions: what the declared state of the cluster asks for, given the observed
 one. Each loop is a pure `reconcile(observed) -> actions` in a folder of `core/`, run by one shell.

@@ -1,4 +1,4 @@
-"""The composition root: every loop, behind one Lease."""
+"""The composition root: all controllers, behind one leader election Lease."""
 
 import asyncio
 import socket

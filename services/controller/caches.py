@@ -1,4 +1,4 @@
-"""The caches that the loops share, and the indexes that keep every lookup small.
+"""The informer caches that the controllers share, and the indexes that keep lookups cheap.
 
 Nothing here is proportional to the cluster per event: an object finds its owners, and an owner its
 objects, through one label pair.

@@ -1,4 +1,4 @@
-"""Which resources the API server offers: asked anew once a definition came, changed or went."""
+"""The resources that the API server serves; refreshed when a CRD is added, changed or deleted."""
 
 import asyncio
 from collections.abc import Callable, Mapping

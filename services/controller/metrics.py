@@ -1,4 +1,4 @@
-"""What the controller tells Prometheus, under kube-controller-manager's names.
+"""The controller's Prometheus metrics, with kube-controller-manager's names.
 
 Source: Kubernetes pkg/controller/nodelifecycle/metrics.go, and client-go util/workqueue.
 """

@@ -1,4 +1,4 @@
-"""Actions as API calls, with their preconditions."""
+"""Performs a reconciler's actions as API calls, with their preconditions."""
 
 import asyncio
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,4 @@
-"""The one shell of all control loops: informers → queue → observe → reconcile → perform.
+"""The runtime shared by all controllers: informers → queue → observe → reconcile → perform.
 
 A key in the queue means "look again", never "do this". A key that fails is retried with back-off
 and does not hold up others; a crash outside of a pass is a crash of the process.

@@ -1,4 +1,4 @@
-"""A folder whose changes are told by the kernel (inotify)."""
+"""Watches a directory for changes with inotify."""
 
 import asyncio
 import ctypes

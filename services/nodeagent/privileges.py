@@ -1,4 +1,4 @@
-"""Whether this agent has root's rights, and not only root's name."""
+"""Detects whether the agent has real root privileges, and not just uid 0 (rootless)."""
 
 import os
 from functools import lru_cache

@@ -1,4 +1,4 @@
-"""Work that must not be left half done: whoever is cancelled meanwhile waits for its end.
+"""Shields work from cancellation: a cancelled caller waits until the work has finished.
 
 A thread cannot be stopped, and an engine finishes a request whose caller has gone. Somebody who did
 not wait would clean up beside them, and miss what they make last.

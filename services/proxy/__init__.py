@@ -1,4 +1,4 @@
-"""pybernetes-proxy: the addresses of services, and their names.
+"""pybernetes-proxy: the Service proxy (kube-proxy) and cluster DNS.
 
 Owns: every listening socket on a cluster IP, node port or host port, the connections and datagrams
 through them, the cluster's DNS answers, and (as root) the routes that make the service network

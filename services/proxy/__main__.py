@@ -1,4 +1,4 @@
-"""Start pybernetes-proxy, or undo what it did to the host (`--cleanup true`)."""
+"""Start pybernetes-proxy, or undo its changes to the host (`--cleanup true`)."""
 
 import os
 import sys

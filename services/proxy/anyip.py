@@ -1,4 +1,4 @@
-"""What the proxy changes on every host: the service network becomes local to it.
+"""AnyIP: the route that makes the Service network local on every host.
 
 `ip route replace local <service CIDR> dev lo` makes every cluster IP an address of this host, so
 that sockets can be bound to it and packets of pods on a bridge are delivered to them. The route

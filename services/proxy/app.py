@@ -1,4 +1,4 @@
-"""The composition root: which parts there are, and who knows whom."""
+"""The composition root of the proxy."""
 
 import asyncio
 import random

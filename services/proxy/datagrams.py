@@ -1,4 +1,4 @@
-"""UDP: each client has a socket of its own towards its backend, until it is idle for too long.
+"""UDP proxying: each client gets its own socket to its backend, until an idle timeout.
 
 What is between them is a flow. Datagrams may get lost: what a socket does not take at once does.
 """

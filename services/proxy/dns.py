@@ -1,4 +1,4 @@
-"""The cluster's name server, UDP and TCP; names of others go to the host's resolvers.
+"""The cluster DNS server, on UDP and TCP; external names are forwarded to the host's resolvers.
 
 Answers from the zone are sent from within the callback that received the question. A forwarded
 question is a task with a deadline; there are at most FORWARDS_MAX at once, beyond that the asker

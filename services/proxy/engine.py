@@ -1,4 +1,4 @@
-"""The two-way copy: every proxied connection, on one epoll descriptor inside the asyncio loop.
+"""The TCP data path: copies both ways for all connections, on one epoll inside the asyncio loop.
 
 Rules of this file:
 - Edge-triggered: who stops reading or writing before the kernel says "again" must come back on its

@@ -1,4 +1,4 @@
-"""Sockets that follow the table.
+"""Opens and closes listening sockets to match the routing table.
 
 The state wanted is the table; the state there is, the sockets. Whatever could not be bound (a port
 that somebody else holds) is reported once and tried again until it works or is not wanted any more.

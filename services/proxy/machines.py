@@ -1,4 +1,4 @@
-"""Keeps this machine's routes to pods on others, and lets it forward for them.
+"""Maintains this host's routes to pods on other hosts, and enables IP forwarding.
 
 Nothing is touched while all nodes are on one machine.
 """

@@ -1,4 +1,4 @@
-"""What the proxy tells Prometheus, under kube-proxy's names, so that its dashboard fits.
+"""The proxy's Prometheus metrics, with kube-proxy's names so that its dashboard works.
 
 Source: Kubernetes pkg/proxy/metrics/metrics.go.
 """

@@ -1,4 +1,4 @@
-"""What services and pods ask for and cannot have, told to people: a log line and an Event each."""
+"""Reports unsupported Service and pod settings, each with a log line and an Event."""
 
 from pybernetes.api.core_v1 import Pod, Service
 from pybernetes.api.meta_v1 import ObjectMeta

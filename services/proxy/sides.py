@@ -1,4 +1,4 @@
-"""What the engine knows of each socket."""
+"""The engine's state for each socket."""
 
 import socket
 from collections.abc import Collection

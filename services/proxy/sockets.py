@@ -1,4 +1,4 @@
-"""How the proxy's sockets are made."""
+"""Creates the proxy's sockets."""
 
 import resource
 import socket

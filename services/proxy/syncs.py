@@ -1,4 +1,4 @@
-"""How often the table changes, and how long it takes until that is served."""
+"""Sync metrics: how often the routing table changes, and how long until a change is served."""
 
 from contextlib import suppress
 from time import monotonic

@@ -1,4 +1,4 @@
-"""pybernetes-scheduler: one pod at a time, the best node.
+"""pybernetes-scheduler: assigns pods to the best node, one pod at a time.
 
 Owns: nothing but caches; its decisions are bindings in the API server.
 Calls: the API server, to watch Pods and Nodes, to bind, and to say why a pod waits; extenders, if

@@ -1,4 +1,4 @@
-"""Carrying out a preemption: victims are told why, and deleted."""
+"""Performs a preemption: marks the victims with the reason, and deletes them."""
 
 import asyncio
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""Asks the extenders of a scheduler: programs of the user's own, over HTTP.
+"""Calls scheduler extenders, the user's own HTTP services.
 
 One after the other filters what the one before has left; all score at the same time.
 Source: Kubernetes pkg/scheduler/extender.go, schedule_one.go.

@@ -1,4 +1,4 @@
-"""The scheduling loop: pop a pod, schedule it, assume it on its node, bind it meanwhile.
+"""The scheduling loop: pop a pod, schedule it, assume it on its node, bind it asynchronously.
 
 Deciding is synchronous: between looking at the cluster and assuming the pod nothing else happens.
 Binding and reporting are tasks, `binds_max` at once; when all slots are taken the loop waits.

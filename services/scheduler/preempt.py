@@ -1,4 +1,4 @@
-"""What becomes of a pod that no node can run: others make room for it, or it is told why not."""
+"""Handles an unschedulable pod: preempts other pods, or reports why that cannot help."""
 
 from collections.abc import Coroutine, Sequence
 from typing import Any

@@ -1,4 +1,4 @@
-"""Makes profiles of what a file sets, and finds plugins of the user's own."""
+"""Builds scheduler profiles from the configuration, and loads out-of-tree plugins."""
 
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""Start pybernetes-store; `pybernetes-store snapshot` deals with backups instead."""
+"""Start pybernetes-store, or manage backups with `pybernetes-store snapshot`."""
 
 import sys
 

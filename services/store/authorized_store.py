@@ -1,4 +1,4 @@
-"""The store as one caller may use it, once the store asks who calls."""
+"""The store with one caller's permissions enforced, once etcd authentication is enabled."""
 
 import asyncio
 import random

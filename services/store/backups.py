@@ -1,4 +1,4 @@
-"""Backups: a member's snapshot as clients save it, and a data directory made of one.
+"""Backup and restore: the snapshot that clients save, and a data directory restored from it.
 
 A backup is a snapshot, zeros up to a multiple of 512 bytes, and the SHA-256 of all of that: the
 shape of etcd's, so that its tools save ours too and see that nothing is missing.

@@ -1,4 +1,4 @@
-"""How a member comes to be: as one of the first, as one that joins, or again after a stop.
+"""Member bootstrap: founding a new cluster, joining an existing one, or restarting.
 
 The first members agree without a word: all compute the same IDs from --initial-cluster, and begin
 with the same snapshot, which says who they are. Who joins asks those that are there.

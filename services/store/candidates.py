@@ -1,4 +1,4 @@
-"""Candidates for a lock or an office: keys `<name>/<lease>`, of which the oldest has it.
+"""Waiters for a lock or a leader election: keys `<name>/<lease>`, of which the oldest wins.
 
 Each waits for the one before it to be deleted, by its owner or with its lease: nobody wakes all.
 Source: etcd, client/v3/concurrency.

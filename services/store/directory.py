@@ -1,4 +1,4 @@
-"""The data directory of a member: whose it is, and that nobody else uses it."""
+"""A member's data directory: its identity, and an exclusive lock on it."""
 
 import fcntl
 import os

@@ -1,4 +1,4 @@
-"""The disk, as the store uses it: a seam, so that tests can have one that loses what it may.
+"""The store's disk interface, so that tests can substitute a disk that loses unsynced data.
 
 What is written is lost in a crash unless it was synced; a name that was given, changed or taken
 away may be as before unless its directory was synced. Everything here blocks, but for `run`.

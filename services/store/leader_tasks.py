@@ -1,4 +1,4 @@
-"""What only the leader does, because somebody must: leases expire, old history goes."""
+"""Tasks that only the Raft leader runs: lease expiry and automatic compaction."""
 
 import asyncio
 

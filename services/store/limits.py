@@ -1,4 +1,4 @@
-"""How long the log may grow, and in what pieces snapshots are moved."""
+"""Limits on the length of the Raft log and the chunk size of snapshot transfers."""
 
 from pybernetes.machinery.dataclass import dataclass
 

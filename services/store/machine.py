@@ -1,4 +1,4 @@
-"""The replicated state at work: applies committed commands, and tells who watches."""
+"""The replicated state machine: applies committed commands and notifies watchers."""
 
 import asyncio
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""What the store tells Prometheus, under etcd's names, so that etcd's dashboards and alerts fit."""
+"""The store's Prometheus metrics, with etcd's names so that its dashboards and alerts work."""
 
 from collections.abc import Iterator
 from math import isfinite

@@ -1,4 +1,4 @@
-"""Passwords as they are stored: salted, and slow to guess. Slow to check, too: use a thread."""
+"""Salted password hashing. It is deliberately slow, so verify in a thread."""
 
 import hashlib
 import hmac

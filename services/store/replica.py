@@ -1,4 +1,4 @@
-"""A member without what serves clients: its log, its state, and all that keeps them going."""
+"""A member without its client API: the Raft log, the state, and their background tasks."""
 
 import asyncio
 import random

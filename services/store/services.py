@@ -1,4 +1,4 @@
-"""Every service that a member offers to clients."""
+"""Registers all gRPC services that a member offers to clients."""
 
 import random
 from typing import Any

@@ -1,4 +1,4 @@
-"""Snapshot files: written in slices beside the work, read whole at start.
+"""Snapshot files: written in slices while the member runs, and read whole at startup.
 
 A file is there whole or not at all: it is renamed into place when it is durable. Only then does
 the log forget what it says. Nothing is forked, copied or stopped meanwhile.

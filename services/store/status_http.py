@@ -1,4 +1,4 @@
-"""How a member is, over plain HTTP: /metrics, /health, /livez, /readyz, /version, as etcd's."""
+"""A member's plain HTTP endpoints, as in etcd: /metrics, /health, /livez, /readyz, /version."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

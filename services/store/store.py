@@ -1,4 +1,4 @@
-"""The store as its servicers see it: replicated writes, reads that are up to date, headers."""
+"""The store's interface for servicers: replicated writes, linearizable reads and headers."""
 
 from pathlib import Path
 from typing import NoReturn

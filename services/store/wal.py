@@ -1,4 +1,4 @@
-"""The write-ahead log's files: checksummed records in segments.
+"""The write-ahead log (WAL): checksummed records in segment files.
 
 A record is `length, checksum of the head, checksum of the payload | kind, index, term | payload`.
 The newest segment ends in zeros, which wait to be written over. What a crash can leave before them

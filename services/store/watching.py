@@ -1,4 +1,4 @@
-"""From writes to watch streams: what is new is encoded once and shared by all its watchers.
+"""Delivers writes to watch streams; each event is encoded once and shared by its watchers.
 
 Each stream has a bounded outbox. A watcher whose stream is full is not queued for: it lags, and
 reads the history when there is room again.

@@ -1,4 +1,4 @@
-"""The functions that Kubernetes adds to CEL, one library a module."""
+"""The Kubernetes CEL libraries, one per module."""
 
 from typing import Final
 

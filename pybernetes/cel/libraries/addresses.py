@@ -1,4 +1,4 @@
-"""How Go reads IP addresses and networks, and what it says of those that are none.
+"""Parses IP addresses and CIDRs as Go does, with Go's error messages.
 
 Source: Go's package net/netip.
 """

@@ -1,4 +1,4 @@
-"""The library of authorization: `authorizer.group('apps').resource('deployments').check('get')`.
+"""The CEL authorizer library: `authorizer.group('apps').resource('deployments').check('get')`.
 
 Only where the variable `authorizer` is declared. Its value is an `Authorizer`, and that of
 `authorizer.requestResource` a `ResourceCheck`. Source: Kubernetes

@@ -1,4 +1,4 @@
-"""What functions cost that read or write their first argument as a whole.
+"""Costs of functions that traverse or copy their whole first argument.
 
 `cost` functions get the result and the arguments, `estimate` functions what is known of these.
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/cost.go.

@@ -1,4 +1,4 @@
-"""The library of formats: `!format.dns1123Label().validate(self.name).hasValue()`.
+"""The CEL format library: `!format.dns1123Label().validate(self.name).hasValue()`.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/format.go.
 """

@@ -1,4 +1,4 @@
-"""The library of JSON patches, which only policies that mutate objects have.
+"""The CEL JSON patch library, available only to MutatingAdmissionPolicies.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/jsonpatch.go.
 """

@@ -1,4 +1,4 @@
-"""The libraries of lists: `self.ports.isSorted()`, `self.names.distinct()`.
+"""The CEL list libraries: `self.ports.isSorted()`, `self.names.distinct()`.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/lists.go, and cel-go,
 ext/lists.go, version 3.

@@ -1,4 +1,4 @@
-"""The libraries of IP addresses and networks: `cidr('10.0.0.0/8').containsIP(self.address)`.
+"""The CEL IP and CIDR libraries: `cidr('10.0.0.0/8').containsIP(self.address)`.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library, ip.go and cidr.go.
 """

@@ -1,4 +1,4 @@
-"""The library of regular expressions: `self.version.find('[0-9]+')`.
+"""The CEL regex library: `self.version.find('[0-9]+')`.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/regex.go.
 """

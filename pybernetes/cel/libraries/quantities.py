@@ -1,4 +1,4 @@
-"""The library of quantities: `quantity('1.5Gi').isLessThan(quantity('2G'))`.
+"""The CEL quantity library: `quantity('1.5Gi').isLessThan(quantity('2G'))`.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/quantity.go.
 """

@@ -1,4 +1,4 @@
-"""The library of sets, which are lists: `sets.contains(self.allowed, self.used)`.
+"""The CEL sets library, which works on lists: `sets.contains(self.allowed, self.used)`.
 
 Source: cel-go, ext/sets.go.
 """

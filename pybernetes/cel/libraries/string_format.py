@@ -1,4 +1,4 @@
-"""`'%s has %d replicas'.format([name, replicas])`.
+"""CEL string formatting: `'%s has %d replicas'.format([name, replicas])`.
 
 Source: cel-go, ext/formatting.go, which prints fractions as one does in American English.
 """

@@ -1,4 +1,4 @@
-"""The library of strings: `'a,b'.split(',')`, `name.lowerAscii()`, `strings.quote(name)`.
+"""The CEL strings library: `'a,b'.split(',')`, `name.lowerAscii()`, `strings.quote(name)`.
 
 Positions count characters. Source: cel-go, ext/strings.go, version 2.
 """

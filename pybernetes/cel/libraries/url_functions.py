@@ -1,4 +1,4 @@
-"""The library of URLs: `url(self.endpoint).getScheme() == 'https'`.
+"""The CEL URL library: `url(self.endpoint).getScheme() == 'https'`.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/urls.go.
 """

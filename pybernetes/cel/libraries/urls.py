@@ -1,4 +1,4 @@
-"""How Go reads URLs, and what it says of strings that are none.
+"""Parses URLs as Go does, with Go's error messages.
 
 Source: Go's package net/url.
 """

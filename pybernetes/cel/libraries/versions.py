@@ -1,4 +1,4 @@
-"""The library of semantic versions: `semver('v1.30', true).isLessThan(semver('1.31.0'))`.
+"""The CEL semver library: `semver('v1.30', true).isLessThan(semver('1.31.0'))`.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/library/semverlib.go, version 1, and the
 rules and words of github.com/blang/semver/v4.

@@ -1,4 +1,4 @@
-"""`pybernetes chaos`: faults on a running cluster, to see how its applications take them."""
+"""`pybernetes chaos`: injects faults into a running cluster to test its applications."""
 
 import asyncio
 import math

@@ -1,4 +1,4 @@
-"""Hostile clients of a live API server, drawn from the OpenAPI document that it serves.
+"""An API fuzzer for a live API server, driven by the server's OpenAPI document.
 
 `python -m pybernetes.testing.api_fuzz --seconds 600 --seed 3` runs them for long.
 """

@@ -1,4 +1,4 @@
-"""Fuzz a server of our own for as long as wanted, and say what was found."""
+"""Fuzzes an API server that it starts itself, for a given time, and reports the findings."""
 
 import argparse
 import json

@@ -1,4 +1,4 @@
-"""Bodies: objects that are nearly right, patches of them, and bytes that are neither."""
+"""Fuzzed request bodies: almost valid objects, patches of them, and arbitrary bytes."""
 
 import json
 from collections.abc import Iterator

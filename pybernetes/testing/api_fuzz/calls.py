@@ -1,4 +1,4 @@
-"""The same hostility over gRPC: the Objects service has no document, but the same resources."""
+"""Fuzzes the gRPC Objects service, which has no OpenAPI document but the same resources."""
 
 import time
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""A custom resource whose schema has something of everything, in two versions."""
+"""A CRD with two versions whose schema uses every feature."""
 
 import copy
 from typing import Final

@@ -1,4 +1,4 @@
-"""Requests to every path that an API server describes, most of them nearly right."""
+"""Fuzzed requests to every path that an API server describes, most of them almost valid."""
 
 import json
 from collections.abc import Iterator, Mapping

@@ -1,4 +1,4 @@
-"""Send, and judge every answer: whatever was asked, an answer comes, and it is the asker's fault.
+"""Sends fuzzed requests and checks that each gets a response, and never a server error.
 
 What a server must never do: 500, a broken answer, a dropped connection, silence.
 """

@@ -1,4 +1,4 @@
-"""Objects that are valid, to be made worse."""
+"""Valid objects for the fuzzer to mutate."""
 
 from functools import cache
 from typing import Any

@@ -1,4 +1,4 @@
-"""What a careless or a hostile client sends in place of what is meant."""
+"""Invalid values that a careless or hostile client might send."""
 
 import json
 from random import Random

@@ -1,4 +1,4 @@
-"""Break a store of real processes under load, and judge what its clients saw.
+"""Robustness tests: inject faults into real store processes under load, and check the history.
 
 Four nouns: `traffic` asks, `faults` break, `history` remembers, `check` judges. A `run` puts them
 together from one seed; `python -m pybernetes.testing.robustness` does many runs.

@@ -1,4 +1,4 @@
-"""Judge a history: every promise of the store, and what broke it."""
+"""Checks a history against every guarantee of the store, and reports the violations."""
 
 from collections.abc import Iterable, Iterator
 

@@ -1,4 +1,4 @@
-"""What is done to a store while clients use it, and how it is mended."""
+"""The faults injected into a store under load, and their recovery."""
 
 import asyncio
 import signal

@@ -1,4 +1,4 @@
-"""Where faults happen: the members, their network, and who leads."""
+"""The target of faults: the members, their network, and the current leader."""
 
 import asyncio
 import random

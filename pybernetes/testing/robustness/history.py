@@ -1,4 +1,4 @@
-"""What every client asked, heard and saw, and when: all that a run is judged by.
+"""The recorded requests, responses and watch events of all clients; the checks' only input.
 
 Times are seconds of one monotonic clock, the clients'. A history is saved as lines of text, one
 for each call, watch and note, and can be read again.

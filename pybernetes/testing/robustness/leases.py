@@ -1,4 +1,4 @@
-"""What a lease promises: its keys stay until its time is over, counted from its last renewal."""
+"""Checks the lease guarantee: keys stay until the TTL has passed since the last renewal."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import field

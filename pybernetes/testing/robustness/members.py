@@ -1,4 +1,4 @@
-"""Members of a store as processes that can be hurt: ours, or etcd's."""
+"""Store members, ours or etcd's, as processes to inject faults into."""
 
 import os
 import shutil

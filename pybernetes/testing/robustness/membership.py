@@ -1,4 +1,4 @@
-"""Faults that an operator makes: members are replaced by empty ones, and the lead is moved."""
+"""Membership faults: replacing members with empty ones, and transferring leadership."""
 
 import asyncio
 import shutil

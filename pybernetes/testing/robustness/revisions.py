@@ -1,4 +1,4 @@
-"""Calls against revisions: a check in linear time, for a store that numbers its writes.
+"""A linear-time consistency check of calls against the store's revisions.
 
 Every answer carries the revision at which it was made, so nothing need be searched: writes are in
 the order of their revisions, reads stand where they say. What is left to check is that each

@@ -1,4 +1,4 @@
-"""One run: a new store, clients, faults, and in the end the questions that everybody must answer.
+"""One run: a new store, clients, faults, and final reads from every member.
 
 Everything that is drawn comes from one seed; the processes' own timing does not.
 """

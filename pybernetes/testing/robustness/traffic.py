@@ -1,4 +1,4 @@
-"""Clients that ask a store for everything at once, and write down what they hear.
+"""Clients that send all kinds of requests concurrently and record the responses.
 
 Every value is written only once, so that whoever reads it knows who wrote it. A client stays with
 one member while that answers.

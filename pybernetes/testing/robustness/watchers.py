@@ -1,4 +1,4 @@
-"""Clients that watch: some everything and for ever, some a little and for a while."""
+"""Watch clients: some watch all keys for the whole run, others a few keys for a while."""
 
 import asyncio
 import time

@@ -1,4 +1,4 @@
-"""What a watch promises: ordered, unique, reliable, atomic, resumable, bookmarkable.
+"""Checks the watch guarantees: ordered, unique, reliable, atomic, resumable, bookmarkable.
 
 Watches of all keys also tell what happened at all: their events, put together, are the world that
 everything else is judged by.

@@ -1,4 +1,4 @@
-"""A network of its own for the members: a namespace each, wired to a bridge in another one.
+"""A private network for the members: one namespace each, connected to a bridge in another.
 
 The bridge is in a namespace too, so that no firewall of the machine sees what passes. The test
 reaches every member from outside, whatever is cut between them. Everything has the same prefix

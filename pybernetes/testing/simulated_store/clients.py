@@ -1,4 +1,4 @@
-"""Clients that put, read, compare and swap, delete, and lease; each checks what it is told.
+"""Simulated clients that put, read, compare-and-swap, delete and lease, and check the results.
 
 The order of revisions is the order of all that happened, so a history need not be searched for
 one: an answer is right when its revision is not older than anything that was known to anybody

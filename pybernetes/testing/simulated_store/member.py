@@ -1,4 +1,4 @@
-"""One member of a simulated cluster: everything real but its clock, its disk and its network."""
+"""One member of a simulated cluster: real code with a simulated clock, disk and network."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""What befalls a cluster, drawn from a seed."""
+"""The nemesis: injects faults chosen from a seed."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""Somebody who adds members, promotes and removes them, and moves the lead, at the worst times."""
+"""A simulated operator who adds, promotes and removes members and transfers leadership."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""One run: a cluster, its clients and its misfortunes, all from one seed."""
+"""One simulation run: a cluster, its clients and its faults, all from one seed."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""Clients that watch: every revision once, in order, or an end that says what was forgotten."""
+"""Simulated watch clients: expect every revision once and in order, or a compaction error."""
 
 import asyncio
 import random

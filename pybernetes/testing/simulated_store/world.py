@@ -1,4 +1,4 @@
-"""A cluster of members, what may befall them, and how clients reach them."""
+"""A simulated cluster: its members, the possible faults, and client connections."""
 
 import asyncio
 import errno

@@ -1,4 +1,4 @@
-"""What a cluster goes through in each round. Each activity asserts that it had its effect."""
+"""The activities of each soak round. Each asserts that it had its effect."""
 
 import os
 import socket

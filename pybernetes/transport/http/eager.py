@@ -1,4 +1,4 @@
-"""Coroutines that start where they are called, and become tasks only when they have to wait.
+"""Eager coroutines: they start inline, and become tasks only when they have to wait.
 
 Most requests are answered from memory. A task for each would cost as much as the answer, and two
 more turns of the loop. Python 3.12 knows eager tasks; this is the same for 3.11.

@@ -1,4 +1,4 @@
-"""One port for all that HTTP carries: HTTP/1.1, HTTP/2 and gRPC, in TLS or in the clear.
+"""One listener for HTTP/1.1, HTTP/2 and gRPC, with or without TLS.
 
 With TLS the client chooses by ALPN. Without, its first bytes tell: HTTP/2 begins with a preface
 that no HTTP/1.1 request can begin with.

@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection: its requests are answered one after the other.
+"""One HTTP/1.1 connection: its requests are handled in order.
 
 A coroutine answers what has come, and ends when there is nothing left: it becomes a task only if
 some answer has to wait, so that an idle connection is no more than its buffers.

@@ -1,4 +1,4 @@
-"""Answers in HTTP/1.1's form."""
+"""HTTP/1.1 responses."""
 
 import asyncio
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""One request and its answer on a stream of HTTP/2."""
+"""One request and its response on an HTTP/2 stream."""
 
 import asyncio
 from collections.abc import Coroutine, Iterable

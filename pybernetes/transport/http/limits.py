@@ -1,4 +1,4 @@
-"""How much one HTTP client may ask of us, and how long it may take."""
+"""Size limits and timeouts for HTTP clients."""
 
 from pybernetes.machinery.dataclass import dataclass
 

@@ -1,4 +1,4 @@
-"""A request that may become a conversation: in messages of a websocket, or in raw bytes."""
+"""A request that can be upgraded to a WebSocket or to a raw byte stream."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol

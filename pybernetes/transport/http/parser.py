@@ -1,4 +1,4 @@
-"""HTTP/1.1 from bytes to requests. It knows no sockets and no time.
+"""A sans-IO HTTP/1.1 request parser.
 
 llhttp is strict about what a request may look like; this file adds what it lets pass, and bounds.
 Two servers that disagree on where a request ends are an attack (RFC 9112, section 11.2): whatever

@@ -1,4 +1,4 @@
-"""The parameters of a URL, as Kubernetes reads them."""
+"""Parses URL query parameters as Kubernetes does."""
 
 import re
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""An answer on its way out, the same for HTTP/1.1 and HTTP/2."""
+"""An outgoing response, the same for HTTP/1.1 and HTTP/2."""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from http import HTTPStatus

@@ -1,1 +1,1 @@
-"""SPDY/3.1, as far as kubectl speaks it: bytes in, events out; no sockets here."""
+"""The subset of SPDY/3.1 that kubectl uses, sans-IO: bytes in, events out."""

@@ -1,1 +1,1 @@
-"""Admission: what else must be true of a write, and what the cluster adds to it."""
+"""Admission control: plugins that mutate and validate writes."""

@@ -1,4 +1,4 @@
-"""AlwaysDeny: nothing is written any more."""
+"""The AlwaysDeny admission plugin: rejects every write."""
 
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource

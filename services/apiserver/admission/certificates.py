@@ -1,4 +1,4 @@
-"""Who may approve and sign certificates, and which nobody gets by asking.
+"""CSR admission: CertificateApproval, CertificateSigning and CertificateSubjectRestriction.
 
 Source: Kubernetes plugin/pkg/admission/certificates, pkg/certauthorization.
 """

@@ -1,4 +1,4 @@
-"""The chain of admission plugins: first those that may change the object, then those that judge it.
+"""The admission chain: mutating plugins first, then validating plugins.
 
 A write that no plugin is concerned with costs one look into a dictionary.
 """

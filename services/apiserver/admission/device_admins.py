@@ -1,4 +1,4 @@
-"""Watching over devices that others use is for namespaces whose administrators say so.
+"""Allows DRA admin access to devices only in namespaces whose administrators enable it.
 
 Source: Kubernetes pkg/registry/resource/utils.go.
 """

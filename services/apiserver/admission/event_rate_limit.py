@@ -1,4 +1,4 @@
-"""EventRateLimit: whoever reports too much is told to wait."""
+"""The EventRateLimit admission plugin: rejects Events above a rate limit."""
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery.errors import TooManyRequests

@@ -1,4 +1,4 @@
-"""ImagePolicyWebhook: somebody outside says which images may run.
+"""The ImagePolicyWebhook admission plugin: an external service decides which images may run.
 
 Source: Kubernetes plugin/pkg/admission/imagepolicy.
 """

@@ -1,4 +1,4 @@
-"""AlwaysPullImages: nobody runs an image on the strength of somebody else's pull."""
+"""The AlwaysPullImages admission plugin: no pod can use an image that only another pod pulled."""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,4 +1,4 @@
-"""LimitRanger: how much one pod, container or claim of a namespace may and has to take."""
+"""The LimitRanger admission plugin: applies LimitRanges to pods, containers and PVCs."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""The plugins that complete objects, in the order in which they act."""
+"""The mutating admission plugins, in order."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""NamespaceLifecycle: no new objects in a namespace that ends, and some namespaces never do.
+"""NamespaceLifecycle: no new objects in terminating namespaces; protects system namespaces.
 
 That the namespace is open is part of every creating transaction (`transact.py`); here it is asked
 beforehand only where other plugins would otherwise look for what a namespace brings.

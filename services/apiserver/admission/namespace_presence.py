@@ -1,4 +1,4 @@
-"""NamespaceExists and NamespaceAutoProvision: what happens where there is no namespace."""
+"""The NamespaceExists and NamespaceAutoProvision plugins, for missing namespaces."""
 
 from collections.abc import Awaitable, Callable
 

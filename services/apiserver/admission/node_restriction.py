@@ -1,4 +1,4 @@
-"""NodeRestriction: agents of nodes write only what is theirs."""
+"""The NodeRestriction admission plugin: a node agent may write only its own objects."""
 
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource

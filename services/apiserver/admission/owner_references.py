@@ -1,4 +1,4 @@
-"""OwnerReferencesPermissionEnforcement: who gives an object an owner has to have the right to.
+"""OwnerReferencesPermissionEnforcement: setting an owner reference requires permission.
 
 Whoever could not delete it may not have it collected, nor keep an owner from going whose finalizers
 they may not set.

@@ -1,5 +1,6 @@
-"""Where pods run: TaintNodesByCondition, PodTopologyLabels, PodNodeSelector and
-LimitPodHardAntiAffinityTopology.
+"""Admission plugins for pod placement.
+
+TaintNodesByCondition, PodTopologyLabels, PodNodeSelector and LimitPodHardAntiAffinityTopology.
 """
 
 from collections.abc import Mapping

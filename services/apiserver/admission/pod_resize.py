@@ -1,4 +1,4 @@
-"""PodResizeValidator: a running pod grows no larger than its node.
+"""PodResizeValidator: rejects an in-place resize that exceeds the pod's node.
 
 Source: Kubernetes plugin/pkg/admission/podresize.
 """

@@ -1,4 +1,4 @@
-"""PodSecurity: namespaces say by labels what their pods may do."""
+"""Pod Security Admission (PSA): enforces the level that a namespace's labels set."""
 
 import asyncio
 from typing import Final

@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicy and MutatingAdmissionPolicy: rules that platform teams write.
+"""The ValidatingAdmissionPolicy and MutatingAdmissionPolicy admission plugins.
 
 Which requests are concerned is worked out when a policy changes: all others never come here, and
 CEL is loaded with the first policy.

@@ -1,4 +1,4 @@
-"""What expressions ask authorizers, who may need time to answer.
+"""Authorizer checks made by CEL expressions, which may have to wait for a response.
 
 An expression that asks something new ends; once the answer is known it is evaluated once more.
 """

@@ -1,4 +1,4 @@
-"""Changing objects by the mutating policies that are bound.
+"""Applies the bound MutatingAdmissionPolicies to objects.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/mutating.
 """

@@ -1,4 +1,4 @@
-"""Judging requests by the validating policies that are bound.
+"""Evaluates the bound ValidatingAdmissionPolicies on requests.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/validating.
 """

@@ -1,4 +1,4 @@
-"""Which policies, bindings and parameters are about a request, and what their expressions can name.
+"""Finds the policies, bindings and params that match a request, and their CEL variables.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/generic.
 """

@@ -1,4 +1,4 @@
-"""What it takes to ask admission policies."""
+"""The dependencies of the admission policy plugins."""
 
 from collections.abc import Callable
 

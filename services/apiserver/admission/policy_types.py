@@ -1,4 +1,4 @@
-"""Notes in the status of validating policies what is odd about the types in their expressions.
+"""Writes type-checking warnings to the status of ValidatingAdmissionPolicies.
 
 Differs: it is there as soon as the policy is, where a control loop of Kubernetes adds it later.
 """

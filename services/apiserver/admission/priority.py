@@ -1,4 +1,4 @@
-"""Priority: pods get the priority of their class, and only one class is the default."""
+"""The Priority admission plugin: resolves a pod's PriorityClass; allows one default class."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Asking plugins again about an object that others have changed after them, once.
+"""Reinvocation: runs a mutating plugin once more if a later one changed the object.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/reinvocation.go and
 .../plugin/webhook/mutating/reinvocationcontext.go.

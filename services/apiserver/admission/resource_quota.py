@@ -1,4 +1,4 @@
-"""ResourceQuota: what a namespace may hold, however many fill it at once.
+"""The ResourceQuota admission plugin: enforces quotas, also under concurrent writes.
 
 A quota is charged in the transaction that stores the object. So nothing is charged that is not
 there, and who counts anew what is there, and writes it only over the quota that he has seen, can

@@ -1,4 +1,4 @@
-"""Nobody gives away rights that they do not have, unless they may `escalate` or `bind`.
+"""RBAC escalation prevention: granting a permission needs it, or `escalate` or `bind`.
 
 Not a plugin in Kubernetes, where the storage of roles does it.
 Source: Kubernetes pkg/registry/rbac/*/policybased, pkg/registry/rbac/escalation_check.go.

@@ -1,4 +1,4 @@
-"""RuntimeClass: pods get the overhead of their class, and run where its runtime is."""
+"""The RuntimeClass admission plugin: adds the class's overhead and scheduling constraints."""
 
 from typing import Final
 

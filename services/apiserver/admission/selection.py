@@ -1,4 +1,4 @@
-"""Which plugins there are, and which of them act.
+"""Lists the admission plugins and selects the enabled ones.
 
 Source: Kubernetes pkg/kubeapiserver/options/plugins.go.
 """

@@ -1,4 +1,4 @@
-"""ServiceAccount: a pod runs as an account of its namespace, and gets a token of it."""
+"""The ServiceAccount admission plugin: assigns a pod's ServiceAccount and mounts its token."""
 
 import asyncio
 

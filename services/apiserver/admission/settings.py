@@ -1,4 +1,4 @@
-"""How admission plugins are set up: flags, and the file that says more about some of them."""
+"""Admission settings: flags and the AdmissionConfiguration file."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack

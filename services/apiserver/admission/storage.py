@@ -1,5 +1,4 @@
-"""Three plugins about volumes: DefaultStorageClass, StorageObjectInUseProtection and
-PersistentVolumeClaimResize.
+"""PVC admission: DefaultStorageClass, StorageObjectInUseProtection, PersistentVolumeClaimResize.
 
 Source: Kubernetes plugin/pkg/admission/storage.
 """

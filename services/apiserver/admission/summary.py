@@ -1,4 +1,4 @@
-"""What plugins know of all objects of a resource, worked out once until one of them changes."""
+"""A value computed from all objects of a resource, cached until one of them changes."""
 
 from collections.abc import Callable, Iterable
 from typing import Generic, Protocol, TypeVar

@@ -1,4 +1,4 @@
-"""The plugins that judge what is about to be stored or deleted, in their order."""
+"""The validating admission plugins, in order."""
 
 from collections.abc import Iterator
 

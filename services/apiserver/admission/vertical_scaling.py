@@ -1,4 +1,4 @@
-"""VerticalPodAutoscaler: a new pod asks for what its workload's pods were seen to need.
+"""VerticalPodAutoscaler (VPA) admission: sets a new pod's requests from the recommendation.
 
 Elsewhere this is a webhook of its own. A pod that would be given something that makes no sense is
 left as it is: its strategy judges what comes out.

@@ -1,4 +1,4 @@
-"""The objects of a request in the version that a webhook or a policy wants to see."""
+"""Converts a request's objects to the version that a webhook or policy expects."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""Asking admission webhooks: who is meant, what each is told, and what becomes of its answer.
+"""Calls admission webhooks: matches selectors, sends the review and handles the response.
 
 Loaded when the first webhook is configured.
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook.

@@ -1,4 +1,4 @@
-"""Match conditions of webhooks; CEL is loaded with the first.
+"""The matchConditions of admission webhooks. CEL is loaded on first use.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/matchconditions.
 """

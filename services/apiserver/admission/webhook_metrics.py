@@ -1,4 +1,4 @@
-"""What Prometheus is told of admission webhooks."""
+"""Prometheus metrics of admission webhooks."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""What it takes to ask admission webhooks."""
+"""The dependencies of the admission webhook plugins."""
 
 from collections.abc import Callable
 from dataclasses import field

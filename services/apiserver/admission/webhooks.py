@@ -1,4 +1,4 @@
-"""MutatingAdmissionWebhook and ValidatingAdmissionWebhook: what others have to say of requests.
+"""The MutatingAdmissionWebhook and ValidatingAdmissionWebhook admission plugins.
 
 Who is concerned is worked out when a configuration changes: a request that nobody wants to see
 never comes here.

@@ -1,1 +1,1 @@
-"""Aggregation: keeps APIServices, and asks the servers behind them."""
+"""The aggregation layer: maintains APIServices and probes extension API servers."""

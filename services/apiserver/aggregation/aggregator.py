@@ -1,4 +1,4 @@
-"""Runs all that keeps APIServices; what asks other servers is loaded when there is one."""
+"""Runs the APIService controllers. Code for extension API servers is loaded on demand."""
 
 import asyncio
 import random

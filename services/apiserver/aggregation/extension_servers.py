@@ -1,4 +1,4 @@
-"""Asks the servers behind APIServices whether they are there, and what they serve.
+"""Checks the availability of extension API servers, and fetches their discovery.
 
 Each is looked at when its APIService, its service or its endpoints change, and regularly. Loaded
 with the first of them.

@@ -1,4 +1,4 @@
-"""Keeps an APIService for each group and version that this server has itself.
+"""Maintains a local APIService for each group and version that this server serves.
 
 Several servers may do it beside each other: they come to the same decisions.
 """

@@ -1,1 +1,1 @@
-"""The log of who did what: events of requests, and where they go."""
+"""Audit logging: audit events and their backends."""

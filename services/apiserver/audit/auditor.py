@@ -1,4 +1,4 @@
-"""Follows each request that a policy wants written down.
+"""Records each request that the audit policy selects.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/{audit,authn_audit}.go.
 """

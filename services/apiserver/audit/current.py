@@ -1,4 +1,4 @@
-"""The event of the request that is being served."""
+"""The audit event of the current request."""
 
 from contextvars import ContextVar
 from typing import Final

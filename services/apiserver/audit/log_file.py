@@ -1,4 +1,4 @@
-"""Events as lines of JSON in a file that is put aside when it has grown.
+"""The audit log backend: JSON lines in a file that is rotated by size.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/audit/log, and lumberjack, by which old
 files are named.

@@ -1,4 +1,4 @@
-"""The audit log as flags and its policy file say."""
+"""Sets up audit logging from flags and the audit policy file."""
 
 import asyncio
 from contextlib import AsyncExitStack

@@ -1,4 +1,4 @@
-"""Events sent to a webhook, many at once, while their requests go on.
+"""The audit webhook backend: sends events in batches, without blocking requests.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/audit/{webhook,buffered}.
 """

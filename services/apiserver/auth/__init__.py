@@ -1,1 +1,1 @@
-"""Who calls, and what they may do: certificates, tokens, impersonation, reviews."""
+"""Authentication and authorization: certificates, tokens, RBAC, impersonation, reviews."""

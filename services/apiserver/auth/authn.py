@@ -1,4 +1,4 @@
-"""Who calls: from a client certificate or a bearer token to a user."""
+"""Authentication: maps a client certificate or a bearer token to a user."""
 
 import csv
 from collections.abc import Mapping, Sequence

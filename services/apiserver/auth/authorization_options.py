@@ -1,4 +1,4 @@
-"""Settings of who may do what, named as kube-apiserver's flags."""
+"""Authorization settings, named as kube-apiserver's flags."""
 
 from pathlib import Path
 

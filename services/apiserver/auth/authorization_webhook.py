@@ -1,4 +1,4 @@
-"""Asks a webhook whether somebody may do something, and remembers the answer for a while.
+"""The Webhook authorizer: sends SubjectAccessReviews and caches the results.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authorizer/webhook.
 """

@@ -1,4 +1,4 @@
-"""Who may do what: a chain of authorizers, of which the first with an opinion decides."""
+"""Authorization: a chain of authorizers, in which the first with an opinion decides."""
 
 from collections.abc import Sequence
 from typing import Protocol

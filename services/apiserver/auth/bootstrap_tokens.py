@@ -1,4 +1,4 @@
-"""Knows machines that are about to join the cluster, by their tokens."""
+"""Authenticates joining machines by their bootstrap tokens."""
 
 from collections.abc import Sequence
 

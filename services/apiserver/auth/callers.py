@@ -1,4 +1,4 @@
-"""In whose name a request comes: the first way to know somebody decides.
+"""The authenticator chain: the first authenticator that recognises a request decides.
 
 Source: Kubernetes pkg/kubeapiserver/authenticator/config.go.
 """

@@ -1,4 +1,4 @@
-"""The ConfigMap from which extension API servers learn whom to trust, kept as it should be.
+"""Maintains the extension-apiserver-authentication ConfigMap for extension API servers.
 
 Source: Kubernetes pkg/controlplane/controller/clusterauthenticationtrust.
 """

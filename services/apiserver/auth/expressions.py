@@ -1,4 +1,4 @@
-"""Expressions over the claims of tokens, over users, and over what they want to do.
+"""CEL expressions over token claims, users and authorization requests.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/cel/compile.go.
 """

@@ -1,4 +1,4 @@
-"""Whoever else knows users, as flags and files say: issuers of tokens, and a webhook.
+"""Sets up external authenticators from flags and files: OIDC issuers and a token webhook.
 
 Source: Kubernetes pkg/kubeapiserver/options/authentication.go.
 """

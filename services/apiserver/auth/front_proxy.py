@@ -1,4 +1,4 @@
-"""Proxies that we trust to say for whom they ask.
+"""Front-proxy (request header) authentication: trusted proxies name the user.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/request/headerrequest.
 """

@@ -1,4 +1,4 @@
-"""Who is who here: what knows callers, their rights, and tokens of service accounts."""
+"""Assembles authentication, authorization and ServiceAccount token issuing."""
 
 from contextlib import AsyncExitStack
 

@@ -1,4 +1,4 @@
-"""Requests in somebody else's name, for those who may.
+"""User impersonation, and the authorization that it requires.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation.
 """

@@ -1,4 +1,4 @@
-"""Where a webhook is and who we are to it, from a file in the form of a kubeconfig.
+"""Reads a webhook's address and our credentials for it from a kubeconfig file.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/webhook/webhook.go.
 """

@@ -1,4 +1,4 @@
-"""Who decides about requests, as flags or a file say.
+"""Builds the authorizer chain from --authorization-mode or a configuration file.
 
 Source: Kubernetes pkg/kubeapiserver/options/authorization.go.
 """

@@ -1,4 +1,4 @@
-"""Node: what agents of nodes may do, by the pods that run there."""
+"""The Node authorizer: grants node agents access based on the pods bound to their node."""
 
 import asyncio
 from collections.abc import Callable, Mapping

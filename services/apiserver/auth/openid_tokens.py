@@ -1,4 +1,4 @@
-"""Tokens of other issuers, by OpenID Connect: their keys are fetched, and again when they change.
+"""OIDC (OpenID Connect) authentication: fetches the issuers' keys and follows key rotation.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authenticator/token/oidc/oidc.go.
 """

@@ -1,4 +1,4 @@
-"""Settings of who is known, named as kube-apiserver's flags."""
+"""Authentication settings, named as kube-apiserver's flags."""
 
 from pathlib import Path
 

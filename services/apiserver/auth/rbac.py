@@ -1,4 +1,4 @@
-"""RBAC: what the roles and bindings in the caches let somebody do."""
+"""The RBAC authorizer, based on the cached roles and bindings."""
 
 from pybernetes.machinery.resource import Resource
 

@@ -1,4 +1,4 @@
-"""Authorizers as a file names them, read again when it has changed."""
+"""Authorizers from an AuthorizationConfiguration file, reloaded when it changes."""
 
 from collections.abc import Callable
 from pathlib import Path

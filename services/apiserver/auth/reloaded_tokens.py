@@ -1,4 +1,4 @@
-"""Issuers of tokens as a file names them, read again when it has changed."""
+"""JWT authenticators from an AuthenticationConfiguration file, reloaded when it changes."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path

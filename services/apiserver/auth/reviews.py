@@ -1,4 +1,4 @@
-"""Questions about users and rights, answered truthfully: nothing of them is stored.
+"""Serves TokenReview, SubjectAccessReview and the other reviews, which are never stored.
 
 Source: Kubernetes pkg/registry/authorization, pkg/registry/authentication.
 """

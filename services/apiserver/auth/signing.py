@@ -1,4 +1,4 @@
-"""The keys that sign tokens of service accounts, and check them.
+"""The keys that sign and verify ServiceAccount tokens.
 
 The libraries are loaded with the first token: a server that starts has none to sign.
 """

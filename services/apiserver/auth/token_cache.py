@@ -1,4 +1,4 @@
-"""Remembers whose tokens are for a moment: a client sends the same one with every request.
+"""A short-lived cache of authenticated tokens: a client sends the same one with each request.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/token/cache.
 """

@@ -1,4 +1,4 @@
-"""When the tokens in Secrets were used last, by the day: so that old ones can be cleaned up.
+"""Records the day on which each legacy token Secret was last used, for later cleanup.
 
 Source: Kubernetes pkg/serviceaccount/legacy.go, pkg/controlplane/controller/legacytokentracking.
 """

@@ -1,4 +1,4 @@
-"""Asks a webhook whose a token is, and remembers the answer for a while.
+"""Webhook token authentication: sends TokenReviews and caches the results.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authenticator/token/webhook.
 """

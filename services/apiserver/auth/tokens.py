@@ -1,5 +1,6 @@
-"""Tokens of service accounts: issued for an audience and a while, and worth nothing any more once
-the account, or the object that a token is bound to, is gone.
+"""Issues and validates bound ServiceAccount tokens (TokenRequest).
+
+A token has an audience and an expiry. It is invalid once its account or bound object is deleted.
 
 Source: Kubernetes pkg/registry/core/serviceaccount/storage/token.go, pkg/serviceaccount/jwt.go.
 """

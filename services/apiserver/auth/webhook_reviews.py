@@ -1,4 +1,4 @@
-"""Questions to webhooks that know tokens or decide: a review comes back with a status."""
+"""Sends reviews to authentication and authorization webhooks, and returns their status."""
 
 import asyncio
 from typing import Final

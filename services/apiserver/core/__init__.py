@@ -1,1 +1,1 @@
-"""What the API server knows and decides, without doing any I/O."""
+"""The API server's pure logic, without I/O."""

@@ -1,4 +1,4 @@
-"""Which cluster IP, which node port: pure choice among what is free.
+"""ClusterIP and NodePort allocation: a pure choice among the free values.
 
 Each range has two bands. Addresses that users ask for by number are best taken from the lower,
 static one; the server itself picks from the upper, dynamic one while it lasts, so that the two

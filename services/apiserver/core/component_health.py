@@ -1,4 +1,4 @@
-"""What is known of the control plane's other parts, as ComponentStatus tells it.
+"""The health of the other control plane components, as ComponentStatus objects.
 
 Whoever schedules or controls renews a Lease, so its Lease says whether it lives.
 """

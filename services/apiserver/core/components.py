@@ -1,4 +1,4 @@
-"""The components that are no pods, and where monitoring looks for them. Pure."""
+"""The components that are not pods, and where monitoring looks for them. Pure."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final

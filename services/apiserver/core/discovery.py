@@ -1,4 +1,4 @@
-"""Discovery: which groups, versions and resources this server has, in every form asked for.
+"""API discovery: the served groups, versions and resources, in every supported format.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/discovery, and KEP-3352.
 """

@@ -1,4 +1,4 @@
-"""Which resources are encrypted, and how: what an EncryptionConfiguration says. Pure.
+"""Parses an EncryptionConfiguration: which resources are encrypted at rest, and how. Pure.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/apis/apiserver/{types_encryption.go,
 validation/validation_encryption.go}.

@@ -1,4 +1,4 @@
-"""How what decides asks for what only others know: it ends, and begins anew with their answer."""
+"""The exception with which a pure decision requests data; it is rerun after the fetch."""
 
 
 class MissingInput(Exception):

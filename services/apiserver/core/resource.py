@@ -1,4 +1,4 @@
-"""Strategy: what the API server knows of one resource beyond its schema.
+"""Strategy: the behaviour of one resource that its schema does not describe.
 
 For every write, but for new objects made from a template, the shell goes through these steps,
 in this order:

@@ -1,4 +1,4 @@
-"""Which strategy belongs to which resource."""
+"""Maps each resource to its strategy."""
 
 from pybernetes.schema.scheme import ResourceType
 

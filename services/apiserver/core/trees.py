@@ -1,4 +1,4 @@
-"""Reading JSON trees: objects whose parts may all be missing."""
+"""Accessors for JSON trees in which any field may be missing."""
 
 from collections.abc import Mapping, Sequence
 from functools import cache

@@ -1,1 +1,1 @@
-"""Custom resources: definitions as they come, change and go."""
+"""Serves CRDs as they are created, updated and deleted."""

@@ -1,4 +1,4 @@
-"""Objects of custom resources that only a webhook can bring into another version.
+"""Converts custom resources between versions through a CRD's conversion webhook.
 
 What decides does not wait: it raises Unconverted, is made again once the webhook has answered, and
 then finds the answer at hand. Objects in caches are converted once for each version, whoever reads

@@ -1,4 +1,4 @@
-"""Keeps the catalogue of custom resources like the stored definitions, and settles these.
+"""The CRD controller: keeps the catalogue in sync with the stored CRDs, and reconciles them.
 
 The API server does this itself, so that it serves what is defined without any controller. Several
 may do it beside each other: they come to the same decisions.

@@ -1,1 +1,1 @@
-"""Priority and fairness: requests wait, or are refused, rather than stop the others."""
+"""API Priority and Fairness (APF): queues or rejects requests so that they cannot starve others."""

@@ -1,4 +1,4 @@
-"""Lets requests begin, or has them wait, or refuses them.
+"""Admits, queues or rejects each request under APF.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/filters/priority-and-fairness.go.
 """

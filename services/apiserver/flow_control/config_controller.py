@@ -1,4 +1,4 @@
-"""Keeps the flow schemas and priority levels that every cluster has, and goes by all there are.
+"""Maintains the default FlowSchemas and priority levels, and applies all that exist.
 
 Source: Kubernetes pkg/registry/flowcontrol/ensurer, and
 staging/src/k8s.io/apiserver/pkg/util/flowcontrol/apf_controller.go.

@@ -1,4 +1,4 @@
-"""What priority and fairness tells Prometheus, under Kubernetes' names."""
+"""Prometheus metrics of API Priority and Fairness, with Kubernetes' names."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

@@ -1,4 +1,4 @@
-"""Settings of priority and fairness, named as kube-apiserver's flags."""
+"""Settings of API Priority and Fairness, named as kube-apiserver's flags."""
 
 from pybernetes.component.config import option
 from pybernetes.machinery.dataclass import dataclass

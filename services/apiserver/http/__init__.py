@@ -1,1 +1,1 @@
-"""REST: kubectl and every client library. `server.py` is the only file that knows the front."""
+"""The REST API, for kubectl and client libraries. Only `server.py` knows the HTTP transport."""

@@ -1,4 +1,4 @@
-"""Watches on their way out: one event can be for a thousand clients.
+"""Fans watch events out to clients; one event can go to a thousand of them.
 
 Nobody is woken for an event but the fan-out, which writes it to one client after the other, some in
 each turn of the loop, so that a change that everybody watches does not hold up everybody else.

@@ -1,4 +1,4 @@
-"""What describes the server: discovery, OpenAPI, version, health and metrics.
+"""The non-resource endpoints: discovery, OpenAPI, version, health and metrics.
 
 OpenAPI is loaded when it is first asked for.
 """

@@ -1,4 +1,4 @@
-"""Whether a client takes an answer compressed. Source: RFC 9110, 12.5.3."""
+"""Accept-Encoding: whether a client accepts a compressed response. Source: RFC 9110, 12.5.3."""
 
 from functools import lru_cache
 

@@ -1,4 +1,4 @@
-"""API groups that other servers answer: requests for them are passed on, as APIServices say.
+"""Proxies requests for aggregated API groups to the extension API servers of APIServices.
 
 They know who asks from headers, and believe these because of our certificate.
 Source: Kubernetes staging/src/k8s.io/kube-aggregator/pkg/apiserver/handler_proxy.go.

@@ -1,4 +1,4 @@
-"""One request to one answer: who, may they, what, and in which form."""
+"""Handles one REST request: authentication, authorization, the operation and the response."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress

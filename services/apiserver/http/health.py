@@ -1,4 +1,4 @@
-"""/livez, /readyz and /healthz: what is well and what is not.
+"""The health endpoints /livez, /readyz and /healthz.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/healthz/healthz.go.
 """

@@ -1,4 +1,4 @@
-"""The proxy subresource of a node without a port, or with its agent's: the node's own API.
+"""The node proxy subresource for the kubelet API: used with no port, or the agent's port.
 
 Source: Kubernetes pkg/registry/core/node/strategy.go (ResourceLocation).
 """

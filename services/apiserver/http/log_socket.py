@@ -1,4 +1,4 @@
-"""Logs over websockets, for browsers, which read no endless answers.
+"""Container logs over WebSocket, for browsers, which cannot read endless responses.
 
 Differs: who offers nothing but the channels of exec, such as the `stream` of the official Python
 client, gets the log on the channel of standard output, where Kubernetes refuses.

@@ -1,4 +1,4 @@
-"""What passes between the HTTP server and the handler of requests: neither knows the other."""
+"""The request and response types that decouple the HTTP server from the handler."""
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import field, replace

@@ -1,4 +1,4 @@
-"""Content negotiation: in which form an answer is wanted, and in which a body comes.
+"""Content negotiation: the Accept and Content-Type headers.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/negotiation.
 """

@@ -1,4 +1,4 @@
-"""/openapi/v2 and /openapi/v3: what the schema library derives, made once, named by its hash.
+"""Serves /openapi/v2 and /openapi/v3 from the schema library; built once and named by hash.
 
 Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/handler and pkg/handler3.
 """

@@ -1,4 +1,4 @@
-"""What others need to check tokens of service accounts by themselves.
+"""OIDC discovery and JWKS endpoints, so that others can verify ServiceAccount tokens.
 
 Differs: the keys are by default at the issuer, not at our own address, which may be one that only
 this machine reaches.

@@ -1,4 +1,4 @@
-"""URLs to what they name.
+"""Parses URL paths into the resources that they name.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/request/requestinfo.go.
 """

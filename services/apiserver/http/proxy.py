@@ -1,4 +1,4 @@
-"""The proxy subresource: HTTP through us to a program in a pod, behind a service, or on a node.
+"""The proxy subresource: forwards HTTP to a pod, a Service or a node.
 
 The node agent makes the connection, to the pod's address. Only an endpoint that is no pod is
 called directly.

@@ -1,4 +1,4 @@
-"""How requests went, counted as they end: labels are resolved once, a request adds to integers.
+"""Records request metrics on completion: labels are resolved once, then integers are added to.
 
 Labels name only what is served: whatever else callers ask for falls together, so that nobody can
 make the figures grow.

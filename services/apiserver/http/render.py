@@ -1,4 +1,4 @@
-"""Objects in the form that a client asked for: as they are, as tables, or only their metadata."""
+"""Renders objects in the requested form: in full, as a Table, or as metadata only."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator

@@ -1,4 +1,4 @@
-"""What a request says of how it is to be carried out, beside its body."""
+"""Parses the options of a request that are not in its body."""
 
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json

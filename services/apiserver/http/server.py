@@ -1,4 +1,4 @@
-"""The HTTP server: the front's requests and replies as `messages.py` has them."""
+"""The HTTP server: adapts the transport's requests and responses to the types of `messages.py`."""
 
 import asyncio
 from contextlib import aclosing

@@ -1,4 +1,4 @@
-"""Documents that are made once: their bytes, plain and compressed, and what names them."""
+"""Documents that are built once: their plain and compressed bytes, and their ETag."""
 
 import hashlib
 import zlib

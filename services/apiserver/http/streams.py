@@ -1,4 +1,4 @@
-"""Subresources that stream, and requests for other servers: who asks for what of whom.
+"""Routes streaming subresources, and requests for other servers.
 
 What carries a stream is loaded with the first of its kind: a server that starts has none.
 

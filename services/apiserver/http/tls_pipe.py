@@ -1,4 +1,4 @@
-"""TLS inside of any pipe, as its client. Mostly nobody's certificate is checked: nobody signed it.
+"""A TLS client over any byte stream. Most peers are self-signed and are not verified.
 
 Source: Kubernetes pkg/registry/core/pod/strategy.go, whose proxy transport does not check either.
 """

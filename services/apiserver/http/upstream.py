@@ -1,4 +1,4 @@
-"""One exchange of HTTP/1.1 with a program behind us, over any pipe."""
+"""One HTTP/1.1 exchange with a proxied backend, over any byte stream."""
 
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import field

@@ -1,4 +1,4 @@
-"""Whom the proxy subresource of a pod, a service or a node asks.
+"""Resolves the backend of the proxy subresource of a pod, a Service or a node.
 
 Source: Kubernetes pkg/registry/core/{pod,service,node}: ResourceLocation.
 """

@@ -1,4 +1,4 @@
-"""Watches over websockets, as consoles in browsers have them: one message for each event.
+"""Watches over WebSocket, for browser dashboards: one message for each event.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/watch.go (HandleWS).
 """

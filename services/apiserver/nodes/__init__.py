@@ -1,1 +1,1 @@
-"""Node agents as the API server calls them: for logs, exec, port-forward, proxy and figures."""
+"""The API server's clients of node agents: logs, exec, port-forward, proxy and metrics."""

@@ -1,4 +1,4 @@
-"""Node agents: where they listen, and connections to them."""
+"""The addresses of node agents, and connections to them."""
 
 from collections import OrderedDict
 from collections.abc import AsyncGenerator

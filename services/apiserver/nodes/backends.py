@@ -1,4 +1,4 @@
-"""Programs behind us: in pods, behind services, on nodes; where each listens, and a connection.
+"""Resolves and connects to backends in pods, behind Services and on nodes.
 
 The node agent connects to a pod's address. Only an endpoint that is no pod is called directly.
 """

@@ -1,4 +1,4 @@
-"""TCP connections that we make ourselves, to what is on no node."""
+"""Direct TCP connections to backends that are not on a node."""
 
 import asyncio
 import ipaddress

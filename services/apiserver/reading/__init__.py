@@ -1,1 +1,1 @@
-"""Requests that read: get, list and watch, and the resources that are computed when asked for."""
+"""Read requests: get, list and watch, and the resources that are computed on demand."""

@@ -1,4 +1,4 @@
-"""ComponentStatuses: the scheduler, the controllers and the store's members, looked at just now.
+"""ComponentStatuses: probes the scheduler, the controllers and the store members on demand.
 
 Source: Kubernetes pkg/registry/core/componentstatus.
 """

@@ -1,4 +1,4 @@
-"""Reads of what nobody stores: objects are made when somebody asks for them.
+"""Reads of virtual resources, whose objects are computed on demand and never stored.
 
 Their lists are whole and as of now, whatever page or version is asked for.
 """

@@ -1,4 +1,4 @@
-"""Selectors of fields that objects have only once a webhook has brought them into a version."""
+"""Field selectors on custom resources that must first be converted by a webhook."""
 
 from dataclasses import replace
 

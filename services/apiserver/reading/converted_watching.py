@@ -1,4 +1,4 @@
-"""Watches of custom resources whose objects a webhook converts: events wait for its answer."""
+"""Watches of custom resources with a conversion webhook: events wait for the conversion."""
 
 from collections.abc import Sequence
 

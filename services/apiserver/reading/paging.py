@@ -1,4 +1,4 @@
-"""Lists in pages: where the next one begins, and the state that all of them show.
+"""List pagination: continue tokens, and the snapshot that all pages share.
 
 The first page keeps a snapshot of the objects as they were, which costs next to nothing; later
 pages are read from it. When it is gone, be it to another server, they are read from the store as of

@@ -1,4 +1,4 @@
-"""Reads: get, list and watch, from the caches, as fresh as the request asks for.
+"""Serves get, list and watch from the caches, at the freshness that the request asks for.
 
 Source: https://kubernetes.io/docs/reference/using-api/api-concepts/#resource-versions.
 """

@@ -1,4 +1,4 @@
-"""metrics.k8s.io: what nodes and pods take of processors and memory, measured just now.
+"""The metrics.k8s.io API: CPU and memory usage of nodes and pods, collected on demand.
 
 Whose node does not answer has no figures, as behind Kubernetes' metrics-server.
 """

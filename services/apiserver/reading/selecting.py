@@ -1,4 +1,4 @@
-"""Selectors of a request: which objects of a resource it is about."""
+"""Parses the label and field selectors of a request."""
 
 from dataclasses import replace
 

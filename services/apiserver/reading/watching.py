@@ -1,4 +1,4 @@
-"""Watches: a selection of a resource's changes as an endless series of batches."""
+"""Watches: the selected changes of a resource, and bookmarks, as a stream of batches."""
 
 import asyncio
 import random

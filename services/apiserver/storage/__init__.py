@@ -1,1 +1,1 @@
-"""Objects in the store: its client, the caches that follow it, and what is kept unique there."""
+"""The storage layer: the etcd client, the watch caches, and allocation of unique values."""

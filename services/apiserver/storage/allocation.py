@@ -1,4 +1,4 @@
-"""Addresses and node ports of services: claimed and released in the write of the service itself.
+"""Allocates and releases ClusterIPs and NodePorts in the same transaction as their Service.
 
 An address is claimed by its IPAddress object, a port by a record of our own in the store. The
 transaction that writes the service also makes its new claims, guarded by their absence, and takes

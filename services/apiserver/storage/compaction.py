@@ -1,4 +1,4 @@
-"""The store's history is dropped regularly, or it would grow for ever.
+"""Compacts the store's history periodically, so that it does not grow without bound.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/etcd3/compact.go.
 """

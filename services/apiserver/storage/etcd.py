@@ -1,4 +1,4 @@
-"""The store, as the registry needs it: ranges, guarded transactions, compaction.
+"""The etcd client of the registry: ranges, guarded transactions and compaction.
 
 Speaks etcd v3 and nothing else, so that etcd itself can stand below. Reads are retried until
 their deadline, at another member when one fails. So are guarded transactions: if a first attempt

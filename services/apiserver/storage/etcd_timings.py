@@ -1,4 +1,4 @@
-"""How long the store takes, by what was asked of it and for which resource."""
+"""Latency metrics of etcd requests, by operation and resource."""
 
 from collections.abc import Callable, Mapping
 

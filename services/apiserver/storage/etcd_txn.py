@@ -1,4 +1,4 @@
-"""Transactions as they go over the wire, written straight to bytes.
+"""Encodes etcd transactions directly to protobuf bytes.
 
 Every write of an object is one; filling in a tree of messages for it costs three times as much.
 

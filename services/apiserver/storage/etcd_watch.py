@@ -1,4 +1,4 @@
-"""One watch of the store: changes in order, progress, and a clear end."""
+"""One etcd watch: ordered changes, progress notifications, and explicit termination."""
 
 import asyncio
 from collections.abc import AsyncGenerator

@@ -1,4 +1,4 @@
-"""Events do not stay for ever: each is written under a lease of the store, which takes it away.
+"""Event TTL: each Event is written with an etcd lease, and is deleted when that expires.
 
 Many events share one lease, so the store does not have to keep one for each.
 

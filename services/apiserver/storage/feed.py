@@ -1,4 +1,4 @@
-"""What has happened to the objects of one cache since somebody looked.
+"""The changes to one cache's objects since the consumer last read them.
 
 For those who keep something of their own of all objects, such as an index, and need it only now and
 then: a change costs them nothing until they ask.

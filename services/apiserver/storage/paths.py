@@ -1,4 +1,4 @@
-"""Where each resource lives in the store.
+"""The etcd key prefix of each resource.
 
 A resource with several versions is stored in one of them only; see `core/convert.py`.
 """

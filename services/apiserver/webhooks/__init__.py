@@ -1,1 +1,1 @@
-"""Calling webhooks, wherever they are."""
+"""The HTTP client for webhooks."""

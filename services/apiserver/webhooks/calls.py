@@ -1,4 +1,4 @@
-"""Calling webhooks: those behind services of the cluster, and those anywhere else.
+"""Calls webhooks, behind a cluster Service or at a URL.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/{webhook,proxy}.
 """

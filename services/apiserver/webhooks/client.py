@@ -1,4 +1,4 @@
-"""Calling webhooks. What it takes is loaded with the first call: most clusters have none."""
+"""The webhook client. Its dependencies load on the first call: most clusters have no webhooks."""
 
 import random
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Connections to webhooks, kept open for whoever calls next."""
+"""A pool of keep-alive connections to webhooks."""
 
 import ssl
 from collections import OrderedDict

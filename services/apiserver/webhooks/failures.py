@@ -1,4 +1,4 @@
-"""Why a webhook could not be asked, in Go's words: people search for them."""
+"""Webhook connection errors in Go's wording, which is what people search for."""
 
 import os
 import socket

@@ -1,4 +1,4 @@
-"""As whom we call others, and whom we believe to be them."""
+"""TLS for outbound calls: our client credentials, and verification of the server."""
 
 import ssl
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""What a webhook's HTTP answer means: its JSON, or an error in the words of Kubernetes' clients.
+"""Turns a webhook's HTTP response into JSON, or into an error worded as in client-go.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/errors/errors.go
 (NewGenericServerResponse) and staging/src/k8s.io/client-go/rest/request.go.

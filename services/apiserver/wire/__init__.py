@@ -1,1 +1,1 @@
-"""Bodies of requests and answers: JSON, YAML and Kubernetes' protobuf."""
+"""Request and response bodies: JSON, YAML and Kubernetes' protobuf."""

@@ -1,4 +1,4 @@
-"""Objects on their way in: bytes to a normalised JSON tree of the right kind.
+"""Decodes a request body into a normalised JSON tree of the expected kind.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/create.go and
 staging/src/k8s.io/apimachinery/pkg/runtime/serializer.

@@ -1,4 +1,4 @@
-"""The forms in which objects of a resource are sent; each is made once per object and shared."""
+"""The response encodings of a resource's objects; each is computed once per object and shared."""
 
 from functools import cache
 from typing import Final

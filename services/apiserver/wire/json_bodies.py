@@ -1,4 +1,4 @@
-"""JSON as Kubernetes reads it: which fields come twice, how deep it goes, and the words for faults.
+"""Parses JSON as Kubernetes does: duplicate fields, the depth limit and error messages.
 
 Bodies are read by orjson, which keeps the last of equal fields and words faults its own way. What
 only strict validation or a refusal needs is found afterwards, in a second look.

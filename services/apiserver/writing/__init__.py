@@ -1,1 +1,1 @@
-"""Requests that write: from what was sent to one transaction."""
+"""Write requests: from the request body to one transaction."""

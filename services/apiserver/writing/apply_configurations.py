@@ -1,4 +1,4 @@
-"""What callers apply: configurations, which say a part of an object, and what is wrong with them.
+"""Parses and validates the apply configurations of server-side apply.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go and
 staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/{versioncheck,structuredmerge}.go.

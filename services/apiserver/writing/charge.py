@@ -1,4 +1,4 @@
-"""What has to change together with an object that is written, or neither does.
+"""The changes that must commit atomically with the write of an object.
 
 Whoever fills it holds a lock until the write is over, so that writes with the same companions go
 one after the other instead of refusing each other.

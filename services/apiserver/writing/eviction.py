@@ -1,4 +1,4 @@
-"""Eviction: a deletion that respects disruption budgets.
+"""The Eviction API: deletes a pod if its PodDisruptionBudget (PDB) allows it.
 
 Source: Kubernetes pkg/registry/core/pod/storage/eviction.go.
 """

@@ -1,4 +1,4 @@
-"""Namespaces as a condition of writes: new objects need an open one, and some must stay.
+"""Namespace preconditions: new objects need an active one, and some cannot be deleted.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/namespace/lifecycle.
 """

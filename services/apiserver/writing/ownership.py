@@ -1,4 +1,4 @@
-"""Who owns which field of an object, kept in its managedFields by every write.
+"""Updates an object's managedFields on every write.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields and
 staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go.

@@ -1,4 +1,4 @@
-"""Patches: what a request asks for, applied to an object.
+"""Applies a patch request to an object.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go.
 """

@@ -1,4 +1,4 @@
-"""Objects on their way into the store: completed, judged, and their fields put to account.
+"""Prepares an object for storage: defaulting, validation and managedFields.
 
 Everything here decides and nothing waits. The order of the steps is that of `core/resource.py`.
 """

@@ -1,4 +1,4 @@
-"""The objects of the API: create, update, patch, delete, by the rules of their resources.
+"""The registry: create, update, patch and delete, following each resource's strategy.
 
 The order of a write's steps is that of `core/resource.py`. Everything runs in the version that the
 caller speaks; what is stored is the resource's storage version.

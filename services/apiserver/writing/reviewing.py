@@ -1,4 +1,4 @@
-"""Admission of a change to an object that is there, or that an update makes.
+"""Runs admission for an update, including an update that creates the object.
 
 Mutating plugins complete what the caller wants before it is decided on; validating ones judge what
 was decided. Both happen again whenever the object turns out to be another one than was seen.

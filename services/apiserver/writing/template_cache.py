@@ -1,4 +1,4 @@
-"""New objects like one that was made before: nothing about them is decided again."""
+"""A fast path for new objects like an earlier one: its decisions are reused."""
 
 import orjson
 

@@ -1,4 +1,4 @@
-"""One write of one object: decide on what is there, and store it only if it is still there.
+"""One write of one object with optimistic concurrency: commits only if it is unchanged.
 
 The decision is first made on the cached object, which is nearly always current: then a write costs
 one transaction. If it was not, the refused transaction has brought what stands there now, and the

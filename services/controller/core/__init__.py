@@ -1,1 +1,1 @@
-"""The decisions: pure, no I/O, no clock."""
+"""The reconcilers: pure functions, without I/O or a clock."""

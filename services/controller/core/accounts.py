@@ -1,4 +1,4 @@
-"""As whom each loop calls: the service account that Kubernetes gives its rights.
+"""The names of all controllers, and the ServiceAccount that each uses for RBAC.
 
 Source: Kubernetes cmd/kube-controller-manager/app, pkg/controller.
 """

@@ -1,4 +1,4 @@
-"""What a reconciler can ask for. Plain values: `perform.py` carries them out.
+"""The actions that a reconciler can return. They are plain values; `perform.py` executes them.
 
 Each write names the object that was seen. Its uid is a precondition always, its resourceVersion
 unless the action says otherwise; so an action on a stale world fails instead of harming.

@@ -1,4 +1,4 @@
-"""Ownership: which objects belong to an owner, which it takes in, which it lets go.
+"""Controller references: which objects an owner keeps, adopts or releases.
 
 Source: Kubernetes pkg/controller/controller_ref_manager.go.
 """

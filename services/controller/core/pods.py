@@ -1,4 +1,4 @@
-"""Pods as controllers see them: active, ready, available, cheap to lose.
+"""Pod states for controllers: active, ready, available, and the order of deletion.
 
 Source: Kubernetes pkg/api/v1/pod/util.go, pkg/controller/controller_utils.go.
 """

@@ -1,1 +1,1 @@
-"""What each control loop observes, and which changes make it look: one shell, many loops."""
+"""The wiring of each controller: what it observes, and which changes enqueue which keys."""

@@ -1,4 +1,4 @@
-"""Every control loop, under the name that Kubernetes has for it, which ends in `-controller`."""
+"""All controllers, by their Kubernetes names without the suffix `-controller`."""
 
 from .autoscaling.catalogue import LOOPS as AUTOSCALING
 from .batch.catalogue import LOOPS as BATCH

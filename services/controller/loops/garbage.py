@@ -1,4 +1,4 @@
-"""The loop of garbage collection: a graph of all objects, and passes over those it concerns."""
+"""The garbage collector controller: keeps a graph of all objects, and reconciles affected ones."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""What every loop is made of."""
+"""The shared dependencies from which every controller is built."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator, Mapping

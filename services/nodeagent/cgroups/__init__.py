@@ -1,1 +1,1 @@
-"""Control groups: what the kernel lets pods take, and counts that they took."""
+"""cgroups: the kernel's resource limits and usage accounting for pods."""

@@ -1,4 +1,4 @@
-"""The kernel's control groups, version 1 and version 2, behind the same few verbs.
+"""One interface to cgroup v1 and cgroup v2.
 
 A group is named by its path below the root of the hierarchy, as `/kubepods/burstable/podUID`.
 """

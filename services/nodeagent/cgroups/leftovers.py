@@ -1,4 +1,4 @@
-"""Groups of agents that never came back: the next agent of the machine removes them.
+"""Removes the cgroups left by agents that never restarted; the host's next agent does this.
 
 An agent locks the directory of its root, and the kernel lets go of that however the agent ends. Its
 containers outlive it: where one still runs, all stays.

@@ -1,4 +1,4 @@
-"""The control groups of one node's pods, under a root that no other node has.
+"""The cgroups of one node's pods, under a root cgroup that belongs to that node alone.
 
 Nothing is noted anywhere: the groups that are there say which pods they are of.
 """

@@ -1,1 +1,1 @@
-"""The node agent's decisions: values in, values out."""
+"""The node agent's pure logic, without I/O."""

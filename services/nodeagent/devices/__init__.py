@@ -1,1 +1,1 @@
-"""Drivers of devices, and what they prepare for pods (DRA)."""
+"""Dynamic Resource Allocation (DRA) on the node: drivers, and preparing devices for pods."""

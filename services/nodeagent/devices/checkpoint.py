@@ -1,4 +1,4 @@
-"""What has been prepared for whom, on disk: an agent that begins anew can still undo it."""
+"""The on-disk checkpoint of prepared DRA claims, so that a restarted agent can unprepare them."""
 
 from pathlib import Path
 

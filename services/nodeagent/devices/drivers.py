@@ -1,4 +1,4 @@
-"""The drivers of devices that have registered themselves on this node.
+"""The DRA drivers that are registered on this node.
 
 Source: kubelet, pkg/kubelet/cm/dra/plugin.
 """

@@ -1,4 +1,4 @@
-"""The devices of this node's pods: prepared by their drivers, shown to containers, and given back.
+"""The DRA devices of this node's pods: prepared, exposed to containers, and unprepared.
 
 Source: kubelet, pkg/kubelet/cm/dra/manager.go.
 """

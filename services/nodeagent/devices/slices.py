@@ -1,4 +1,4 @@
-"""What drivers that are gone have published of this node: nobody is to be given their devices.
+"""Deletes this node's ResourceSlices of departed DRA drivers, so that they are not allocated.
 
 Source: kubelet, pkg/kubelet/cm/dra/plugin/dra_plugin_manager.go.
 """

@@ -1,1 +1,1 @@
-"""The node's HTTPS API, as a kubelet has it at port 10250; gRPC shares its port."""
+"""The kubelet API over HTTPS, as on a kubelet's port 10250. gRPC shares the port."""

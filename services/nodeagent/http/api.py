@@ -1,4 +1,4 @@
-"""The paths of the node's HTTPS API.
+"""The routes of the kubelet API.
 
 Source: kubelet, pkg/kubelet/server/server.go.
 """

@@ -1,4 +1,4 @@
-"""How full the volumes of claims are: their file systems are asked, through who uses them."""
+"""Measures the usage of PVCs from their file systems, through the pods that mount them."""
 
 import os
 from collections.abc import Callable, Iterable, Iterator

@@ -1,4 +1,4 @@
-"""Calls of our own gRPC service from this very process, without a wire.
+"""In-process calls of our own gRPC service, without a connection.
 
 Whoever carries streams between a client and a node agent takes these in place of a stub's.
 """

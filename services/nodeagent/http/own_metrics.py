@@ -1,4 +1,4 @@
-"""`/metrics`: what the node agent tells of itself and of its work.
+"""`/metrics`: the node agent's own Prometheus metrics.
 
 Source: kubelet, pkg/kubelet/metrics/metrics.go, and the queries of Kubernetes' dashboards.
 """

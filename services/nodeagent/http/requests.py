@@ -1,4 +1,4 @@
-"""Counts what is asked of the node's HTTPS API.
+"""Request metrics of the kubelet API.
 
 Source: kubelet, pkg/kubelet/server/metrics/metrics.go.
 """

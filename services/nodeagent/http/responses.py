@@ -1,4 +1,4 @@
-"""Answers of the node's HTTPS API: short texts, as a kubelet's."""
+"""Responses of the kubelet API: short texts that match the kubelet's."""
 
 from collections.abc import Sequence
 

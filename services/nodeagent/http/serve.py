@@ -1,4 +1,4 @@
-"""Puts the node's HTTPS API together, and gRPC on its port."""
+"""Assembles the kubelet API, and gRPC on the same port."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

@@ -1,4 +1,4 @@
-"""The node's HTTPS API: who calls is known and allowed to, then a path is answered.
+"""The kubelet API server: authenticates, authorizes and routes each request.
 
 Differs: without TLS there is none, for anybody on the machine, a browser too, could call it.
 Source: kubelet, pkg/kubelet/server/server.go.

@@ -1,4 +1,4 @@
-"""What the node and its pods use, measured when somebody asks: summary, metrics."""
+"""Serves the summary and metrics of the node and its pods, collected on demand."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""Logs, exec, attach, port-forward and run, by the paths that other API servers ask a kubelet for.
+"""Logs, exec, attach, port-forward and run, on the kubelet paths that other API servers use.
 
 Source: kubelet, pkg/kubelet/server/server.go, and k8s.io/cri-streaming, pkg/streaming.
 """

@@ -1,1 +1,1 @@
-"""Images without an engine: got from registries, unpacked, kept, and cleared away."""
+"""Image management without a container engine: pull, unpack, store and garbage-collect."""

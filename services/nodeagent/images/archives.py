@@ -1,4 +1,4 @@
-"""Images in files: what `docker save` and `podman save` write, and OCI layouts, packed or not.
+"""Image archives from `docker save` and `podman save`, and OCI layouts, packed or not.
 
 Source: OCI image specification, image-layout.md; Docker's own format has a manifest.json beside it.
 """

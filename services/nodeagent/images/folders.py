@@ -1,4 +1,4 @@
-"""Directories that several processes use at the same time, and that one of them may remove.
+"""Directories that several processes share, and that any one of them may remove.
 
 A lock on a directory ends with the process that has it, however that ends.
 """

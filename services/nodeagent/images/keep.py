@@ -1,4 +1,4 @@
-"""Brings an image into the store from wherever its blobs come."""
+"""Adds an image to the image store, from any source of blobs."""
 
 from collections.abc import Sequence
 from contextlib import ExitStack

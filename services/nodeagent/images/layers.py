@@ -1,4 +1,4 @@
-"""Makes the layers of images, each once, however many pods and agents want it at the same time."""
+"""Unpacks each image layer once, however many pods and agents need it concurrently."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""The images of a node that has no engine: what its containers find when they start."""
+"""Provides images to the containers of a node that has no container engine."""
 
 import asyncio
 import os

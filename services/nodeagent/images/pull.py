@@ -1,4 +1,4 @@
-"""Brings an image from its registry into the store."""
+"""Pulls an image from its registry into the image store."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace

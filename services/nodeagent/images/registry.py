@@ -1,4 +1,4 @@
-"""A client of image registries, for one image.
+"""An image registry client, for one image.
 
 What it asks for by digest it checks, or has checked by whoever unpacks it. It answers a registry's
 challenge with the login that it was given, directly or at the place that sells tokens; redirects to

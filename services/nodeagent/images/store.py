@@ -1,4 +1,4 @@
-"""Images on disk, for all the agents of a machine that are given the same directory.
+"""The on-disk image store, shared by all agents of a host that use the same directory.
 
 layers/CHAIN/     a layer's files, named by the layer and all that is below it
 making/CHAIN/     a layer that is being unpacked, or removed

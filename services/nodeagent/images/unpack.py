@@ -1,4 +1,4 @@
-"""Unpacks one layer of an image, in a process of its own that sees nothing but the layer.
+"""Unpacks one image layer in a separate process that can see only that layer.
 
 Started by file path with a bare interpreter: `unpack DIRECTORY BYTES_MAX PACKAGES...`. The layer
 comes at standard input, as tar, packed or not. Says in the end, as JSON, what came and what it was

@@ -1,1 +1,1 @@
-"""What the cluster is told of this node."""
+"""Node-level tasks: registration, heartbeat, credentials, statistics and eviction."""

@@ -1,4 +1,4 @@
-"""Which pod of this node has which address; learnt anew from the runtime at each start."""
+"""Tracks the IP addresses of this node's pods; rebuilt from the runtime at each start."""
 
 from collections.abc import Callable, Mapping
 

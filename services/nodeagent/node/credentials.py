@@ -1,4 +1,4 @@
-"""Who this node is to others: by certificates that it was given, or that it asks the cluster for.
+"""The node's TLS credentials: given certificates, or ones requested from the cluster.
 
 Most nodes are given theirs; `joining` is loaded by the others only.
 """

@@ -1,4 +1,4 @@
-"""Asks the cluster for certificates: by gRPC, or by REST for those who have but a token."""
+"""Submits CSRs: over gRPC, or over REST for a node that has only a bootstrap token."""
 
 import asyncio
 from typing import Final, Protocol

@@ -1,4 +1,4 @@
-"""How full disks are, and by what."""
+"""Measures disk usage, and what causes it."""
 
 import os
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""Keeps a node alive that runs short of memory, disk or processes: pods go, one after the other.
+"""The eviction manager: evicts pods one at a time under memory, disk or PID pressure.
 
 Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go.
 """

@@ -1,4 +1,4 @@
-"""The Node object and the Lease of this node: what it offers, how it is, that it lives.
+"""The node heartbeat: updates the Node's status and renews its Lease.
 
 The Lease is renewed at every beat. The Node's status is written when something in it changed, when
 somebody else changed it (the node lifecycle controller, after we were silent), and once a minute.

@@ -1,4 +1,4 @@
-"""Tells through the Node object which ports of this node lead to its pods: the proxy listens there.
+"""Publishes the hostPorts of this node's pods on the Node object, for the proxy to listen on.
 
 So a port stays while its pod runs, whether this agent does or not.
 """

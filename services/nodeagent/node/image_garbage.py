@@ -1,4 +1,4 @@
-"""Removes images that nobody uses: when the disk fills up, and when they have become too old.
+"""The image garbage collector: removes unused images when the disk fills or they get too old.
 
 Differs: Docker's images stay, for they are also those of whoever else uses the engine.
 Source: kubelet, pkg/kubelet/images/image_gc_manager.go.

@@ -1,4 +1,4 @@
-"""How a node gets certificates from the cluster.
+"""TLS bootstrapping: how a node obtains its certificates from the cluster.
 
 A newcomer shows its bootstrap kubeconfig and gets a certificate as a client. From then on it is a
 node: it asks for one as a server, too, and for the next ones before these end. What it got is in

@@ -1,4 +1,4 @@
-"""Certificates on disk: each in one file with its key, so that they never disagree.
+"""Stores each certificate in one file with its key, so that the two always match.
 
 A link leads to the newest; it is replaced whole. Source: client-go util/certificate
 (certificate_store.go), whose names the files have.

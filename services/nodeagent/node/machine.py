@@ -1,4 +1,4 @@
-"""What the kernel says of the machine."""
+"""Reads information about the host from the kernel."""
 
 import os
 import platform

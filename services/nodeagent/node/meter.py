@@ -1,4 +1,4 @@
-"""Measures what the node and its containers take, when somebody asks.
+"""Measures the resource usage of the node and its containers on demand.
 
 The kernel's control groups count for each container. Where there are none, the processes are looked
 at instead: a command that `exec` has started is not counted then.

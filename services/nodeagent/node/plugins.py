@@ -1,4 +1,4 @@
-"""Plugins of this node: programs that have a socket in its folder for them, whatever they are for.
+"""The plugin watcher: registers plugins of any type that have a socket in the plugin directory.
 
 Source: kubelet, pkg/kubelet/pluginmanager.
 """

@@ -1,4 +1,4 @@
-"""The resolver settings of the machine, for pods that ask whom it asks."""
+"""Reads the host's resolv.conf, for pods that use the host's DNS servers."""
 
 from pathlib import Path
 from typing import Final

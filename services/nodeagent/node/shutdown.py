@@ -1,4 +1,4 @@
-"""Ends pods in good order before their machine shuts down.
+"""Graceful node shutdown: terminates pods in order before the host shuts down.
 
 An agent gets a SIGTERM when it is started anew, too, and pods are to run on then: systemd knows
 which it is. Units that the agent's is ordered after, an engine or the network, stop after it.

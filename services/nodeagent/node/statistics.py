@@ -1,4 +1,4 @@
-"""What the node and its pods use, for evictions, `/stats/summary` and metrics alike.
+"""Usage statistics of the node and its pods, for eviction, `/stats/summary` and metrics.
 
 The node itself is looked at in a fraction of a millisecond. Pods are measured for who asks, and by
 the evictions only those whose storage is limited, until the node is under pressure.

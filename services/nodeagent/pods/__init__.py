@@ -1,1 +1,1 @@
-"""The pods of this node, one task each."""
+"""The pod workers of this node, one task for each pod."""

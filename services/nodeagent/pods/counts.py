@@ -1,4 +1,4 @@
-"""What pods and their containers make this node do, counted where it is done.
+"""Metric counters for the operations on pods and containers.
 
 Source: kubelet, pkg/kubelet/metrics/metrics.go and pkg/kubelet/prober/prober_manager.go.
 """

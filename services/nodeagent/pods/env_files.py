@@ -1,4 +1,4 @@
-"""Reads the files of variables to which containers refer."""
+"""Reads the env files that containers reference."""
 
 import os
 import stat

@@ -1,4 +1,4 @@
-"""Lifecycle hooks: a command in the container, a request, a pause. None has a limit of its own.
+"""Runs lifecycle hooks: exec, httpGet and sleep. None has its own timeout.
 
 Source: kubelet, pkg/kubelet/lifecycle/handlers.go.
 """

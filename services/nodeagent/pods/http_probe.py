@@ -1,4 +1,4 @@
-"""One GET of a probe or a hook, as the kubelet does it.
+"""The HTTP GET of a probe or a hook, as the kubelet sends it.
 
 Written on sockets, because all that counts is the status: a client library would take 100 ms and
 10 MiB of every node agent. Source: Kubernetes, pkg/probe/http/http.go and request.go.

@@ -1,4 +1,4 @@
-"""Which pods have a worker: those bound to this node, and those of which something is left here."""
+"""Keeps a worker for each pod that is bound to this node or still has resources on it."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator

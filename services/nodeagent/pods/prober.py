@@ -1,4 +1,4 @@
-"""Carries out single probes: commands, HTTP, TCP, gRPC. Source: kubelet, pkg/kubelet/prober."""
+"""Runs a single probe: exec, HTTP, TCP or gRPC. Source: kubelet, pkg/kubelet/prober."""
 
 import asyncio
 from collections.abc import Callable, Sequence

@@ -1,4 +1,4 @@
-"""The probes of one pod: a task for each probe of each run that goes on."""
+"""The probes of one pod: a task for each probe of each running container."""
 
 import asyncio
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""The ConfigMaps, Secrets, Services and claims that this node's pods refer to."""
+"""The ConfigMaps, Secrets, Services and PVCs that this node's pods reference."""
 
 from collections.abc import Iterable, Mapping
 from typing import TypeVar

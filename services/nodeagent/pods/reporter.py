@@ -1,4 +1,4 @@
-"""Tells the API server how one pod is, and only when that has changed."""
+"""Writes one pod's status to the API server, only when it has changed."""
 
 from contextlib import suppress
 

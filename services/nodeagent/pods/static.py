@@ -1,4 +1,4 @@
-"""The folder from which a node takes static pods."""
+"""Reads the static pod manifest directory."""
 
 from collections.abc import Callable
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Files for the termination messages of containers, and what stands in them."""
+"""Creates and reads the termination message files of containers."""
 
 import os
 from collections.abc import Iterable

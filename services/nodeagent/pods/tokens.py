@@ -1,4 +1,4 @@
-"""Tokens of service accounts for the volumes of pods: asked for when needed, and again in time.
+"""ServiceAccount tokens for projected volumes: requested on demand and refreshed before expiry.
 
 Source: kubelet, pkg/kubelet/token/token_manager.go.
 """

@@ -1,4 +1,4 @@
-"""Who the programs of containers are, as the kernel says."""
+"""Reads the actual user and groups of container processes from the kernel."""
 
 from collections.abc import Iterable, Mapping
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""One pod, one task: from admission until its last container is gone.
+"""The pod worker: one task for a pod, from admission until its last container is removed.
 
 Level-triggered: `update` and `poke` only say "look again". What to do is decided afresh from what
 is true now, so a lost or doubled poke costs nothing.

@@ -1,1 +1,1 @@
-"""Container runtimes behind one protocol: processes, Docker, and a fake."""
+"""Container runtimes behind one protocol: process, Docker, CRI and a fake."""

@@ -1,4 +1,4 @@
-"""Which runtime a node uses. Docker's client takes 100 ms to load: only who uses it does."""
+"""Selects a node's runtime. Docker's client takes 100 ms to import, so it loads only if used."""
 
 import os
 from pathlib import Path

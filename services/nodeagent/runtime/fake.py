@@ -1,4 +1,4 @@
-"""The same contract in memory: containers that only pretend, for tests and thousands of nodes.
+"""An in-memory fake runtime with the same contract, for tests and for thousands of nodes.
 
 What runs lives in a World, which outlives the runtimes that look at it as a machine outlives the
 agents that run on it.

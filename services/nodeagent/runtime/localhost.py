@@ -1,4 +1,4 @@
-"""Connections to what listens at localhost, seen from inside a network namespace.
+"""Connects to localhost inside a network namespace.
 
 A socket belongs to the namespace in which it was made, wherever it is used later: so a thread
 enters the namespace, makes the socket, and ends.

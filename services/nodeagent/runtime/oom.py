@@ -1,4 +1,4 @@
-"""How readily the kernel may be told to end a program when memory runs out."""
+"""The oom_score_adj values that the agent is allowed to set."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""ContainerRuntime: what the agent needs of a runtime, and what every runtime promises.
+"""ContainerRuntime: the interface and the contract of every runtime.
 
 The contract, tested alike on every implementation:
 

@@ -1,4 +1,4 @@
-"""When a runtime that has a store of images asks a registry for one, and what users are told of it.
+"""Applies imagePullPolicy in runtimes that have an image store, and reports pull events.
 
 Source: kubelet, pkg/kubelet/images/image_manager.go.
 """

@@ -1,4 +1,4 @@
-"""What a container asks for and may not have, or not on this node: told in the kubelet's words."""
+"""Errors for container settings that are forbidden or unsupported here, worded as the kubelet's."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""What the containers of a pod share as files, beside a runtime that is a server of its own.
+"""The files that a pod's containers share, for runtimes that are separate daemons.
 
 PODS/uid/resolv.conf, hosts, hostname    seen under /etc
 PODS/uid/sandbox.json                    the SandboxConfig: containers are made to fit it

@@ -1,1 +1,1 @@
-"""What the node agent answers over gRPC."""
+"""The gRPC services of the node agent."""

@@ -1,4 +1,4 @@
-"""The streams behind kubectl logs, exec, attach and port-forward, and the figures behind top."""
+"""The streams behind kubectl logs, exec, attach and port-forward, and the metrics behind top."""
 
 import asyncio
 import socket

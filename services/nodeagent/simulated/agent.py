@@ -1,4 +1,4 @@
-"""The NodeAgent service of all simulated nodes: figures, and answers to who expects a program."""
+"""The NodeAgent service of all simulated nodes: metrics, and replies to logs and exec calls."""
 
 from collections.abc import AsyncIterator
 from typing import Any, Final

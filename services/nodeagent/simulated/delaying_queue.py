@@ -1,4 +1,4 @@
-"""What is to happen later: one heap for all pods."""
+"""A delaying queue of scheduled transitions: one heap for all pods."""
 
 import asyncio
 import heapq

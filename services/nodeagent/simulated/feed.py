@@ -1,4 +1,4 @@
-"""Follows all pods that have a node, without keeping them."""
+"""Watches all scheduled pods, without caching them."""
 
 import asyncio
 import random

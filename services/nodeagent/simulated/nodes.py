@@ -1,4 +1,4 @@
-"""The simulated nodes: makes those that are wanted, and lets all tell that they live."""
+"""Creates the configured simulated nodes, and sends their heartbeats."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""The pods of all simulated nodes: hears of them, and tells what became of them.
+"""Watches the pods of all simulated nodes, and reports their status.
 
 What is kept of a pod is small, as there may be hundreds of thousands. One with something ahead of
 it is read again when the time has come.

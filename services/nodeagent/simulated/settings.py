@@ -1,4 +1,4 @@
-"""Reads the file that says which simulated nodes there are, and what their pods do."""
+"""Reads the configuration file of simulated nodes and their pods' behaviour."""
 
 from collections.abc import AsyncGenerator
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Claims of simulated pods: their directories are never made, so volumes may go at once."""
+"""The PVCs of simulated pods: no directories are created, so their PVs can be deleted at once."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""Work that is done by key, and again if it fails."""
+"""Workers that process keys, and retry on failure."""
 
 from collections.abc import Awaitable, Callable
 

@@ -1,4 +1,4 @@
-"""Files that follow their ConfigMap or Secret, all at once.
+"""The atomic writer: updates all files of a ConfigMap or Secret volume at once.
 
 A written volume is a directory of links into `..data`, itself a link to a directory that is
 replaced whole, so that a reader never sees half of an update. Source: Kubernetes, pkg/volume/util

@@ -1,4 +1,4 @@
-"""The volumes of pods on disk: made, bound for containers, and removed.
+"""Pod volumes on disk: creates them, bind-mounts them for containers, and removes them.
 
 volumes/UID/NAME          a volume; a mount point, if it is not an ordinary directory
 memory/UID/NAME           the same, if it is written by us and secret (memory.py)

@@ -1,4 +1,4 @@
-"""The files of an image as a volume: its layers over each other, which nobody can change."""
+"""Image volumes: a read-only overlay of an image's layers."""
 
 import os
 from collections.abc import Sequence

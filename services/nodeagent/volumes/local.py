@@ -1,4 +1,4 @@
-"""Volumes that are directories of this node: removed when they are deleted, if they are to be.
+"""Local PVs, which are directories on this node: removed if their reclaim policy says so.
 
 A directory is made when a pod first mounts it (`volumes.py`). The volume's finalizer keeps the
 object until its directory is gone, so that an agent that was away finds out what it missed.

@@ -1,4 +1,4 @@
-"""What pods must not find on any disk: one file system in memory for all pods of a node.
+"""One tmpfs for all pods of a node, for data that must never be written to disk.
 
 Mounting one for each pod would cost more than all else of a volume. It is there only as long as
 there are such pods, so that nothing stays of a node without pods.

@@ -1,4 +1,4 @@
-"""What is mounted below a directory of this machine, and the system calls that change it."""
+"""Lists the mounts under a host directory, and wraps the mount system calls."""
 
 import ctypes
 import errno

@@ -1,4 +1,4 @@
-"""The files of a volume belong to the pod's `fsGroup`.
+"""Applies a pod's `fsGroup` to the files of a volume.
 
 Containers that run may change a volume while we go through it: no link is followed, ever.
 Source: Kubernetes pkg/volume/volume_linux.go.

@@ -1,4 +1,4 @@
-"""Paths of the node that pods mount: made or checked as their type says.
+"""hostPath volumes: creates or checks the path according to its type.
 
 Source: Kubernetes pkg/volume/hostpath/host_path.go, pkg/volume/local/local.go.
 """

@@ -1,4 +1,4 @@
-"""The volumes of this node's pods: brought, shown to containers, kept current and taken away."""
+"""The volume manager: sets up, mounts, updates and tears down the volumes of this node's pods."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field

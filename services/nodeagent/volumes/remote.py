@@ -1,4 +1,4 @@
-"""File systems of other machines, by this machine's own mount program.
+"""Network file system (NFS) volumes, mounted with the host's mount program.
 
 Source: Kubernetes pkg/volume/nfs, staging/src/k8s.io/mount-utils (mount_linux.go).
 """

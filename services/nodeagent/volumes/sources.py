@@ -1,4 +1,4 @@
-"""The ConfigMaps and Secrets that pods refer to: a change of one wakes its pods.
+"""Watches the ConfigMaps and Secrets that pods reference; a change triggers a sync of those pods.
 
 Each has a watch of its own, as a node may see no others; all pods that name it share the watch.
 What is immutable is read once. Source: kubelet, pkg/kubelet/util/manager/watch_based_manager.go.

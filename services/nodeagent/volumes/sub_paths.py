@@ -1,4 +1,4 @@
-"""A path inside a volume, held so that it stays what it was when it was looked at.
+"""subPath mounts: holds the path open, so that it cannot be swapped after it was checked.
 
 A container may put a link in the place of a directory at any moment. So each step of a path is
 opened without following links, and what is found at its end is mounted at a place where no

@@ -1,4 +1,4 @@
-"""How much pods keep in their volumes. Source: Kubernetes pkg/volume/util/fs (DiskUsage)."""
+"""Measures the disk usage of pod volumes. Source: Kubernetes pkg/volume/util/fs (DiskUsage)."""
 
 import os
 from collections.abc import Mapping

@@ -1,1 +1,1 @@
-"""What the proxy decides: routes, backends, names. No sockets, no clock, no await."""
+"""The proxy's pure logic: routes, backends and DNS names. No sockets, clock or await."""

@@ -1,4 +1,4 @@
-"""A DNS message → what to do about it: send these bytes, or ask somebody else."""
+"""Decides how to handle a DNS query: respond with given bytes, or forward it."""
 
 from pybernetes.machinery.dataclass import dataclass
 

@@ -1,4 +1,4 @@
-"""Which backend takes the next connection.
+"""Load balancing: picks the backend for the next connection.
 
 Power of two choices: of two backends drawn at random, the one with fewer connections. It is nearly
 as good as asking all, needs no coordination, and never herds.

@@ -1,4 +1,4 @@
-"""How pods on other machines are reached: through their machine's own address.
+"""Routes to pods on other hosts, through each host's own address.
 
 Machines have to be neighbours: no router between them knows of pods.
 """

@@ -1,4 +1,4 @@
-"""Backends that refused a connection rest for a while, longer each time."""
+"""Outlier detection: a backend that refused a connection is skipped, for longer each time."""
 
 from collections.abc import Collection
 

@@ -1,4 +1,4 @@
-"""Which name servers the host uses."""
+"""Finds the host's DNS servers."""
 
 from collections.abc import Iterable
 

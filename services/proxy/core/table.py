@@ -1,4 +1,4 @@
-"""The routing table: immutable, versioned, swapped whole; and what changes from one to the next."""
+"""The routing table (immutable, versioned, swapped atomically), and the diff between two."""
 
 import ipaddress
 from collections.abc import Iterator, Mapping

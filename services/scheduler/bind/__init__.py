@@ -1,1 +1,1 @@
-"""What comes between a decision and a pod on its node."""
+"""Binding: the steps between choosing a node and the pod being bound to it."""

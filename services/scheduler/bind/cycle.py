@@ -1,4 +1,4 @@
-"""The binding cycle: a pod's volumes and devices are made ready, then it is bound to its node."""
+"""The binding cycle: prepares a pod's volumes and devices, then binds it to its node."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Binding a pod's claims to devices before the pod itself: write what was decided, and for whom."""
+"""DRA PreBind: writes the allocation and reservation of a pod's ResourceClaims."""
 
 import asyncio
 from collections.abc import Iterable

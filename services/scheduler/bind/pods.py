@@ -1,4 +1,4 @@
-"""Binding: tell the API server which node a pod goes to, and find out whether it took it."""
+"""Sends a pod's Binding to the API server, and determines whether it took effect."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""Binding a pod's claims before the pod itself: write what was decided, wait for what others do.
+"""Volume PreBind: writes the decisions for a pod's PVCs, and waits until they are bound.
 
 The binder of kube-controller-manager writes the rest of each binding, and has volumes made.
 """

@@ -1,1 +1,1 @@
-"""Which node a pod goes to: decisions without I/O."""
+"""The scheduler's pure logic: chooses a node for a pod, without I/O."""

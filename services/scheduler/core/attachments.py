@@ -1,4 +1,4 @@
-"""Volumes attached to nodes, and how many a node can have of each CSI driver, by event."""
+"""Tracks the volumes attached to each node, and its limit for each CSI driver, incrementally."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""How long a pod waits after an attempt that failed."""
+"""The backoff of a pod after a failed scheduling attempt."""
 
 from pybernetes.machinery.backoff import doubled_s
 from pybernetes.machinery.dataclass import dataclass

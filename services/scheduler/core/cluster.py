@@ -1,4 +1,4 @@
-"""The cluster as scheduling sees it: nodes, and the pods on them or on their way.
+"""The scheduler cache: nodes, and the pods that are bound to or assumed on them.
 
 An assumed pod is one that we have decided to bind and whose binding we have not seen in the watch.
 It counts like any other, so that the next decision does not give its room away.

@@ -1,4 +1,4 @@
-"""The decision on a pod, in the cluster as it is now: promised room first, then everywhere."""
+"""Chooses a node for a pod in the current cluster: its nominated node first, then all nodes."""
 
 import random
 from collections.abc import Mapping

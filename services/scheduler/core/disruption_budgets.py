@@ -1,4 +1,4 @@
-"""Disruption budgets, by the pods that they keep."""
+"""PodDisruptionBudgets (PDBs), indexed by the pods that they protect."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, MutableMapping, Sequence

@@ -1,4 +1,4 @@
-"""Why a pod is where it is, or nowhere: what each plugin says of each node now.
+"""Explains a pod's placement, or why it is pending: each plugin's current result for each node.
 
 It is the decision once more, but no node is left out for being quick. Nothing changes.
 """

@@ -1,4 +1,4 @@
-"""What extenders are told, and what their answers mean. Pure.
+"""Builds requests to scheduler extenders, and interprets their responses. Pure.
 
 Source: Kubernetes pkg/scheduler/extender.go, staging/src/k8s.io/kube-scheduler/extender/v1. Names
 are as Go writes and reads them: capitalised, and in any case.

@@ -1,4 +1,4 @@
-"""The scheduler's vocabulary: pods and nodes as plugins see them, and what a plugin is.
+"""The scheduling framework: PodInfo, NodeInfo and the plugin interfaces.
 
 A plugin is one file. It filters (may this pod run there at all?), scores (how well?), or both, and
 says what can change its mind, so that the queue retries nothing in vain.

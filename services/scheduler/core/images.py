@@ -1,4 +1,4 @@
-"""Which images are on which nodes, by event."""
+"""Tracks which images are on which nodes, incrementally."""
 
 from collections import Counter
 from collections.abc import Sequence

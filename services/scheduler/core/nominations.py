@@ -1,4 +1,4 @@
-"""Room that was promised: pods without a node, for which others are making room on one.
+"""Nominated pods: pending pods for which preemption is making room on a node.
 
 Nobody of the same or of lower priority takes it meanwhile.
 Source: kube-scheduler backend/queue/nominator.go, framework/runtime/framework.go.

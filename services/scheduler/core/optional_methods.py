@@ -1,4 +1,4 @@
-"""What a plugin may have besides, so that it need not be asked about each of thousands of nodes."""
+"""Optional plugin methods that avoid one call for each of thousands of nodes."""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import TYPE_CHECKING, Protocol

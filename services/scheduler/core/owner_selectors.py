@@ -1,4 +1,4 @@
-"""Which pods belong together where a pod does not say so: by Services and by who controls them.
+"""Default topology spread selectors, derived from a pod's Services and its controller.
 
 Source: kube-scheduler plugins/helper/spread.go.
 """

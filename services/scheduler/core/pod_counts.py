@@ -1,4 +1,4 @@
-"""How many pods are in one place: kept by event, so that no decision looks at every pod.
+"""Pod counts by topology domain, updated incrementally so that no decision scans all pods.
 
 Pods with the same labels are alike: a question about others is asked about one of them, and
 counted for all of them at first, from then on with each pod that comes, changes or goes.

@@ -1,4 +1,4 @@
-"""What pods take of a node, and are to others. Those of one template share it.
+"""A pod's resource needs and what other pods match it by; shared by the pods of one template.
 
 It is computed once, and kept once.
 """

@@ -1,4 +1,4 @@
-"""What a pod asks about other pods: which ones it means, and what counts as the same place.
+"""Pod affinity terms: which pods they select, and their topology key.
 
 Source: Kubernetes staging/src/k8s.io/kube-scheduler/framework/types.go (AffinityTerm). The API
 server has turned `matchLabelKeys` and `mismatchLabelKeys` into expressions of the selector.

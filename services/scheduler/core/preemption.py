@@ -1,4 +1,4 @@
-"""Preemption: which pods should go so that a more important one can come.
+"""Preemption: selects the pods to evict so that a higher-priority pod fits.
 
 Source: kube-scheduler framework/preemption, plugins/defaultpreemption.
 """

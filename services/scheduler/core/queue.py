@@ -1,4 +1,4 @@
-"""The pods that wait for a node: active, backing off, or refused until something changes.
+"""The scheduling queue: pods are active, in backoff, or unschedulable until something changes.
 
     add ─▶ active ─pop─▶ in flight ─refused─▶ refused ─wake─▶ backing off ─▶ active
                               │ └──failed──▶ backing off

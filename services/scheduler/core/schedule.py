@@ -1,4 +1,4 @@
-"""The decision: the best node for one pod, or why there is none.
+"""The scheduling algorithm: the best node for one pod, or the reasons why there is none.
 
 Source: kube-scheduler schedule_one.go, framework/types.go (FitError).
 """

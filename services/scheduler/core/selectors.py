@@ -1,4 +1,4 @@
-"""Node selectors over nodes as plugins see them."""
+"""Matches node selectors against NodeInfo."""
 
 from pybernetes.api.core_v1 import NodeSelectorTerm
 from pybernetes.machinery import node_selectors

@@ -1,4 +1,4 @@
-"""Who would have to leave a node for a pod to fit there, and no more than that.
+"""Selects a minimal set of preemption victims on one node.
 
 Most plugins can say of what there is too much, and how much of it each pod holds: then that is
 arithmetic. Others are tried out on the cluster itself: pods are lifted off their node and put back.

@@ -1,4 +1,4 @@
-"""Claims, volumes and classes as scheduling sees them, and what binding a pod's claims would take.
+"""The scheduler's view of PVCs, PVs and StorageClasses, and the plan to bind a pod's PVCs.
 
 What has been decided for one pod counts at once for the next: a volume that is promised is not
 free, and a claim that waits for its volume at one node is not to be had at another.

@@ -1,1 +1,1 @@
-"""What the scheduler knows of the API server's objects, kept up to date by event."""
+"""Informer event handlers that keep the scheduler's cache current."""

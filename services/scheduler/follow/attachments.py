@@ -1,4 +1,4 @@
-"""Follows what limits the volumes of nodes: their CSI drivers, and volumes attached already."""
+"""Watches CSINodes and attached volumes, which determine each node's volume limits."""
 
 from pybernetes.api.storage_v1 import CSINode, VolumeAttachment
 from pybernetes.client.informer import Informers

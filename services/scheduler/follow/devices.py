@@ -1,4 +1,4 @@
-"""Follows devices, their classes, and claims to them."""
+"""Watches ResourceSlices, DeviceClasses and ResourceClaims (DRA)."""
 
 from collections.abc import Callable
 

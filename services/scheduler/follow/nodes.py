@@ -1,4 +1,4 @@
-"""Follows nodes and namespaces."""
+"""Watches nodes and namespaces."""
 
 from pybernetes.api.core_v1 import Namespace, Node
 from pybernetes.client.informer import Informers

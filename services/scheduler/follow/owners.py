@@ -1,4 +1,4 @@
-"""Follows Services and the controllers that make pods: they say which pods are alike."""
+"""Watches Services and pod controllers, whose selectors group pods for topology spreading."""
 
 from pybernetes.api.apps_v1 import ReplicaSet, StatefulSet
 from pybernetes.api.core_v1 import ReplicationController, Service

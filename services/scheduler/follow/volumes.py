@@ -1,4 +1,4 @@
-"""Follows claims, volumes and their classes."""
+"""Watches PVCs, PVs and StorageClasses."""
 
 from collections.abc import Callable
 

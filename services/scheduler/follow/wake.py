@@ -1,4 +1,4 @@
-"""How those who follow objects say that refused pods may be helped."""
+"""The callback with which event handlers requeue unschedulable pods that may now fit."""
 
 from typing import Protocol
 

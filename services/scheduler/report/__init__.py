@@ -1,1 +1,1 @@
-"""What users, tools and monitoring are told of decisions."""
+"""Reports scheduling results: events, conditions, explanations and metrics."""

@@ -1,4 +1,4 @@
-"""How attempts to schedule pods went, counted where they are made.
+"""Counts scheduling attempts by result.
 
 Source: Kubernetes pkg/scheduler/metrics/metrics.go.
 """

@@ -1,4 +1,4 @@
-"""Saying what was decided: events for humans, and the pod's condition PodScheduled."""
+"""Reports scheduling results as Events and in the pod's PodScheduled condition."""
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.events import EventRecorder

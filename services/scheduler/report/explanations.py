@@ -1,4 +1,4 @@
-"""Answers why a pod is where it is, or nowhere, over gRPC."""
+"""The gRPC service that explains a pod's placement, or why it is pending."""
 
 from collections.abc import Mapping
 

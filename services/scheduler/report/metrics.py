@@ -1,4 +1,4 @@
-"""What the scheduler tells Prometheus, under kube-scheduler's names.
+"""The scheduler's Prometheus metrics, with kube-scheduler's names.
 
 Source: Kubernetes pkg/scheduler/metrics/metrics.go.
 """

@@ -1,4 +1,4 @@
-"""Alarms: what is wrong with the store, known to all members and part of the state. Pure.
+"""etcd alarms, which are part of the replicated state and so known to all members. Pure.
 
 While there is one, every member refuses the same commands: without space what would grow, when
 members disagree whatever touches keys. Reads outside of transactions go on, as etcd's do.

@@ -1,4 +1,4 @@
-"""What a request must look like before it is worth replicating: etcd's rules. Pure."""
+"""Validates a request by etcd's rules before it is replicated. Pure."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""Everything that is asked of the key space, and the bytes in which members tell each other.
+"""The commands of the state machine, and their encoding for replication.
 
 The first byte of an encoded command is the version of the format: members of another version
 are refused before they can misread anything.

@@ -1,4 +1,4 @@
-"""When history is forgotten without being told to. Pure: the leader's duties act on it.
+"""The automatic compaction policy. Pure: the leader's tasks act on it.
 
 Source: etcd, server/etcdserver/api/v3compactor.
 """

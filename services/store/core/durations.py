@@ -1,4 +1,4 @@
-"""Durations as etcd's flags write them: 300ms, 1h30m. Pure."""
+"""Durations in the format of etcd's flags: 300ms, 1h30m. Pure."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Why the store refuses a request. `servicers/errors.py` gives each its code on the wire.
+"""The store's request errors. `servicers/errors.py` maps each to its gRPC status code.
 
 The texts are etcd's, to the letter: clients compare them.
 """

@@ -1,4 +1,4 @@
-"""Checksums by which members find out whether they hold the same. Pure.
+"""Hashes with which members check that they hold the same data. Pure.
 
 The hash of a revision covers what was alive at the compacted revision and every write after it,
 up to that revision: what etcd's covers. It does not depend on how far sweeping has come.

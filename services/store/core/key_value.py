@@ -1,4 +1,4 @@
-"""One version of one key, encoded once: what is stored is what clients are sent. Pure.
+"""One version of one key, encoded once: clients are sent the stored bytes. Pure.
 
 Every answer that shows a key-value pair shows the same bytes: a range, an event, a transaction.
 So a record keeps them, framed as all those messages want them, and its value lies within.

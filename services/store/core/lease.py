@@ -1,4 +1,4 @@
-"""Leases: keys that live only as long as somebody says so. Pure.
+"""etcd leases: their keys expire unless the lease is kept alive. Pure.
 
 Time is the leader's monotonic clock, and it comes with each command. A new leader has another
 clock: it begins with `restart`, which gives every lease its whole time again, so that none ends

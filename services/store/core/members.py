@@ -1,4 +1,4 @@
-"""Who belongs to the store: replicated, one change at a time. Pure.
+"""Cluster membership: replicated, and changed one member at a time. Pure.
 
 A change says what it wants; whether it may happen is judged here, in the same way on every
 member, by what is known when it is applied. What depends on who is alive is judged before that

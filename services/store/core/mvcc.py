@@ -1,4 +1,4 @@
-"""The revisioned key space behind the etcd v3 API. Pure and deterministic.
+"""MVCC: the revisioned key space behind the etcd v3 API. Pure and deterministic.
 
 Every replica applies the same writes in the same order and must end with the same state, so
 nothing here reads a clock, a random number, or the iteration order of a set.

@@ -1,4 +1,4 @@
-"""What somebody may do with which keys. Pure."""
+"""A user's read and write permissions on key ranges. Pure."""
 
 from bisect import bisect_right
 from collections.abc import Iterable

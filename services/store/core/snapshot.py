@@ -1,4 +1,4 @@
-"""The replicated state as bytes and back, in slices, so that nobody waits for long.
+"""Serialises and restores the replicated state in slices, so that nothing blocks for long.
 
 A snapshot is a sequence of frames, each with its own checksum: one head, then slices of records
 (the base, then the history), then an end that says how many there were. A snapshot without its

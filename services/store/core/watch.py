@@ -1,4 +1,4 @@
-"""Which watcher sees which write. Pure: the shell carries what is said here to the clients.
+"""Matches writes to watchers. Pure: the shell delivers the results to the clients.
 
 A watcher is *synced* when it has seen everything so far: new writes are then matched once for
 all watchers of a range. Otherwise it lags, and reads the history in slices until it is level.

@@ -1,1 +1,1 @@
-"""The etcd v3 API's services: translate, ask the store, translate back."""
+"""The gRPC services of the etcd v3 API, which translate between its messages and the store."""

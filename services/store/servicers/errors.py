@@ -1,4 +1,4 @@
-"""What each refusal is on the wire: etcd's codes, with etcd's texts."""
+"""Maps the store's errors to etcd's gRPC status codes and messages."""
 
 from collections.abc import Awaitable, Callable
 from functools import wraps

@@ -1,4 +1,4 @@
-"""Between clients and servicers: who calls, once the store asks. Until then it costs nothing."""
+"""Authenticates callers in front of the servicers. It costs nothing until auth is enabled."""
 
 import inspect
 from collections.abc import AsyncIterator, Callable

@@ -1,4 +1,4 @@
-"""etcd's answers as bytes, put together from records that are encoded already. Pure.
+"""Encodes etcd responses by joining records that are already encoded. Pure.
 
 Messages are built by hand here, and only here: the generated classes would decode and encode
 every record of a list once more. Each function names the message that it writes.

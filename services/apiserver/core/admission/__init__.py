@@ -1,1 +1,1 @@
-"""What configurations of admission are about: webhooks, and policies."""
+"""Pure logic of admission plugins, webhooks and policies."""

@@ -1,4 +1,4 @@
-"""How many events are taken in how much time, by server, namespace, user or what they are about.
+"""EventRateLimit: rate limits by server, namespace, user or involved object.
 
 Source: Kubernetes plugin/pkg/admission/eventratelimit.
 """

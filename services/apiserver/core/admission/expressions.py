@@ -1,4 +1,4 @@
-"""Expressions of admission: what they can name, how they are compiled, and what a run may cost.
+"""CEL in admission: variables, compilation and cost budgets.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/cel.
 """

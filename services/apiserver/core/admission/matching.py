@@ -1,4 +1,4 @@
-"""Which requests a webhook or a policy is about: rules, match policy and selectors.
+"""Matches requests to a webhook or policy: rules, matchPolicy and selectors.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/predicates and
 staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/matching.

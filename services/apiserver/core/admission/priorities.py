@@ -1,4 +1,4 @@
-"""Which priority a pod has.
+"""Resolves a pod's priority from PriorityClasses.
 
 Source: Kubernetes plugin/pkg/admission/priority.
 """

@@ -1,4 +1,4 @@
-"""What a RuntimeClass adds to the pods that name it: overhead, and where they run.
+"""Applies a RuntimeClass to a pod: overhead and scheduling constraints.
 
 Source: Kubernetes plugin/pkg/admission/runtimeclass.
 """

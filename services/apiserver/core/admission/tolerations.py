@@ -1,4 +1,4 @@
-"""Tolerations that pods get beside those that they state.
+"""The default tolerations that admission adds to pods.
 
 Source: Kubernetes pkg/util/tolerations, plugin/pkg/admission/{defaulttolerationseconds,
 extendedresourcetoleration}.

@@ -1,1 +1,1 @@
-"""Aggregation: APIServices, and what servers behind them add to our API."""
+"""Pure logic of the aggregation layer: APIServices and extension API servers."""

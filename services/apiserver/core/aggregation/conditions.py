@@ -1,4 +1,4 @@
-"""Whether the server behind an APIService can be used, in Kubernetes' reasons and messages.
+"""The Available condition of an APIService, with Kubernetes' reasons and messages.
 
 Source: Kubernetes staging/src/k8s.io/kube-aggregator/pkg/controllers/status.
 """

@@ -1,4 +1,4 @@
-"""What an extension server says of its groups, in the aggregated form of discovery.
+"""Converts an extension API server's discovery to the aggregated discovery format.
 
 Source: Kubernetes staging/src/k8s.io/kube-aggregator/pkg/apiserver/handler_discovery.go and
 staging/src/k8s.io/apiserver/pkg/endpoints/installer.go (ConvertGroupVersionIntoToDiscovery).

@@ -1,4 +1,4 @@
-"""APIServices of the groups that this server has itself.
+"""The local APIServices, for the groups that this server serves itself.
 
 Source: Kubernetes pkg/controlplane/apiserver/aggregator.go,
 staging/src/k8s.io/kube-aggregator/pkg/controllers/autoregister.

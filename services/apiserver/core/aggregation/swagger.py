@@ -1,4 +1,4 @@
-"""One document of OpenAPI v2 out of ours and those of extension servers.
+"""Merges our OpenAPI v2 document with those of extension API servers.
 
 Source: k8s.io/kube-openapi/pkg/aggregator.
 """

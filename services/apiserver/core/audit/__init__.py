@@ -1,1 +1,1 @@
-"""What is written down of requests, as a policy says. Pure."""
+"""Audit policy and audit events. Pure."""

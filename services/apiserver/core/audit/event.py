@@ -1,4 +1,4 @@
-"""What is written down of one request, stage by stage. Pure.
+"""Builds the audit event of one request, stage by stage. Pure.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/apis/audit/v1/types.go, pkg/audit/request.go.
 """

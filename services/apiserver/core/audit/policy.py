@@ -1,4 +1,4 @@
-"""Which requests are written down, and how much of them: the first rule that fits decides.
+"""The audit policy: the first matching rule sets a request's audit level.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/{audit/policy,apis/audit/validation}.
 """

@@ -1,1 +1,1 @@
-"""Rules about tokens, grants and reviews."""
+"""Pure logic of authentication and authorization: tokens, RBAC and reviews."""

@@ -1,4 +1,4 @@
-"""What a request wants to do, in the terms of authorizers.
+"""Authorization attributes: the access that a request needs.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/request/requestinfo.go.
 """

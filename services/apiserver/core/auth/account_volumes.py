@@ -1,4 +1,4 @@
-"""What a pod gets of its service account: a volume with a token, mounted into every container.
+"""The ServiceAccount token volume, which is mounted into every container of a pod.
 
 Source: Kubernetes plugin/pkg/admission/serviceaccount/admission.go.
 """

@@ -1,4 +1,4 @@
-"""What an AuthorizationConfiguration says: who decides about requests, in order.
+"""Parses an AuthorizationConfiguration: the authorizers, in order.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/apis/apiserver/validation.
 """

@@ -1,4 +1,4 @@
-"""Tokens with which machines join a cluster: Secrets of a type of their own. Pure.
+"""Bootstrap tokens for joining machines, stored as Secrets of a special type. Pure.
 
 Source: Kubernetes plugin/pkg/auth/authenticator/token/bootstrap, staging/src/k8s.io/
 cluster-bootstrap.

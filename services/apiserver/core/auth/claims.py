@@ -1,4 +1,4 @@
-"""What a service account's token says: from an account to claims, from claims to a user.
+"""The JWT claims of ServiceAccount tokens: from account to claims, and from claims to user.
 
 Source: Kubernetes pkg/serviceaccount/claims.go.
 """

@@ -1,4 +1,4 @@
-"""The ClusterRoles of every cluster but those of control loops, in the form of `default_roles.py`.
+"""The default ClusterRoles, except the controllers', in the format of `default_roles.py`.
 
 Differs: what is built in here and an extension there, metrics and vertical autoscalers, is in them;
 the controllers' program calls in the name of its loops' service accounts.

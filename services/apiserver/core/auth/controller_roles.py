@@ -1,4 +1,4 @@
-"""The roles of control loops, and those in namespaces, in the form of `default_roles.py`.
+"""The controllers' RBAC roles and the namespaced Roles, in the format of `default_roles.py`.
 
 Differs: the vertical autoscaler is one of them, and the node controller may read Leases. The
 certificate controller may approve kubelet-serving renewals, and approve and sign for proxies.

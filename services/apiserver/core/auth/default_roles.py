@@ -1,4 +1,4 @@
-"""The roles and bindings that every cluster has, and what is to be done about them at a start.
+"""The default RBAC roles and bindings (bootstrap policy), and their reconciliation at startup.
 
 Roles are written as a line with the name, then one for each rule: verbs, API groups (`core` has no
 name), resources and, if only some are meant, their names; or verbs and URLs. `read` is get, list

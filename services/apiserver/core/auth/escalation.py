@@ -1,4 +1,4 @@
-"""Nobody gives away more than they have: which of some rights are missing among others.
+"""RBAC escalation check: finds the requested permissions that a user does not hold.
 
 Source: Kubernetes staging/src/k8s.io/component-helpers/auth/rbac/validation/policy_comparator.go,
 pkg/registry/rbac/validation.

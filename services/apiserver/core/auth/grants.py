@@ -1,4 +1,4 @@
-"""What a role may hold: verbs on resources, verbs on paths, and whether they cover an access.
+"""RBAC rules as grants of verbs on resources or paths, and whether they cover an access.
 
 Source: Kubernetes pkg/apis/rbac/v1/evaluation_helpers.go.
 """

@@ -1,4 +1,4 @@
-"""Which rights asking in somebody else's name needs: several ways, of which one has to do. Pure.
+"""The permissions that impersonation requires: several modes, of which one must pass. Pure.
 
 A right of the newer kinds counts for some requests only, such as `impersonate-on:user-info:list`;
 the oldest, `impersonate`, counts for all.

@@ -1,4 +1,4 @@
-"""Issuers of tokens that are not ours: what an AuthenticationConfiguration says of them. Pure.
+"""Parses the JWT (OIDC) authenticators of an AuthenticationConfiguration. Pure.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/apis/apiserver/{types,validation/validation}.go.
 """

@@ -1,4 +1,4 @@
-"""From the claims of a good token to a user, as the settings of its issuer say. Pure.
+"""Maps the claims of a verified JWT to a user, by its issuer's claim mappings. Pure.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authenticator/token/oidc/oidc.go.
 """

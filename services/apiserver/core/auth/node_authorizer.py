@@ -1,4 +1,4 @@
-"""What a node may do: to its own objects, and to what its pods refer to.
+"""Node authorizer rules: a node's access to its own objects and to those its pods reference.
 
 Source: Kubernetes plugin/pkg/auth/authorizer/node/node_authorizer.go. Differs: a node may follow
 the volumes whose directories it has, and give up their finalizer.

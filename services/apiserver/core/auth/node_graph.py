@@ -1,4 +1,4 @@
-"""Which objects concern which node: by its pods, and by what these refer to.
+"""The Node authorizer's graph: links each node to its pods and the objects they reference.
 
 Source: Kubernetes plugin/pkg/auth/authorizer/node/graph.go.
 """

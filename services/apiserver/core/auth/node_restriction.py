@@ -1,4 +1,4 @@
-"""What nodes may write: their own objects, and of pods only what an agent has to say.
+"""NodeRestriction rules: nodes may write their own objects, and pods only as an agent must.
 
 Each rule returns why not, or None. Source: Kubernetes plugin/pkg/admission/noderestriction.
 """

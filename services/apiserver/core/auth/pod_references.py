@@ -1,4 +1,4 @@
-"""What pods and volumes refer to, and what their node therefore has to read.
+"""The objects that pods and PVs reference, which their node therefore has to read.
 
 Source: Kubernetes pkg/api/v1/pod/util.go, pkg/api/v1/persistentvolume/util.go.
 """

@@ -1,4 +1,4 @@
-"""Who holds which role: prepared for each subject, so that a question costs a few look-ups.
+"""RBAC bindings indexed by subject, so that a check costs a few lookups.
 
 Source: Kubernetes pkg/registry/rbac/validation/rule.go, plugin/pkg/auth/authorizer/rbac.
 """

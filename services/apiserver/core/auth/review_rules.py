@@ -1,4 +1,4 @@
-"""What is wrong with a question about somebody's rights.
+"""Validation of SubjectAccessReviews.
 
 Source: Kubernetes pkg/apis/authorization/validation.
 """

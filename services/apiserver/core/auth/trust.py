@@ -1,4 +1,4 @@
-"""What extension API servers are told of whom to trust: ours, beside what others have said. Pure.
+"""Merges our CAs and settings into the ConfigMap that extension API servers trust. Pure.
 
 Source: Kubernetes pkg/controlplane/controller/clusterauthenticationtrust.
 """

@@ -1,1 +1,1 @@
-"""What CustomResourceDefinitions say about their resources."""
+"""Pure logic of CustomResourceDefinitions (CRDs) and custom resources."""

@@ -1,4 +1,4 @@
-"""Groups of Kubernetes itself: whoever defines kinds there says where that was approved.
+"""The API approval annotation that CRDs in Kubernetes' own groups must have.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apihelpers/helpers.go and
 pkg/controller/apiapproval.

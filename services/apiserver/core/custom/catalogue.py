@@ -1,4 +1,4 @@
-"""Which custom resources there are, by their place in the API."""
+"""The registry of served CRDs, by their API path."""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Objects brought into the form that a structural schema gives them, in one pass and in place.
+"""Prunes and defaults custom resources by their structural schema, in one pass and in place.
 
 Unknown fields are dropped and reported, as are nulls where none may be; embedded objects get the
 metadata that every object has; then come defaults. One closure per schema that has anything to do,

@@ -1,4 +1,4 @@
-"""The columns of a custom resource's table: its name, then what its definition asks for.
+"""The table columns of a custom resource: its name, then the CRD's additionalPrinterColumns.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresource/
 tableconvertor and pkg/apiserver/helpers.go.

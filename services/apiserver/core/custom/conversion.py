@@ -1,4 +1,4 @@
-"""What a conversion webhook is asked, and what its answer is worth.
+"""Builds the ConversionReview for a CRD conversion webhook, and validates the response.
 
 It may change everything of an object but what the object is: of the metadata only labels and
 annotations.

@@ -1,4 +1,4 @@
-"""Which part of an old object a part of the new one was, and whether it changed.
+"""Validation ratcheting: correlates parts of a new object with the old one to find changes.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/common, equality.go and maplist.go.
 """

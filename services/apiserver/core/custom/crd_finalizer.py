@@ -1,4 +1,4 @@
-"""The end of a definition: first its objects go, then itself.
+"""CRD deletion: the custom resources are deleted first, then the CRD.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/controller/finalizer and
 pkg/registry/customresourcedefinition/etcd.go.

@@ -1,4 +1,4 @@
-"""Defaults of a schema: each must be what the schema would take from a user.
+"""Validates the defaults in a CRD schema against that schema.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/defaulting/
 validation.go.

@@ -1,4 +1,4 @@
-"""What a CustomResourceDefinition says, as far as it has to be at hand.
+"""A parsed CustomResourceDefinition (CRD): the parts that the server keeps in memory.
 
 Schemas are most of a definition, and stay in its stored bytes until somebody needs them.
 

@@ -1,4 +1,4 @@
-"""What users of a version are told that has no future.
+"""Deprecation warnings for CRD versions.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/
 customresource_handler.go, defaultDeprecationWarning.

@@ -1,4 +1,4 @@
-"""Documents of OpenAPI for groups and versions that have custom resources."""
+"""OpenAPI documents for the groups and versions that have CRDs."""
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence

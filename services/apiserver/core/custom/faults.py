@@ -1,4 +1,4 @@
-"""What is wrong with a value that is not what a schema wants, in Kubernetes' words.
+"""Schema validation errors of custom resources, in Kubernetes' wording.
 
 Of alternatives none of which fits, the faults of the one are told that fits best. What an update
 leaves as it was is not held against it, as far as old and new can be matched: that is fields of

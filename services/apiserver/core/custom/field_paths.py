@@ -1,4 +1,4 @@
-"""Paths that rules name: `.spec.ports['http'].number`.
+"""Parses the fieldPath of CRD validation rules: `.spec.ports['http'].number`.
 
 Source: Kubernetes
 staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go.

@@ -1,4 +1,4 @@
-"""What authors of custom resources are warned of about finalizers.
+"""Warnings about the finalizers of custom resources.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/
 pkg/registry/customresource/validator.go.

@@ -1,4 +1,4 @@
-"""Formats of strings that schemas of custom resources may name; others mean nothing.
+"""The string formats that CRD schemas can use; other formats are ignored.
 
 Source: kube-openapi pkg/validation/strfmt and Kubernetes staging/src/k8s.io/
 apiextensions-apiserver/pkg/apiserver/validation/formats.go.

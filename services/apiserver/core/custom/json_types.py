@@ -1,4 +1,4 @@
-"""Types of JSON values, and which of them a schema takes.
+"""The types of JSON values, and which of them a CRD schema accepts.
 
 Source: kube-openapi pkg/validation/validate/type.go.
 """

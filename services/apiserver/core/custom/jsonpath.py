@@ -1,4 +1,4 @@
-"""JSONPath as kubectl and printer columns know it: `.status.conditions[?(@.type=="Ready")].status`.
+"""JSONPath for kubectl and printer columns: `.status.conditions[?(@.type=="Ready")].status`.
 
 Source: Kubernetes staging/src/k8s.io/client-go/util/jsonpath.
 """

@@ -1,4 +1,4 @@
-"""One version of a custom resource as everything that serves objects sees it."""
+"""One version of a CRD as a kind that the generic request handlers can serve."""
 
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Which names a definition gets: those that no other of its group has.
+"""CRD naming: accepts names that no other CRD of the group has, and sets Established.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/controller/status/
 naming_controller.go and pkg/controller/establish.

@@ -1,4 +1,4 @@
-"""Numbers that a schema of a custom resource restricts, and what is wrong with them.
+"""Validates the numeric constraints of a CRD schema.
 
 Source: kube-openapi pkg/validation/validate/{validator,values}.go.
 """

@@ -1,4 +1,4 @@
-"""Schemas of custom resources as OpenAPI publishes them: `kubectl explain` reads them.
+"""Publishes CRD schemas in OpenAPI, for `kubectl explain`.
 
 Version 2 has no alternatives and no null, and kubectl of its time cannot cope with fields of an
 object that may have others: so they are left out there.

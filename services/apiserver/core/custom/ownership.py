@@ -1,4 +1,4 @@
-"""How server-side apply divides the objects of a custom resource among managers.
+"""Server-side apply for custom resources: how their fields are divided among field managers.
 
 Source: kube-openapi pkg/schemaconv/openapi.go.
 """

@@ -1,4 +1,4 @@
-"""What a schema says of lists with keys and of objects inside objects, beyond their values.
+"""Validates the list types (set, map) and embedded resources of a custom resource.
 
 Items of sets and of maps are there once, and embedded objects say what they are, as all objects do.
 One closure per schema with something of the kind below it; other parts are not even looked at.

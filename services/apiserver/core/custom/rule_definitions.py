@@ -1,4 +1,4 @@
-"""What is wrong with the rules of a schema, when its definition is written.
+"""Validates the CEL rules of a CRD schema when the CRD is written.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation,
 validation.go and cel_validation.go.

@@ -1,4 +1,4 @@
-"""Where a schema has rules: looked at before anything of CEL is loaded."""
+"""Finds the CEL rules in a CRD schema, without loading CEL."""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,4 +1,4 @@
-"""The rules at one place of a schema, compiled: `x-kubernetes-validations`.
+"""Compiles the `x-kubernetes-validations` rules at one node of a CRD schema.
 
 Source: Kubernetes
 staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/compilation.go.

@@ -1,4 +1,4 @@
-"""What a structural schema says to CEL: the type of a value, and how large it can be.
+"""Derives CEL types and size limits from a CRD's structural schema.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/cel/common/schemas.go.
 """

@@ -1,4 +1,4 @@
-"""The rules of a schema, tried on an object: `x-kubernetes-validations`.
+"""Evaluates a CRD's `x-kubernetes-validations` CEL rules on an object.
 
 What an update leaves as it was is forgiven, unless a rule compares it with what it was.
 

@@ -1,4 +1,4 @@
-"""Where the replicas of a custom resource are, so that it can be scaled like a Deployment.
+"""The scale subresource of a CRD: the paths of its replica counts.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresource/
 {etcd,validator}.go.

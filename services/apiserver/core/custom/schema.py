@@ -1,4 +1,4 @@
-"""What the schema of one version of a custom resource says of its objects.
+"""The schema of one CRD version, applied to its custom resources.
 
 It is compiled once, and each part of it only when somebody needs it.
 

@@ -1,4 +1,4 @@
-"""Schemas of custom resources: what no part of them may say.
+"""Validates a CRD schema: the constructs that are forbidden anywhere in it.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation.
 """

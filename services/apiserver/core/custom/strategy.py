@@ -1,4 +1,4 @@
-"""The strategy of custom resources, by what their definition says.
+"""The strategy of custom resources, derived from their CRD.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresource/
 {strategy,status_strategy,validator}.go.

@@ -1,4 +1,4 @@
-"""Structural schemas: custom resources can be pruned and defaulted by them.
+"""Checks that a CRD schema is structural, which pruning and defaulting require.
 
 Everything that an object may have is said outside of `anyOf`, `allOf`, `oneOf` and `not`, which
 only restrict values.

@@ -1,4 +1,4 @@
-"""Whether a value is what a schema wants: one closure for each part of it that restricts anything.
+"""Validates values against a CRD schema, with one closure for each constraint.
 
 Closures are made when their first values come. Most values are right, and for those this is all
 that is done. What is wrong with the others is said by `faults`, which looks at the same things in

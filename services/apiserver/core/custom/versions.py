@@ -1,4 +1,4 @@
-"""The objects of one definition in each of its versions.
+"""Converts custom resources between the versions of their CRD.
 
 What is stored is first brought into the form that its own version has today, defaults included;
 another version then takes over what it knows of that. Differing only in their version is enough for

@@ -1,1 +1,1 @@
-"""Whose requests are served first when there are too many. Pure."""
+"""API Priority and Fairness (APF): which requests are served first under overload. Pure."""

@@ -1,4 +1,4 @@
-"""The flow schemas and priority levels that every cluster has, and how they are kept.
+"""The default FlowSchemas and PriorityLevelConfigurations, and how they are maintained.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/apis/flowcontrol/bootstrap/default.go and
 pkg/registry/flowcontrol/ensurer.

@@ -1,4 +1,4 @@
-"""How many requests of a priority are served at once, and which of those that wait is next.
+"""APF priority levels: concurrency limits, and fair queuing of waiting requests.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/flowcontrol, fairqueuing above all.
 Differs: what a level may borrow is counted when it is needed, not every ten seconds.

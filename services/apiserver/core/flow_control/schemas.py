@@ -1,4 +1,4 @@
-"""Which flow a request belongs to.
+"""Matches a request to a FlowSchema and a flow.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/flowcontrol/rule.go.
 """

@@ -1,1 +1,1 @@
-"""One file per resource that is special; `..strategies` finds them."""
+"""The strategies of resources with special behaviour, one file each; `..strategies` finds them."""

@@ -1,4 +1,4 @@
-"""admissionregistration.k8s.io/v1: configurations of webhooks, which the server stores.
+"""admissionregistration.k8s.io/v1 Mutating- and ValidatingWebhookConfiguration.
 
 Source: Kubernetes pkg/registry/admissionregistration, pkg/apis/admissionregistration/validation.
 """

@@ -1,4 +1,4 @@
-"""apiextensions.k8s.io/v1 CustomResourceDefinition.
+"""apiextensions.k8s.io/v1 CustomResourceDefinition (CRD).
 
 Kubernetes judges a form of its own, in which what all versions share stands beside them: so errors
 name `spec.validation` where there is one version only.

@@ -1,4 +1,7 @@
-"""How kubectl shows autoscalers. Source: Kubernetes pkg/printers/internalversion/printers.go."""
+"""The kubectl table columns of HPAs.
+
+Source: Kubernetes pkg/printers/internalversion/printers.go.
+"""
 
 from collections.abc import Iterator
 from typing import Any

@@ -1,4 +1,4 @@
-"""What a HorizontalPodAutoscaler may ask for.
+"""Validation of HorizontalPodAutoscalers (HPAs).
 
 Source: Kubernetes pkg/apis/autoscaling/validation/validation.go.
 """

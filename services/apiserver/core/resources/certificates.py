@@ -1,4 +1,4 @@
-"""certificates.k8s.io/v1 CertificateSigningRequest.
+"""certificates.k8s.io/v1 CertificateSigningRequest (CSR).
 
 Approval and signature have endpoints of their own: `approval` decides, and no decision is taken
 back; `status` brings the certificate.

@@ -1,4 +1,4 @@
-"""What the containers of a pod may say: all that run, those that run before, and those that look.
+"""Validation of a pod's containers, init containers and ephemeral containers.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateContainers,
 validateInitContainers, validateEphemeralContainers).

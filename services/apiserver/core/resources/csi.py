@@ -1,4 +1,4 @@
-"""storage.k8s.io/v1: drivers of volumes, what nodes have of them, and what they attached where.
+"""storage.k8s.io/v1 CSIDriver, CSINode and VolumeAttachment.
 
 Source: Kubernetes pkg/registry/storage, pkg/apis/storage/validation.
 """

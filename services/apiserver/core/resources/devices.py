@@ -1,4 +1,4 @@
-"""resource.k8s.io/v1: classes of devices, and the claims to them.
+"""resource.k8s.io/v1 (DRA) DeviceClass, ResourceClaim and ResourceClaimTemplate.
 
 Source: Kubernetes pkg/registry/resource, pkg/apis/resource/validation.
 """

@@ -1,4 +1,4 @@
-"""policy/v1 PodDisruptionBudget.
+"""policy/v1 PodDisruptionBudget (PDB).
 
 Source: Kubernetes pkg/registry/policy, pkg/apis/policy/validation.
 """

@@ -1,4 +1,4 @@
-"""How a pod is called and whom it can call by name.
+"""Validation of a pod's hostname and DNS settings.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validatePodDNSConfig,
 validatePodHostName, ValidateHostAliases).

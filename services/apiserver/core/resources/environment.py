@@ -1,4 +1,4 @@
-"""The environment of a container: values, and what they are taken from.
+"""Validation of a container's environment variables and their sources.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateEnv, ValidateEnvFrom) and
 pkg/apis/core/pods/helpers.go (ConvertDownwardAPIFieldLabel).

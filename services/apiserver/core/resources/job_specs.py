@@ -1,4 +1,4 @@
-"""What a job may ask for: in itself, and as the template of a CronJob.
+"""Validation of Job specs, in Jobs and in the templates of CronJobs.
 
 Source: Kubernetes pkg/apis/batch/validation/validation.go (validateJobSpec and what it calls).
 """

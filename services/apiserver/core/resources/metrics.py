@@ -1,4 +1,4 @@
-"""metrics.k8s.io/v1beta1: what nodes and pods take of processors and memory.
+"""metrics.k8s.io/v1beta1 NodeMetrics and PodMetrics: CPU and memory usage.
 
 Source: Kubernetes staging/src/k8s.io/metrics/pkg/apis/metrics/v1beta1.
 """

@@ -1,4 +1,4 @@
-"""Where a container sees its pod's volumes: as directories, and as devices.
+"""Validation of a container's volumeMounts and volumeDevices.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateVolumeMounts,
 ValidateVolumeDevices).

@@ -1,4 +1,4 @@
-"""v1 PersistentVolume: storage that claims are bound to.
+"""v1 PersistentVolume (PV).
 
 Source: Kubernetes pkg/registry/core/persistentvolume and pkg/apis/core/validation/validation.go
 (ValidatePersistentVolumeSpec, ValidatePersistentVolumeUpdate).

@@ -1,4 +1,4 @@
-"""Annotations of pods, and of templates for them, that mean something.
+"""Validation of the well-known annotations of pods and pod templates.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodSpecificAnnotations,
 ValidatePodSpecificAnnotationUpdates, validateSeccompAnnotationsAndFields).

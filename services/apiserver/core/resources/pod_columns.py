@@ -1,4 +1,4 @@
-"""The table of pods: above all, the one word that says how a pod is.
+"""The kubectl table columns of pods, above all STATUS.
 
 Source: Kubernetes pkg/printers/internalversion/printers.go, printPod.
 """

@@ -1,4 +1,4 @@
-"""What may change of a pod through `ephemeralcontainers` and `resize`.
+"""Validation of pod updates through the `ephemeralcontainers` and `resize` subresources.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodEphemeralContainersUpdate,
 ValidatePodResize) and pkg/registry/core/pod/strategy.go (dropNonEphemeralContainerUpdates,

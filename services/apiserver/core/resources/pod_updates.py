@@ -1,4 +1,4 @@
-"""What may change of a pod that exists: little of its spec, and no way back in its status.
+"""Validation of pod updates: the few mutable spec fields, and irreversible status changes.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidatePodUpdate,
 ValidatePodStatusUpdate).

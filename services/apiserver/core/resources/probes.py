@@ -1,4 +1,4 @@
-"""Probes and lifecycle hooks: how a container is asked whether it lives, and told what happens.
+"""Validation of probes and lifecycle hooks.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateProbe, validateHandler,
 validateLifecycle).

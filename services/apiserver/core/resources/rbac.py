@@ -1,4 +1,7 @@
-"""rbac.authorization.k8s.io/v1. Source: Kubernetes pkg/apis/rbac, pkg/registry/rbac."""
+"""RBAC roles and bindings, rbac.authorization.k8s.io/v1.
+
+Source: Kubernetes pkg/apis/rbac, pkg/registry/rbac.
+"""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""apps/v1 ReplicaSet and v1 ReplicationController: a number of equal pods.
+"""apps/v1 ReplicaSet and v1 ReplicationController.
 
 Source: Kubernetes pkg/registry/apps/replicaset, pkg/registry/core/replicationcontroller.
 """

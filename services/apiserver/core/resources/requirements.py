@@ -1,4 +1,4 @@
-"""What containers and pods request, and what they are limited to.
+"""The resource requests and limits of containers and pods.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateResourceRequirements,
 validatePodResources, validateResizePolicy) and pkg/apis/core/helper/helpers.go.

@@ -1,4 +1,4 @@
-"""resource.k8s.io/v1 ResourceSlice: the devices that a driver has in one place.
+"""resource.k8s.io/v1 ResourceSlice: the devices that a DRA driver publishes for one location.
 
 Source: Kubernetes pkg/registry/resource/resourceslice, pkg/apis/resource/validation.
 """

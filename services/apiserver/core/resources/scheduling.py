@@ -1,4 +1,4 @@
-"""Where a pod may go: affinities, spreading, tolerations and gates.
+"""Validation of pod affinity, topology spread constraints, tolerations and scheduling gates.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateAffinity,
 validateTopologySpreadConstraints, ValidateTolerations) and pkg/registry/core/pod/strategy.go

@@ -1,4 +1,4 @@
-"""What a pod and its containers may ask of the kernel: users, profiles, sysctls, host namespaces.
+"""Validation of security contexts: users, profiles, sysctls and host namespaces.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateSecurityContext,
 validatePodSpecSecurityContext, validateWindowsHostProcessPod, validateHostUsers, validateOS).

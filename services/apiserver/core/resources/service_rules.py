@@ -1,4 +1,4 @@
-"""What a Service may ask for, by its type, and what stays of it.
+"""Validation of a Service by its type, and the fields that an update keeps.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateService,
 ValidateServiceClusterIPsRelatedFields, ValidateServiceUpdate).

@@ -1,4 +1,4 @@
-"""Kinds about which there is little to know beyond their columns."""
+"""Kinds that need little more than table columns."""
 
 from collections.abc import Callable
 

@@ -1,4 +1,4 @@
-"""autoscaling.k8s.io/v1: VerticalPodAutoscalers, and what they keep.
+"""autoscaling.k8s.io/v1 VerticalPodAutoscaler (VPA) and its checkpoints.
 
 Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/admission-controller/resource/vpa.
 """

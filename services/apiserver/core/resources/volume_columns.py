@@ -1,4 +1,4 @@
-"""How kubectl shows volumes and claims.
+"""The kubectl table columns of PVs and PVCs.
 
 Source: Kubernetes pkg/printers/internalversion/printers.go.
 """

@@ -1,4 +1,4 @@
-"""Storage that volumes of pods and PersistentVolumes come from: what has to be said of each kind.
+"""Validation of the volume sources of pods and PersistentVolumes (PVs).
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateHostPathVolumeSource and its
 neighbours).

@@ -1,4 +1,4 @@
-"""v1 PersistentVolumeClaim, and what pods and StatefulSets ask of the claims made for them.
+"""v1 PersistentVolumeClaim (PVC), and the PVC templates of pods and StatefulSets.
 
 Source: Kubernetes pkg/registry/core/persistentvolumeclaim, pkg/api/persistentvolumeclaim and
 pkg/apis/core/validation/validation.go (ValidatePersistentVolumeClaimSpec).

@@ -1,4 +1,4 @@
-"""What a container may say about Windows.
+"""Validation of a container's Windows options.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (validateWindowsSecurityContextOptions).
 """

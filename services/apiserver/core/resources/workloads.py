@@ -1,4 +1,4 @@
-"""What Deployments, ReplicaSets, StatefulSets, DaemonSets and their elder share.
+"""Shared by Deployments, ReplicaSets, StatefulSets, DaemonSets and ReplicationControllers.
 
 Source: Kubernetes pkg/apis/apps/validation/validation.go.
 """

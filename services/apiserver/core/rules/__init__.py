@@ -1,1 +1,1 @@
-"""Checks that the specs of many kinds share."""
+"""Validation that many kinds share."""

@@ -1,4 +1,4 @@
-"""Which requests webhooks and policies are asked about: rules, selectors, conditions.
+"""Validation of the rules, selectors and matchConditions of webhooks and policies.
 
 Source: Kubernetes pkg/apis/admissionregistration/validation.
 """

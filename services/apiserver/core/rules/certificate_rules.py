@@ -1,4 +1,4 @@
-"""Certificates, and requests for them, in PEM: whether they can be read.
+"""Validation of PEM certificates and certificate requests.
 
 Source: Kubernetes pkg/apis/certificates/validation/validation.go. Differs: what is wrong within a
 block is said in fewer words than Go's parser has.

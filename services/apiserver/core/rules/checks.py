@@ -1,4 +1,4 @@
-"""Causes in Kubernetes' words, and the checks that many kinds share.
+"""Field errors in Kubernetes' wording, and the checks that many kinds share.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/validation/field/errors.go.
 """

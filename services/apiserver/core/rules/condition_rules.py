@@ -1,4 +1,4 @@
-"""Conditions in a status: what is refused.
+"""Validation of status conditions.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/apis/meta/v1/validation/validation.go.
 """

@@ -1,4 +1,4 @@
-"""How much devices have, what requests may take of it, and what they share.
+"""Validation of DRA device capacity, capacity requests and shared counters.
 
 Source: Kubernetes pkg/apis/resource/validation.
 """

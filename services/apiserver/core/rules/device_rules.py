@@ -1,4 +1,4 @@
-"""Requests for devices, and what devices are called and tainted with.
+"""Validation of DRA device requests, device names and device taints.
 
 Source: Kubernetes pkg/apis/resource/validation.
 """

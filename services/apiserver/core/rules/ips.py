@@ -1,4 +1,4 @@
-"""IP addresses and ranges in fields: what is refused, in Kubernetes' words.
+"""Validation of IP addresses and CIDRs, in Kubernetes' wording.
 
 Any spelling will do that everybody reads alike; `canonical` fields, which are newer, take only the
 shortest. What was stored before may be spelled worse, which is why `parse` is lenient.

@@ -1,4 +1,4 @@
-"""Where a webhook is, and which versions of a review it understands.
+"""Validation of a webhook's clientConfig and review versions.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/webhook/validation.go.
 """

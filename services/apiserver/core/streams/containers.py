@@ -1,4 +1,4 @@
-"""Which container of a pod a request for a stream means. Pure.
+"""Selects the container for a logs, exec or attach request. Pure.
 
 Source: Kubernetes pkg/registry/core/pod/strategy.go (validateContainer, streamLocation).
 """

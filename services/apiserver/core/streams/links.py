@@ -1,4 +1,4 @@
-"""Links in HTML pages, changed while the pages go by.
+"""Rewrites the links in HTML pages as they stream through the proxy.
 
 Pure. A page is cut into tokens as browsers do it, as far as it takes to find attributes that hold
 URLs; all else stays as it came, byte for byte.

@@ -1,4 +1,4 @@
-"""HTML pages on their way through the proxy subresource, compressed or not.
+"""Rewrites HTML responses of the proxy subresource, compressed or not.
 
 Pure. Links are changed as the pages go by, and whatever came compressed goes on so.
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/proxy/transport.go (rewriteResponse).

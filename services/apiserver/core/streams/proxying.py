@@ -1,4 +1,4 @@
-"""The proxy subresource: what is asked of whom, and how requests and answers change on the way.
+"""The proxy subresource: resolves the target, and rewrites requests and responses.
 
 Pure. Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/net/port_split.go and
 staging/src/k8s.io/apimachinery/pkg/util/proxy.

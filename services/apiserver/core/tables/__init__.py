@@ -1,1 +1,1 @@
-"""Objects as the rows that kubectl prints."""
+"""Table responses: objects as the rows that kubectl prints."""

@@ -1,1 +1,1 @@
-"""What the author of an object is warned of, though it is allowed."""
+"""API warnings about objects that are valid but questionable."""

@@ -1,4 +1,4 @@
-"""What the author of an object should be warned of, though it is allowed.
+"""API warnings for each kind of object.
 
 Source: Kubernetes WarningsOnCreate and WarningsOnUpdate of the strategies, pkg/api/service and
 pkg/api/persistentvolume.

@@ -1,4 +1,4 @@
-"""Files of one volume that hide each other.
+"""Warnings about overlapping file paths in one volume.
 
 Source: Kubernetes pkg/api/pod/warnings.go (warningsForOverlappingVirtualPaths).
 """

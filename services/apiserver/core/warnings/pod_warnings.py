@@ -1,4 +1,4 @@
-"""What the author of a pod, or of a template for pods, should be warned of.
+"""API warnings for pods and pod templates.
 
 Source: Kubernetes pkg/api/pod/warnings.go and pkg/api/node/util.go.
 """

@@ -1,1 +1,1 @@
-"""What a list or a watch shows: recent events, selections, and who watches."""
+"""The watch cache: recent events, selections and watchers."""

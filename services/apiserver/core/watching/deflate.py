@@ -1,4 +1,4 @@
-"""Gzip put together from pieces that were compressed before, each on its own.
+"""Builds a gzip stream from pieces that were compressed separately in advance.
 
 A piece is a run of deflate blocks that ends at a byte (Z_SYNC_FLUSH) and looks back at nothing
 before it, so that pieces may follow each other in any order.

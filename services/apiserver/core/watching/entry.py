@@ -1,4 +1,4 @@
-"""One object at one revision, as caches hold it: its bytes, and what selectors ask of it.
+"""A cache entry: one object at one revision, with its bytes and its selectable fields.
 
 The bytes are made once, when the object changes, and shared by every list and every watcher. What
 selectors need is read from them only if there ever is a selector.

@@ -1,4 +1,4 @@
-"""What lists and watches may be asked for at once.
+"""Validates combinations of list and watch options.
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/apis/meta/internalversion/validation.
 """

@@ -1,4 +1,4 @@
-"""The objects of a resource in the order of their keys, in segments that lists are joined from.
+"""A resource's objects in key order, in segments from which list responses are joined.
 
 A segment never changes: a write puts another one in its place. So a list is a handful of segments,
 valid as long as anybody holds them, and each is deflated once for all lists, until one of its

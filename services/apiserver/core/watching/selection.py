@@ -1,4 +1,4 @@
-"""Which objects of a resource a list or a watch is about."""
+"""Selects the objects of a resource that a list or a watch covers."""
 
 from pybernetes.machinery import fields, labels
 from pybernetes.machinery.dataclass import dataclass

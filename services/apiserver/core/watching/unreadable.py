@@ -1,4 +1,4 @@
-"""Decides whether a stored value is an object that can be served, and words the error if not.
+"""Decides whether a stored value is an object that can be served, and formats the error if not.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/errors.go (KEP-3926).
 """

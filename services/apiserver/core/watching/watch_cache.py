@@ -1,4 +1,4 @@
-"""What watchers and lists of one resource are served from: the objects, and their recent past.
+"""The watch cache of one resource: current objects and recent events, for lists and watches.
 
 Pure: one feeder applies the store's changes in order, and everything else reads. An object's JSON
 is made once, when it changes, and shared by every list and every watcher.

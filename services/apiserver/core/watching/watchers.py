@@ -1,4 +1,4 @@
-"""Who watches one resource, sorted so that an event meets only those whom it can concern.
+"""The watchers of one resource, indexed so that an event visits only those it may match.
 
 Watchers of equal selections form a group: what an event means to them is worked out once. Groups
 that insist on one value of a field, as every node agent insists on its node's name, are found by

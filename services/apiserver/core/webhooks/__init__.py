@@ -1,1 +1,1 @@
-"""Webhooks: which are asked, what they are told, and what their answers mean."""
+"""Pure logic of webhooks: matching, requests and responses."""

@@ -1,4 +1,4 @@
-"""Where a webhook listens, as its clientConfig says.
+"""Resolves a webhook's address from its clientConfig.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/webhook/client.go.
 """

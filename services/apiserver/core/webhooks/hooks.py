@@ -1,4 +1,4 @@
-"""Configurations of admission webhooks, read once: which webhook is asked about which request."""
+"""Parsed admission webhook configurations, indexed by the requests that they match."""
 
 from collections.abc import Iterable
 from typing import Final

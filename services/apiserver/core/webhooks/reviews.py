@@ -1,4 +1,4 @@
-"""AdmissionReviews: what a webhook is told of a request, and what its answer says.
+"""Builds AdmissionReview requests, and interprets the responses.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/request and
 .../webhook/errors.

@@ -1,1 +1,1 @@
-"""The steps between what was sent and what is stored."""
+"""The pure steps of a write, from the request body to the stored object."""

@@ -1,4 +1,4 @@
-"""Charging the quotas of a namespace for an object before it is stored.
+"""Charges an object to its namespace's ResourceQuotas before it is stored.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go.
 """

@@ -1,4 +1,4 @@
-"""`kubectl apply` from the client's side, as it once was: an annotation holds what it applied.
+"""Client-side `kubectl apply`: the last-applied-configuration annotation.
 
 Who goes on from there with server-side apply, as the manager "kubectl", takes over what the
 annotation says without conflicts, and finds the annotation up to date when going back.

@@ -1,4 +1,4 @@
-"""Kinds that are served in two versions and stored in one.
+"""Conversion of kinds that are served in two versions and stored in one.
 
 Events are stored as v1 and served as events.k8s.io/v1 too; HorizontalPodAutoscalers are stored as
 autoscaling/v2 and served as v1 too. All other kinds are stored as they are served.

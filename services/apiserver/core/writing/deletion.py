@@ -1,4 +1,4 @@
-"""What a DELETE does to an object: take it away, mark it, or nothing.
+"""Decides what a DELETE does: remove the object, set its deletionTimestamp, or nothing.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/rest/delete.go and
 generic/registry/store.go.

@@ -1,4 +1,4 @@
-"""What a disruption budget lets an eviction do.
+"""Checks an eviction against a PodDisruptionBudget (PDB).
 
 Source: Kubernetes pkg/registry/core/pod/storage/eviction.go.
 """

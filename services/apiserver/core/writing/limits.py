@@ -1,4 +1,4 @@
-"""What the LimitRanges of a namespace give to a new object, and what they refuse.
+"""Applies a namespace's LimitRanges to a new object: defaults and violations.
 
 Source: Kubernetes plugin/pkg/admission/limitranger/admission.go.
 """

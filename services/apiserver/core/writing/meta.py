@@ -1,4 +1,4 @@
-"""Metadata of objects on their way in: what is filled in, kept, refused.
+"""ObjectMeta on writes: the fields that are filled in, preserved or rejected.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/rest/{create,update}.go and
 staging/src/k8s.io/apimachinery/pkg/api/validation/objectmeta.go.

@@ -1,4 +1,4 @@
-"""New objects that are equal but for their names: what was made of the first holds for the rest.
+"""Reuses the work done for a new object on later ones that differ only in name.
 
 The pods of one workload are made by the hundred from one template. All that the server decides
 about such a pod follows from what it was sent, save its name, its uid and the time. So a finished

@@ -1,4 +1,4 @@
-"""What a patch made of an object that is none of its kind any more, in Go's words.
+"""Errors for a patched object that no longer decodes as its kind, in Go's wording.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go and
 staging/src/k8s.io/apimachinery/pkg/runtime/converter.go.

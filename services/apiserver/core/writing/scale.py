@@ -1,4 +1,4 @@
-"""The scale subresource: a workload seen as autoscaling/v1 Scale, and written through it."""
+"""The scale subresource: reads and writes a workload as an autoscaling/v1 Scale."""
 
 from typing import Final
 

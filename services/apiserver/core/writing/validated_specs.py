@@ -1,4 +1,4 @@
-"""Specs that were found without fault, so that they need not be judged again.
+"""A cache of specs that passed validation, so that they are not validated again.
 
 The pods of one workload differ in nothing but their metadata: of a thousand of them one is judged.
 """

@@ -1,4 +1,4 @@
-"""All checks of one write together: structure, metadata, the kind's own rules."""
+"""Runs all validation of one write: structure, metadata and the kind's own rules."""
 
 from collections.abc import Iterable
 

@@ -1,4 +1,4 @@
-"""Objects in the version in which they are stored, and in that in which they are served."""
+"""Converts objects between their storage version and their served version."""
 
 import orjson
 

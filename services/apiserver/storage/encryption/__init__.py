@@ -1,1 +1,1 @@
-"""Objects that the store sees as cipher text only."""
+"""Encryption at rest: the store sees only ciphertext."""

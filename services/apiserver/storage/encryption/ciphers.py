@@ -1,4 +1,4 @@
-"""Objects encrypted with a key that stands in a file.
+"""Encryption providers whose keys are in the configuration file.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/value/encrypt: what one writes the other
 reads.

@@ -1,4 +1,4 @@
-"""Objects encrypted with keys that a service of their own guards: KMS v2.
+"""The KMS v2 provider: envelope encryption with keys that an external service protects.
 
 The service encrypts one random seed; from it comes a key for each object. So it is asked once for a
 seed, not for every object.

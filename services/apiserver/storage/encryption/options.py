@@ -1,4 +1,4 @@
-"""Settings of encryption, named as kube-apiserver's flags."""
+"""Settings of encryption at rest, named as kube-apiserver's flags."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The file that says what is encrypted, read again when it changes."""
+"""Loads the EncryptionConfiguration file, and reloads it when it changes."""
 
 import asyncio
 from pathlib import Path

@@ -1,5 +1,6 @@
-"""Between the server and its store: values are encrypted on their way there, decrypted on the way
-back. Which resources, and how, may change while the server runs.
+"""Encrypts values on their way to the store, and decrypts them on the way back.
+
+The encrypted resources and their providers may change while the server runs.
 """
 
 from collections.abc import Callable, Mapping, Sequence

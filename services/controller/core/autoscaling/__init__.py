@@ -1,1 +1,1 @@
-"""How many replicas a workload needs, and how large they must be."""
+"""Horizontal (HPA) and vertical (VPA) pod autoscaling."""

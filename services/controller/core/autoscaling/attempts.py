@@ -1,4 +1,4 @@
-"""Writes that may be refused without ending the pass: the reconciler hears it, and goes on."""
+"""Writes whose failure does not end the reconcile: the reconciler is told and continues."""
 
 from dataclasses import field
 

@@ -1,4 +1,4 @@
-"""How far and how fast the number of replicas may follow what measurements ask for.
+"""HPA scaling behavior: stabilization windows and rate policies.
 
 First the recent past is asked: upwards the smallest, downwards the largest number that measurements
 asked for within a window counts. Then policies limit the change in a period, and the bounds of the

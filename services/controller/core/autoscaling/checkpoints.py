@@ -1,4 +1,4 @@
-"""What was learnt about containers, kept where the next process finds it.
+"""VPA checkpoints: persist the usage history of containers across restarts.
 
 Without it a restart would size everything by what it needs at that moment.
 Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/recommender/{checkpoint,util}.

@@ -1,4 +1,4 @@
-"""Histograms whose samples count less the older they are.
+"""Decaying histograms, in which older samples weigh less.
 
 Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/recommender/util.
 """

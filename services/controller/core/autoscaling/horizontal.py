@@ -1,4 +1,4 @@
-"""HorizontalPodAutoscaler: as many replicas as the measurements ask for, within bounds.
+"""The HorizontalPodAutoscaler (HPA) reconciler: scales to the metrics, within min and max.
 
 Source: Kubernetes pkg/controller/podautoscaler/horizontal.go (reconcileAutoscaler).
 """

@@ -1,4 +1,4 @@
-"""What each metric of a HorizontalPodAutoscaler says: a number of replicas, or why there is none.
+"""Evaluates each metric of an HPA to a replica count, or to the reason why it has none.
 
 Source: Kubernetes pkg/controller/podautoscaler/horizontal.go (computeStatusFor...).
 """

@@ -1,4 +1,4 @@
-"""What one VerticalPodAutoscaler has seen of the pods of its target."""
+"""The usage that one VerticalPodAutoscaler (VPA) has observed in its target's pods."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import field

@@ -1,4 +1,4 @@
-"""What containers should ask for, from what they were seen to use.
+"""The VPA recommender: computes container requests from observed usage.
 
 Processor time is sampled all the time, memory by its daily peak. The target covers nine in ten
 samples and a margin; its bounds are wide at first and narrow as the history grows.

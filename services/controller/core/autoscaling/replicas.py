@@ -1,4 +1,4 @@
-"""How many replicas a measurement asks for.
+"""The HPA replica calculator: the desired replicas for one metric.
 
 The formula is `ceil(replicas * measured / wanted)`. Care is for pods that have not been measured or
 are not ready yet: they are taken to use whatever makes the change smaller, never its opposite.

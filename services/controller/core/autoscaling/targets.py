@@ -1,4 +1,4 @@
-"""What is scaled: an object of any kind that has a Scale."""
+"""The scale target of an autoscaler: an object of any kind with a scale subresource."""
 
 from functools import cache
 from typing import Any, ClassVar, Protocol

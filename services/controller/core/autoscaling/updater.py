@@ -1,4 +1,4 @@
-"""Which pods ask for something else than is recommended, and what is done about it.
+"""The VPA updater: finds pods whose requests differ from the recommendation, and acts on them.
 
 Differs: pods are resized in place even if there are few of them, for nothing is taken away; how few
 there may be (`minReplicas`) only matters to evictions.

@@ -1,4 +1,4 @@
-"""VerticalPodAutoscaler: say what the containers of a workload should ask for, and see to it.
+"""The VerticalPodAutoscaler (VPA) reconciler: recommends container requests and applies them.
 
 Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/recommender/routines/recommender.go.
 """

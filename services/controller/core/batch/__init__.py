@@ -1,1 +1,1 @@
-"""What runs to its end: Jobs, and the CronJobs that make them."""
+"""The reconcilers of Jobs and CronJobs."""

@@ -1,4 +1,4 @@
-"""Back-off between failures: each failure in a row doubles the wait for the next pod.
+"""Job failure backoff: each consecutive failure doubles the delay before the next pod.
 
 Source: Kubernetes pkg/controller/job/backoff_utils.go.
 Differs: what ended is read from the pods, not remembered, so a restart does not shorten the wait.

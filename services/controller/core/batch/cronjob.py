@@ -1,4 +1,4 @@
-"""CronJob: make a Job at each time of a schedule, never two for the same time.
+"""The CronJob reconciler: creates one Job for each scheduled time, never two.
 
 A Job's name and an annotation say for which time it was made. So whoever made it and crashed finds
 it again.

@@ -1,4 +1,4 @@
-"""Job: run pods until enough of them have succeeded, and say exactly how many did.
+"""The Job reconciler: runs pods until enough have succeeded, and counts them exactly.
 
 Each pass takes the finalizer off pods that the status accounts for, writes one new status, and then
 makes or removes pods.

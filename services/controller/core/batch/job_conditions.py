@@ -1,4 +1,4 @@
-"""The conditions with which a Job ends.
+"""The terminal conditions of a Job.
 
 First a condition that says what it is going to be, FailureTarget or SuccessCriteriaMet; the final
 one, Failed or Complete, once every pod has ended and is counted.

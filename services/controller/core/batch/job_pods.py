@@ -1,4 +1,4 @@
-"""A Job's pods: what they are made of, whose index they have, which of them are too many.
+"""A Job's pods: how they are built, their completion indexes, and which are surplus.
 
 Source: Kubernetes pkg/controller/job (job_controller.go, indexed_job_utils.go).
 """

@@ -1,4 +1,4 @@
-"""What a Job reports: counts, indexes, and the conditions in their order.
+"""Computes a Job's status: counts, indexes and ordered conditions.
 
 Source: Kubernetes pkg/controller/job/job_controller.go (syncJob, enactJobFinished).
 """

@@ -1,4 +1,4 @@
-"""Pods with a Job's finalizer whom no Job will ever count: they lose it.
+"""Removes the Job tracking finalizer from orphaned pods.
 
 Source: Kubernetes pkg/controller/job/job_controller.go (syncOrphanPod).
 """

@@ -1,4 +1,4 @@
-"""What a Job's policies say: which failures matter, and which successes are enough.
+"""A Job's podFailurePolicy and successPolicy.
 
 Source: Kubernetes pkg/controller/job (pod_failure_policy.go, success_policy.go).
 """

@@ -1,4 +1,4 @@
-"""Which start of a CronJob is due, and when the next one is.
+"""Computes a CronJob's due and next scheduled times.
 
 Source: Kubernetes pkg/controller/cronjob/utils.go (mostRecentScheduleTime).
 """

@@ -1,4 +1,4 @@
-"""Counting a Job's pods, each exactly once, whatever crashes or is deleted.
+"""Job tracking: counts each pod exactly once, despite crashes and deletions.
 
 A pod that ends keeps its finalizer until its outcome is in the Job's status: first its uid, or its
 index, is recorded there; then the finalizer goes; then the uid becomes a part of the count. So a

@@ -1,4 +1,4 @@
-"""Jobs that are removed some time after they have ended, with their pods.
+"""TTL after finished: deletes finished Jobs and their pods after ttlSecondsAfterFinished.
 
 Source: Kubernetes pkg/controller/ttlafterfinished/ttlafterfinished_controller.go.
 """

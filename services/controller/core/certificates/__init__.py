@@ -1,1 +1,1 @@
-"""Who is trusted: signing requests, bootstrap tokens, and their ends."""
+"""The reconcilers of CertificateSigningRequests (CSRs), bootstrap tokens and token Secrets."""

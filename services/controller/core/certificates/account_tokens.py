@@ -1,4 +1,4 @@
-"""Secrets that hold the token of a service account.
+"""Reconciles the Secrets that hold ServiceAccount tokens.
 
 Source: Kubernetes pkg/controller/serviceaccount/tokens_controller.go. Differs: the API server
 issues the token, for as long as it can, and it ends with the Secret; so we need no key that signs.

@@ -1,4 +1,4 @@
-"""Approve the requests of nodes for their own certificates, if they have the right to ask.
+"""Auto-approves the CSRs of nodes for their own certificates, if they are authorized.
 
 Differs: renewals of a node's serving certificate and of a proxy's certificate are approved too.
 Source: Kubernetes pkg/controller/certificates/approver/sarapprove.go.

@@ -1,4 +1,4 @@
-"""Bootstrap tokens: they end in time, and vouch for what newcomers are told of the cluster.
+"""Bootstrap tokens: deletes expired ones, and signs the cluster-info ConfigMap.
 
 Source: Kubernetes pkg/controller/bootstrap, staging/src/k8s.io/cluster-bootstrap.
 """

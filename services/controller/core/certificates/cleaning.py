@@ -1,4 +1,4 @@
-"""Remove requests for certificates that nobody needs any more.
+"""Deletes CSRs that are no longer needed.
 
 Source: Kubernetes pkg/controller/certificates/cleaner/cleaner.go. Differs: each goes when its time
 comes, not at the next of hourly looks.

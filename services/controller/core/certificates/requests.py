@@ -1,4 +1,4 @@
-"""Requests for certificates: what they ask for, and whether their signer may grant it.
+"""Parses CSRs, and checks whether their signer may issue what they request.
 
 Source: Kubernetes pkg/apis/certificates/helpers.go, pkg/controller/certificates/signer/signer.go.
 """

@@ -1,4 +1,4 @@
-"""The cluster's authority, for the pods of every namespace.
+"""Publishes the cluster's root CA certificate to every namespace (kube-root-ca.crt).
 
 Source: Kubernetes pkg/controller/certificates/rootcacertpublisher.
 """

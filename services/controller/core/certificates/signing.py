@@ -1,4 +1,4 @@
-"""Sign approved requests with the cluster's authority.
+"""Signs approved CSRs with the cluster's CA.
 
 Source: Kubernetes pkg/controller/certificates/signer/signer.go, authority/policies.go.
 """

@@ -1,4 +1,4 @@
-"""Tokens that were made for accounts long ago and that nobody uses.
+"""Cleans up auto-generated legacy ServiceAccount tokens that are unused.
 
 Kubernetes before 1.24 made a Secret with a token for every service account, which names it. One
 that was not used for a year is marked as invalid, and deleted after another year.

@@ -1,1 +1,1 @@
-"""Decisions about devices: claims, what they hold, and pods that must leave them."""
+"""The reconcilers of Dynamic Resource Allocation (DRA): ResourceClaims and device taints."""

@@ -1,4 +1,4 @@
-"""One claim: given back when nobody uses it any more, and deleted with the work it was made for.
+"""Deallocates an unused ResourceClaim, and deletes a generated one when its pod is done.
 
 Source: Kubernetes pkg/controller/resourceclaim/controller.go (syncClaim).
 """

@@ -1,4 +1,4 @@
-"""Device taint eviction: a pod leaves when one of its devices gets a NoExecute taint.
+"""Device taint eviction: evicts a pod when one of its DRA devices gets a NoExecute taint.
 
 At once, or when what its claim tolerates ends; the earliest taint counts.
 Source: Kubernetes pkg/controller/devicetainteviction. Differs: a toleration without an effect

@@ -1,4 +1,4 @@
-"""The claims of one pod: those that its templates stand for are made, and what it runs on is kept.
+"""Creates a pod's ResourceClaims from their templates, and reserves those that it uses.
 
 Source: Kubernetes pkg/controller/resourceclaim/controller.go (syncPod). Differs: a pod that has
 ended gets no new claims.

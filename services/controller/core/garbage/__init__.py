@@ -1,1 +1,1 @@
-"""Objects whose owners are gone."""
+"""The garbage collector (GC), for objects whose owners are deleted."""

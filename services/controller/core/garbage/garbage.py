@@ -1,4 +1,4 @@
-"""Garbage collection: what nobody owns any more goes, in the order its owners asked for.
+"""The garbage collector: cascading deletion of dependents, by their owners' propagation policy.
 
     background   an owner is gone: its dependents are deleted
     foreground   an owner with finalizer `foregroundDeletion` waits for the dependents that block it

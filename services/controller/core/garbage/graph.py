@@ -1,4 +1,4 @@
-"""Who owns whom, over all objects of the cluster; and whom a change concerns."""
+"""The garbage collector's graph of owner references, and the objects that a change affects."""
 
 from collections.abc import Iterator
 

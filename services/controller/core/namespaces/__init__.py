@@ -1,1 +1,1 @@
-"""What every namespace has, and how one ends."""
+"""The reconcilers of namespaces: the default ServiceAccount, and deletion."""

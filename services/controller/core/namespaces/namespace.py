@@ -1,4 +1,4 @@
-"""Namespace deletion: delete the pods in it, then the rest, then let it go.
+"""Namespace deletion: deletes the pods, then all other objects, then finalizes the namespace.
 
 The namespace keeps its finalizer `kubernetes` until nothing is left; the conditions say what is.
 Source: Kubernetes pkg/controller/namespace/deletion, status_condition_utils.go.

@@ -1,1 +1,1 @@
-"""How Services find their pods, and where their addresses come from."""
+"""The reconcilers of EndpointSlices, Endpoints and ServiceCIDRs."""

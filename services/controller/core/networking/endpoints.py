@@ -1,4 +1,4 @@
-"""Endpoints: the older, single-object form of EndpointSlices, for those who still read it.
+"""The Endpoints reconciler: the legacy, single-object form of EndpointSlices.
 
 Source: Kubernetes pkg/controller/endpoint/endpoints_controller.go.
 """

@@ -1,4 +1,4 @@
-"""EndpointSlices: who stands behind each Service, in slices small enough to be sent around.
+"""The EndpointSlice reconciler: lists each Service's backends in slices of bounded size.
 
 Pods that serve the ports of the Service under the same numbers share slices. A pod stays in its
 slice as long as it can, so that a change touches one slice.

@@ -1,4 +1,4 @@
-"""Which pods stand behind a Service, under which addresses and ports.
+"""The backend pods of a Service, with their addresses and ports.
 
 Source: Kubernetes pkg/controller/endpoint, staging/src/k8s.io/endpointslice (utils.go).
 """

@@ -1,4 +1,4 @@
-"""Endpoints that people write for a Service without selector, mirrored to EndpointSlices.
+"""Mirrors the hand-written Endpoints of a Service without a selector to EndpointSlices.
 
 Whoever leads connections reads slices only. One slice holds the addresses of one family that share
 their ports. Source: Kubernetes pkg/controller/endpointslicemirroring.

@@ -1,4 +1,4 @@
-"""Ranges of service addresses: in force at once, and not gone while services live in them.
+"""The ServiceCIDR reconciler: marks a range ready, and blocks its deletion while it is in use.
 
 Source: Kubernetes pkg/controller/servicecidrs/servicecidrs_controller.go.
 """

@@ -1,1 +1,1 @@
-"""Nodes that fall silent, and the pods that nobody else will remove."""
+"""The reconcilers of node lifecycle, taint eviction and pod garbage collection."""

@@ -1,4 +1,4 @@
-"""What a pod says of itself when the control plane ends it: the condition DisruptionTarget.
+"""The DisruptionTarget condition, set on a pod that the control plane terminates.
 
 Jobs and their pod failure policies tell by it that the program is not to blame.
 Source: Kubernetes pkg/api/v1/pod/util.go (UpdatePodCondition), pkg/controller/podgc, tainteviction.

@@ -1,4 +1,4 @@
-"""Node lifecycle: a node that falls silent is not ready and tainted, and its pods are not ready.
+"""Node lifecycle: marks a node without heartbeats NotReady, taints it and marks its pods unready.
 
 The NoExecute taints evict the pods (`taint_eviction.py`). They are withheld while no node is ready,
 and for one grace period afterwards, while the other nodes reconnect.

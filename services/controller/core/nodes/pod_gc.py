@@ -1,4 +1,4 @@
-"""Pod garbage collection: pods that nobody else will ever remove.
+"""The pod garbage collector (PodGC): deletes pods that nothing else will remove.
 
 Source: Kubernetes pkg/controller/podgc/gc_controller.go.
 """

@@ -1,4 +1,4 @@
-"""Taint eviction: pods leave a node with a NoExecute taint, at once or when their toleration ends.
+"""Taint eviction: evicts pods for a NoExecute taint, at once or when their toleration expires.
 
 Source: Kubernetes pkg/controller/tainteviction. Differs: the time that a pod may stay counts from
 the taint's `timeAdded`, if it has one, so that a restart of ours does not begin it anew; and a

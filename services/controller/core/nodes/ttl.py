@@ -1,4 +1,4 @@
-"""Node TTL: how long the agents of a large cluster may keep Secrets and ConfigMaps without asking.
+"""Node TTL: how long the node agents of a large cluster may cache Secrets and ConfigMaps.
 
 Source: Kubernetes pkg/controller/ttl.
 """

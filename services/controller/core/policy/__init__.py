@@ -1,1 +1,1 @@
-"""What may be used and what may be disrupted: quotas and budgets."""
+"""The reconcilers of ResourceQuotas, PodDisruptionBudgets (PDBs) and aggregated ClusterRoles."""

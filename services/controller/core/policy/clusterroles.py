@@ -1,4 +1,4 @@
-"""ClusterRoles that are made of others.
+"""RBAC ClusterRole aggregation.
 
 Source: Kubernetes pkg/controller/clusterroleaggregation.
 """

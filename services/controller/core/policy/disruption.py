@@ -1,4 +1,4 @@
-"""PodDisruptionBudget: how many of an application's pods may be taken down on purpose now.
+"""The PodDisruptionBudget (PDB) reconciler: computes how many disruptions are allowed now.
 
 Source: Kubernetes pkg/controller/disruption/disruption.go.
 Differs: of several budgets that cover one pod all are kept up to date, not one of them.

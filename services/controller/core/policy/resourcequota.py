@@ -1,4 +1,4 @@
-"""ResourceQuota: say what is used of what a namespace may have.
+"""The ResourceQuota reconciler: reports a namespace's usage in the quota's status.
 
 The API server charges a quota in the transaction that stores an object, so a quota and its objects
 agree at every revision. What is counted here is written only over the quota that was seen, and only

@@ -1,1 +1,1 @@
-"""Volumes, and the claims that ask for them."""
+"""The reconcilers of PersistentVolumes (PVs) and PersistentVolumeClaims (PVCs)."""

@@ -1,4 +1,4 @@
-"""A VolumeAttachment for each CSI volume and each node whose pods use it: the driver does the rest.
+"""Attach/detach: a VolumeAttachment for each CSI volume and node; the driver does the rest.
 
 Source: Kubernetes pkg/controller/volume/attachdetach, pkg/volume/csi/csi_attacher.go.
 """

@@ -1,4 +1,4 @@
-"""Both sides of a binding, in an order in which a crash between them heals.
+"""Binds a PV and a PVC to each other, in an order that survives a crash between the writes.
 
 The volume is written first. A volume that names a claim is the claim's, whoever finds out.
 Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (bind, unbindVolume).

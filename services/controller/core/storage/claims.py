@@ -1,4 +1,4 @@
-"""Claims get volumes: one that is named, one that fits, or a new one.
+"""Finds a PV for a PVC: the one that it names, one that matches, or a newly provisioned one.
 
 Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (syncClaim).
 """

@@ -1,4 +1,4 @@
-"""Which claims a pod uses: those it names, and those made for its ephemeral volumes.
+"""The PVCs that a pod uses: those it names, and those of its generic ephemeral volumes.
 
 Source: Kubernetes pkg/controller/volume/common/common.go (PodPVCIndexFunc).
 """

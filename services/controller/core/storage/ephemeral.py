@@ -1,4 +1,4 @@
-"""A claim for each generic ephemeral volume; it is the pod's and goes with it.
+"""Creates a PVC for each generic ephemeral volume; the pod owns it, so it is deleted with it.
 
 Source: Kubernetes pkg/controller/volume/ephemeral.
 """

@@ -1,4 +1,4 @@
-"""Volumes grow when their claims ask for more: directories at once, others by their drivers.
+"""PVC expansion: local directories grow at once, other volumes through their CSI drivers.
 
 Source: Kubernetes pkg/controller/volume/expand.
 """

@@ -1,4 +1,4 @@
-"""What is in use stays: claims of pods, volumes of claims, and classes of attributes.
+"""In-use protection finalizers for PVCs, PVs and VolumeAttributesClasses.
 
 Source: Kubernetes pkg/controller/volume/pvcprotection, pvprotection and vacprotection.
 """

@@ -1,4 +1,4 @@
-"""New volumes for claims that no volume fits: ours are directories of nodes, others' are announced.
+"""Dynamic provisioning for PVCs: creates a node directory PV, or asks an external provisioner.
 
 A node says in an annotation where its directories are. It makes one when a pod first mounts it, and
 removes it when its volume is deleted; the volume's finalizer waits for that.

@@ -1,4 +1,4 @@
-"""Volumes say how they are, and follow their reclaim policy once their claim is gone.
+"""Updates a PV's phase, and applies its reclaim policy once its PVC is deleted.
 
 Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (syncVolume,
 reclaimVolume, recycleVolumeOperation) and pkg/volume/util/recyclerclient.

@@ -1,1 +1,1 @@
-"""What keeps pods running: ReplicaSets, Deployments, and their like."""
+"""The reconcilers of ReplicaSets, Deployments, StatefulSets and DaemonSets."""

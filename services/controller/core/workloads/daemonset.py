@@ -1,4 +1,4 @@
-"""DaemonSet: one pod on every node that should have one, and follow nodes as they come and go.
+"""The DaemonSet reconciler: keeps one pod on every eligible node as nodes come and go.
 
 One pass: keep the template as a revision, claim the pods, report, put each node right; once nothing
 is left to put right, replace old pods within the strategy's bounds.

@@ -1,4 +1,4 @@
-"""Failed pods of DaemonSets: when each may be replaced.
+"""The backoff before a failed DaemonSet pod is replaced.
 
 A node that refuses a pod refuses the next one, too: they are replaced at once, then after 1 s, 2 s,
 4 s … Kept in memory alone: whoever starts anew begins with a short delay.

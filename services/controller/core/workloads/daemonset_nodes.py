@@ -1,4 +1,4 @@
-"""Which nodes should have a pod of a DaemonSet, and the pod that only such a node can have.
+"""Finds the eligible nodes of a DaemonSet, and builds a pod pinned to one by node affinity.
 
 Source: Kubernetes pkg/controller/daemon/daemon_controller.go (NodeShouldRunDaemonPod),
 pkg/controller/daemon/util/daemonset_util.go.

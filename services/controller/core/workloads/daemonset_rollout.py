@@ -1,4 +1,4 @@
-"""The rolling update of a DaemonSet: which old pods go now, which nodes get a second pod.
+"""A DaemonSet's rolling update: which old pods to delete, and which nodes get a surge pod.
 
 Without surge an old pod makes room for its successor, as long as not too many are missing. With
 surge the successor comes first, and the old pod goes when it is available.

@@ -1,4 +1,4 @@
-"""Deployment: roll the pods of a ReplicaSet for one template over to that of the next.
+"""The Deployment reconciler: rolls pods from the old ReplicaSets over to the new one.
 
 One pass: claim the ReplicaSets, find or make the one of our template, move replicas from old to new
 within the strategy's bounds, forget old revisions, report. Each ReplicaSet is written at most once

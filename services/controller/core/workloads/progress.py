@@ -1,4 +1,4 @@
-"""The status of a Deployment: counts, and whether it is available and progresses.
+"""A Deployment's status: replica counts, and the Available and Progressing conditions.
 
 `kubectl rollout status` reads these conditions: `Progressing` with reason
 `ProgressDeadlineExceeded` is a failed rollout.

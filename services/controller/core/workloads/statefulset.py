@@ -1,4 +1,4 @@
-"""StatefulSet: keep pods with names, and perhaps storage, of their own.
+"""The StatefulSet reconciler: keeps pods with stable names and, optionally, their own storage.
 
 One pass: claim pods and revisions, find or make the revision of the template, report, forget old
 revisions, then let pods come, go or change as far as their order allows.

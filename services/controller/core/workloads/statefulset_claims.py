@@ -1,4 +1,4 @@
-"""The claims of a StatefulSet's pods: made before a pod, and owned by whom they shall end with.
+"""A StatefulSet's PVCs: created before their pod, and owned as the retention policy says.
 
 Source: Kubernetes pkg/controller/statefulset (createPersistentVolumeClaims, isClaimOwnerUpToDate).
 """

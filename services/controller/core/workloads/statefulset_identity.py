@@ -1,4 +1,4 @@
-"""What the pods of a StatefulSet are called, and what each is made of.
+"""The names of a StatefulSet's pods, and how each pod is built.
 
 Source: Kubernetes pkg/controller/statefulset/stateful_set_utils.go.
 """

@@ -1,4 +1,4 @@
-"""In which order the pods of a StatefulSet come, go and change.
+"""The order in which a StatefulSet's pods are created, deleted and updated.
 
 Policy OrderedReady takes one step at a time: pods start from the lowest ordinal on, each when all
 before it are available, and end from the highest on. Policy Parallel waits for none. Of either an

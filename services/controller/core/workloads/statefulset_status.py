@@ -1,4 +1,4 @@
-"""What a StatefulSet reports: how many pods there are, and which revisions they have.
+"""Computes a StatefulSet's status: replica counts and revisions.
 
 Source: Kubernetes pkg/controller/statefulset (updateStatus, completeRollingUpdate).
 """

@@ -1,4 +1,4 @@
-"""Pod templates: when two are the same, and the short hash that names one.
+"""Pod templates: equality, and the pod-template-hash.
 
 Source: Kubernetes pkg/controller/deployment/util (EqualIgnoreHash), pkg/controller
 (ComputeHash), apimachinery util/rand (SafeEncodeString). Differs: the hash is over canonical JSON,

@@ -1,1 +1,1 @@
-"""The loops that size workloads."""
+"""The HPA and VPA controllers."""

@@ -1,4 +1,4 @@
-"""Carries out writes that may be refused, and tells the reconciler."""
+"""Performs writes that may fail, and reports the outcome to the reconciler."""
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient

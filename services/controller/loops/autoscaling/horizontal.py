@@ -1,4 +1,4 @@
-"""The loop of HorizontalPodAutoscalers."""
+"""The HorizontalPodAutoscaler (HPA) controller."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any

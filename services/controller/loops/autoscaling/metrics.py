@@ -1,4 +1,4 @@
-"""What the metrics APIs say: of pods' processors and memory, and of whatever users measure.
+"""A client of the metrics APIs: pod CPU and memory, and custom and external metrics.
 
 The latter is answered by servers that users install: APIServices name them.
 Source: Kubernetes pkg/controller/podautoscaler/metrics/client.go.

@@ -1,4 +1,4 @@
-"""The Scale of whatever an autoscaler names, and the pods of what has none."""
+"""Reads the Scale of an autoscaler's target, and finds the pods of a target without one."""
 
 import msgspec
 

@@ -1,4 +1,4 @@
-"""Whom autoscalers select, and which of them select the same pods."""
+"""The pod selectors of autoscalers, and which autoscalers select the same pods."""
 
 from collections.abc import Iterable
 

@@ -1,4 +1,4 @@
-"""The loop of VerticalPodAutoscalers."""
+"""The VerticalPodAutoscaler (VPA) controller."""
 
 from collections.abc import Iterator, Sequence
 from datetime import timedelta

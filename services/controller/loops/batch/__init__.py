@@ -1,1 +1,1 @@
-"""The loops of what runs to its end."""
+"""The Job and CronJob controllers."""

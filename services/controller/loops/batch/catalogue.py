@@ -1,4 +1,4 @@
-"""The loops of this folder, under their names."""
+"""The controllers of this package, by name."""
 
 from ..parts import Loops
 from .cronjobs import cronjobs

@@ -1,4 +1,4 @@
-"""The loop of CronJobs."""
+"""The CronJob controller."""
 
 from collections.abc import Iterable
 from datetime import datetime

@@ -1,4 +1,4 @@
-"""The loop of Jobs that are to be removed after their end."""
+"""The TTL-after-finished controller, which deletes finished Jobs."""
 
 from pybernetes.api.batch_v1 import Job
 from pybernetes.client.kinds import Key, key_of

@@ -1,4 +1,4 @@
-"""The loop of Jobs."""
+"""The Job controller."""
 
 import asyncio
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""The loop of pods that Jobs leave behind."""
+"""The controller for the orphaned pods of Jobs."""
 
 from pybernetes.api.batch_v1 import Job
 from pybernetes.api.core_v1 import Pod

@@ -1,1 +1,1 @@
-"""The loops of certificates and tokens."""
+"""The certificate and token controllers."""

@@ -1,4 +1,4 @@
-"""The loop of Secrets that hold tokens of service accounts."""
+"""The ServiceAccount token controller, for token Secrets."""
 
 from pybernetes.api.core_v1 import Secret, ServiceAccount
 from pybernetes.client.kinds import Key, key_of

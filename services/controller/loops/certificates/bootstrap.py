@@ -1,4 +1,4 @@
-"""The loops of bootstrap tokens."""
+"""The bootstrap signer and token cleaner controllers."""
 
 from pybernetes.api.core_v1 import ConfigMap, Secret
 from pybernetes.client.informer import Informer

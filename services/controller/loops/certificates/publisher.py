@@ -1,4 +1,4 @@
-"""The loop that publishes the cluster's authority."""
+"""The root CA certificate publisher controller."""
 
 from pybernetes.api.core_v1 import ConfigMap, Namespace
 

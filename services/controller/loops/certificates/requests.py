@@ -1,4 +1,4 @@
-"""The loops of requests for certificates: approve, sign, clean."""
+"""The CertificateSigningRequest (CSR) controllers: approving, signing and cleaning."""
 
 import base64
 import ssl

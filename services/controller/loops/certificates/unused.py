@@ -1,4 +1,4 @@
-"""The loop of tokens in Secrets that nobody uses."""
+"""The legacy ServiceAccount token cleaner controller."""
 
 from datetime import date
 

@@ -1,1 +1,1 @@
-"""The loops of devices."""
+"""The Dynamic Resource Allocation (DRA) controllers."""

@@ -1,4 +1,4 @@
-"""The loop of pods that must leave their devices."""
+"""The device taint eviction controller."""
 
 from collections.abc import Iterable, Iterator
 

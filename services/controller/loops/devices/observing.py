@@ -1,4 +1,4 @@
-"""What the loop of ResourceClaims sees: pods and claims, each with what belongs to it."""
+"""Gathers the pods and claims that the ResourceClaim controller reconciles."""
 
 from collections.abc import Iterator
 

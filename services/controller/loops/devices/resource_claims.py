@@ -1,4 +1,4 @@
-"""The loop of ResourceClaims: made for pods, and given back by them."""
+"""The ResourceClaim controller: creates claims for pods, and releases them."""
 
 from collections.abc import Iterator
 from typing import TypeAlias

@@ -1,1 +1,1 @@
-"""The loops of namespaces."""
+"""The namespace and ServiceAccount controllers."""

@@ -1,4 +1,4 @@
-"""The loop of the accounts that each namespace has."""
+"""The ServiceAccount controller, which creates each namespace's default account."""
 
 from pybernetes.api.core_v1 import ConfigMap, Namespace, ServiceAccount
 

@@ -1,4 +1,4 @@
-"""The loop that ends namespaces."""
+"""The namespace controller, which empties terminating namespaces."""
 
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.objects import ObjectsClient

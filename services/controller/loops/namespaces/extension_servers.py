@@ -1,4 +1,4 @@
-"""What extension API servers keep in a namespace."""
+"""The objects that extension API servers hold in a namespace."""
 
 from collections.abc import Mapping
 from typing import Any

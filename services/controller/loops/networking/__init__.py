@@ -1,1 +1,1 @@
-"""The loops of Services."""
+"""The controllers of Services."""

@@ -1,4 +1,4 @@
-"""The loop of the ranges that services get their addresses from."""
+"""The ServiceCIDR controller."""
 
 from pybernetes.api.networking_v1 import IPAddress, ServiceCIDR
 

@@ -1,4 +1,4 @@
-"""The loops of EndpointSlices and Endpoints."""
+"""The EndpointSlice and Endpoints controllers."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""The loop of EndpointSlices that mirror Endpoints."""
+"""The EndpointSlice mirroring controller."""
 
 from pybernetes.api.core_v1 import Endpoints, Service
 from pybernetes.api.discovery_v1 import EndpointSlice

@@ -1,1 +1,1 @@
-"""The loops of nodes."""
+"""The node controllers."""

@@ -1,4 +1,4 @@
-"""The loop of pods that nobody else will ever remove."""
+"""The pod garbage collector (PodGC) controller."""
 
 from datetime import datetime, timedelta
 

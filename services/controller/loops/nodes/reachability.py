@@ -1,4 +1,4 @@
-"""Whether the control plane has been up, so that a node's silence means something."""
+"""Tracks whether the control plane was up; only then do a node's missed heartbeats count."""
 
 import asyncio
 from datetime import datetime

@@ -1,4 +1,4 @@
-"""The loop of pods that must leave tainted nodes."""
+"""The taint eviction controller."""
 
 from datetime import datetime, timedelta
 

@@ -1,4 +1,4 @@
-"""The loop of the annotation that tells node agents how long to trust their caches."""
+"""The TTL controller: annotates nodes with how long their agents may trust their caches."""
 
 from pybernetes.api.core_v1 import Node
 

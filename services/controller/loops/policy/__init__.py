@@ -1,1 +1,1 @@
-"""The loops of quotas and budgets."""
+"""The ResourceQuota, PodDisruptionBudget (PDB) and ClusterRole aggregation controllers."""

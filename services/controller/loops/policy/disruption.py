@@ -1,4 +1,4 @@
-"""The loop of PodDisruptionBudgets, and of pods that were not disrupted after all."""
+"""The disruption controller: PDBs, and stale DisruptionTarget conditions of pods."""
 
 from collections.abc import Iterator
 from typing import TypeAlias

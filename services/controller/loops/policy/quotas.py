@@ -1,4 +1,4 @@
-"""The loop of ResourceQuotas."""
+"""The ResourceQuota controller."""
 
 from collections.abc import Iterator
 from typing import Any

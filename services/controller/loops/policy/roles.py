@@ -1,4 +1,4 @@
-"""The loop of ClusterRoles that are made of others."""
+"""The ClusterRole aggregation controller."""
 
 from pybernetes.api.rbac_v1 import ClusterRole
 

@@ -1,4 +1,4 @@
-"""How many replicas the controller of a pod is asked to keep, whatever its kind.
+"""Finds the desired replicas of a pod's controller, whatever its kind.
 
 Source: Kubernetes pkg/controller/disruption/disruption.go, finders.
 """

@@ -1,4 +1,4 @@
-"""What the objects in namespaces with quotas take, kept as long as they are the same."""
+"""Caches the quota usage of each unchanged object in namespaces that have a ResourceQuota."""
 
 from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta

@@ -1,1 +1,1 @@
-"""The loops of volumes and claims."""
+"""The PersistentVolume (PV) and PersistentVolumeClaim (PVC) controllers."""

@@ -1,4 +1,4 @@
-"""The loop that has volumes attached to the nodes that use them."""
+"""The attach/detach controller."""
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment

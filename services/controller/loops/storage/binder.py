@@ -1,4 +1,4 @@
-"""The loop that binds claims to volumes, has volumes made, and reclaims them.
+"""The PersistentVolume binder controller: binds PVCs to PVs, provisions and reclaims PVs.
 
 Claims and volumes share its queue: a volume has no namespace, a claim always has one.
 """

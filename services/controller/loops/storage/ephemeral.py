@@ -1,4 +1,4 @@
-"""The loop that makes claims for the ephemeral volumes of pods."""
+"""The ephemeral volume controller, which creates PVCs for generic ephemeral volumes."""
 
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.client.kinds import Key, key_of

@@ -1,4 +1,4 @@
-"""The loop that lets volumes grow."""
+"""The volume expansion controller."""
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
 from pybernetes.client.kinds import Key, key_of

@@ -1,4 +1,4 @@
-"""What the binder sees of a claim, or of a volume."""
+"""Gathers what the binder needs to reconcile a PVC or a PV."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""The loops that hold claims, volumes and classes of attributes while they are used."""
+"""The PVC, PV and VolumeAttributesClass protection controllers."""
 
 from typing import Any
 

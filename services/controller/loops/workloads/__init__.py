@@ -1,1 +1,1 @@
-"""The loops of what keeps pods running."""
+"""The workload controllers."""

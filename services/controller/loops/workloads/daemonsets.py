@@ -1,4 +1,4 @@
-"""The loop of DaemonSets."""
+"""The DaemonSet controller."""
 
 from collections.abc import Iterable
 

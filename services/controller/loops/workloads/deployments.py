@@ -1,4 +1,4 @@
-"""The loop of Deployments."""
+"""The Deployment controller."""
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet
 from pybernetes.api.core_v1 import Pod

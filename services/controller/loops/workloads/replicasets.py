@@ -1,4 +1,4 @@
-"""The loops of ReplicaSets and ReplicationControllers, which are the same."""
+"""The ReplicaSet and ReplicationController controllers, which share their code."""
 
 from typing import TypeVar
 

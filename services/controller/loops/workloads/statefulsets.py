@@ -1,4 +1,4 @@
-"""The loop of StatefulSets."""
+"""The StatefulSet controller."""
 
 from collections.abc import Iterable, Iterator
 

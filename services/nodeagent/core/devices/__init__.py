@@ -1,1 +1,1 @@
-"""Devices of pods as their drivers prepare them: what containers get of them."""
+"""What containers get from the DRA devices that drivers have prepared."""

@@ -1,4 +1,4 @@
-"""What a device means to a container, as its vendor's files say (CDI).
+"""Container Device Interface (CDI): applies a vendor's spec files to a container.
 
 Source: CNCF's container-device-interface, SPEC.md.
 """

@@ -1,4 +1,4 @@
-"""Which devices of its pod's claims a container gets.
+"""Selects the devices that a container gets from its pod's ResourceClaims.
 
 Source: kubelet, pkg/kubelet/cm/dra/manager.go (GetResources).
 """

@@ -1,1 +1,1 @@
-"""What the node's HTTPS API says, computed from values."""
+"""Pure functions that build the responses of the kubelet API."""

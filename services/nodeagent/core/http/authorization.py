@@ -1,4 +1,4 @@
-"""Which right a request for a path needs, as subresources of the node: any of them will do. Pure.
+"""Kubelet API authorization: maps a path to node subresources, any of which suffices. Pure.
 
 Source: kubelet, pkg/kubelet/server/auth.go.
 """

@@ -1,4 +1,4 @@
-"""`/metrics/cadvisor`: what dashboards show of the node, its pods and their containers. Pure.
+"""`/metrics/cadvisor`: cAdvisor metrics of the node, its pods and their containers. Pure.
 
 Series that have an `image` are about a container; those with just a `pod`, about all of it; those
 whose `id` is `/`, about the node.

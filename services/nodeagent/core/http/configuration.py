@@ -1,4 +1,4 @@
-"""`/configz`: how a node is set, as the KubeletConfiguration that would set a kubelet so. Pure."""
+"""`/configz`: the node's settings as the equivalent KubeletConfiguration. Pure."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Metrics as values, and as Prometheus reads them. Pure.
+"""Metric families, and their Prometheus text format. Pure.
 
 A full node has thousands of numbers for a few hundred combinations of labels, each of which is
 written once.

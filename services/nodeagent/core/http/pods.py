@@ -1,4 +1,4 @@
-"""The lists of pods that a node tells of itself. Pure.
+"""The pod lists of the kubelet API. Pure.
 
 Source: kubelet, pkg/kubelet/server/server.go (getPods, getRunningPods).
 """

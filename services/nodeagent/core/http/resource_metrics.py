@@ -1,4 +1,4 @@
-"""`/metrics/resource`: what metrics-server reads of a node. Pure.
+"""`/metrics/resource`: the node's resource metrics, for metrics-server. Pure.
 
 Source: kubelet, pkg/kubelet/metrics/collectors/resource_metrics.go.
 """

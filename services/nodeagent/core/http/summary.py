@@ -1,4 +1,4 @@
-"""The part of the kubelet's Summary that is about processors and memory. Pure."""
+"""The CPU and memory part of the kubelet's Summary API. Pure."""
 
 from ..node.stats import ContainerStats, NodeStats, PodStats, Summary
 

@@ -1,4 +1,4 @@
-"""How full the volumes of claims are: what alerts of full disks read. Pure.
+"""Volume usage metrics of PVCs, which disk-full alerts read. Pure.
 
 Source: kubelet, pkg/kubelet/metrics/collectors/volume_stats.go.
 """

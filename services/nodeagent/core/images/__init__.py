@@ -1,1 +1,1 @@
-"""What images are called, what they are made of, and which of them may go. Pure."""
+"""Image references, manifests and garbage collection. Pure."""

@@ -1,4 +1,4 @@
-"""What an image's configuration means for a container. Pure.
+"""Applies an image's configuration to a container. Pure.
 
 Source: OCI image specification, config.md; kubelet and Docker for who overrides whom.
 """

@@ -1,4 +1,4 @@
-"""Which images may go when the disk fills up. Pure.
+"""Image garbage collection: selects the images to delete when the disk fills up. Pure.
 
 Source: kubelet, pkg/kubelet/images/image_gc_manager.go.
 """

@@ -1,4 +1,4 @@
-"""What a registry says an image consists of. Pure.
+"""Parses the image manifests of a registry. Pure.
 
 Source: OCI image specification, manifest.md, image-index.md and config.md; Docker's schema 2
 differs in the names of its types only.

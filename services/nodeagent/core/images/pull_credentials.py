@@ -1,4 +1,4 @@
-"""Which logins may open the registry of an image, as the kubelet finds them. Pure.
+"""Selects registry credentials (imagePullSecrets) for an image, as the kubelet does. Pure.
 
 Source: Kubernetes, pkg/credentialprovider/config.go and keyring.go.
 """

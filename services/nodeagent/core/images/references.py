@@ -1,4 +1,4 @@
-"""What images are called: every spelling that Docker takes, and the full name that it means.
+"""Parses image references in every form that Docker accepts into their fully qualified name.
 
 Source: distribution, reference/regexp.go and normalize.go.
 """

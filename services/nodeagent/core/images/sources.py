@@ -1,4 +1,4 @@
-"""Whether a container runs on the files of its image or on those of the machine. Pure."""
+"""Decides whether a container runs on its image's file system or on the host's. Pure."""
 
 from collections.abc import Sequence
 

@@ -1,1 +1,1 @@
-"""What a node is and has."""
+"""Pure logic of the node: registration, status and settings."""

@@ -1,4 +1,4 @@
-"""The addresses of a node's pods. Pure."""
+"""Allocates the IP addresses of a node's pods. Pure."""
 
 import ipaddress
 from collections.abc import Collection

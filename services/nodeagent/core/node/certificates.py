@@ -1,4 +1,4 @@
-"""The two certificates of a node: what it asks for, and when anew. Pure.
+"""A node's client and serving certificates: their CSRs, and when to rotate them. Pure.
 
 Source: Kubernetes, pkg/kubelet/certificate/kubelet.go and client-go's certificate_manager.go.
 """

@@ -1,4 +1,4 @@
-"""How a node is: its conditions, and which events tell of them. Pure.
+"""Node conditions, and the events for their transitions. Pure.
 
 Source: kubelet, pkg/kubelet/nodestatus/setters.go.
 """

@@ -1,4 +1,4 @@
-"""Which ports of a node lead to its pods. Pure."""
+"""Maps a node's hostPorts to its pods. Pure."""
 
 from collections.abc import Iterable, Iterator, Mapping
 

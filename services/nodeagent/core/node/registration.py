@@ -1,4 +1,4 @@
-"""What a node says of itself when it joins, and what it keeps right afterwards. Pure.
+"""Node registration: the Node object at first, and the fields maintained afterwards. Pure.
 
 Source: kubelet, cmd/kubelet/app/options (ValidateKubeletFlags), pkg/kubelet/kubelet_node_status.go,
 pkg/util/taints.

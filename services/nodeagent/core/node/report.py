@@ -1,4 +1,4 @@
-"""What a node has and is: capacity, addresses, versions, images. Pure.
+"""Node status: capacity, addresses, versions and images. Pure.
 
 Source: kubelet, pkg/kubelet/nodestatus/setters.go.
 """

@@ -1,4 +1,4 @@
-"""What a KubeletConfiguration says of a node. Pure.
+"""Parses a node's KubeletConfiguration. Pure.
 
 A field that Kubernetes does not know, or a value that makes no sense, is refused by name. One that
 is right but means nothing here is returned, so that the node can say so.

@@ -1,4 +1,4 @@
-"""In which order pods end when their machine shuts down, and how much time they have. Pure.
+"""Graceful node shutdown: the order in which pods stop, and their grace periods. Pure.
 
 Source: kubelet, pkg/kubelet/nodeshutdown/nodeshutdown_manager.go.
 """

@@ -1,4 +1,4 @@
-"""What a node, its pods and their containers use: the kubelet's Summary, field by field. Pure.
+"""The types of the kubelet's Summary API: usage of the node, pods and containers. Pure.
 
 Encoded by msgspec these are the JSON of `/stats/summary`. What is not known is None, and left out.
 Source: Kubernetes, staging/src/k8s.io/kubelet/pkg/apis/stats/v1alpha1/types.go.

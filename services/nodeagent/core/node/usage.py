@@ -1,4 +1,4 @@
-"""What containers take of processors and memory, computed from the kernel's counters. Pure.
+"""Computes the CPU and memory usage of containers from the kernel's counters. Pure.
 
 A container is its first process and all that descend from it. Processor time is a rate, so two
 readings are compared: the newer one is now, the older one at least `APART_S` ago if there is one.

@@ -1,1 +1,1 @@
-"""What a pod asks for, what there is of it, and what to do about that."""
+"""Pure logic of the pod lifecycle: desired state, observed state, and the next actions."""

@@ -1,4 +1,4 @@
-"""Which pods a node refuses to run though they are bound to it: who names a node asks no scheduler.
+"""Node admission: rejects bound pods that cannot run, since nodeName bypasses the scheduler.
 
 Source: kubelet, pkg/kubelet/lifecycle/predicate.go, and Admit of eviction_manager.go. Differs: what
 others can change of a node, its labels, taints and extended resources, is not looked at again.

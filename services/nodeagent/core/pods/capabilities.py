@@ -1,4 +1,4 @@
-"""What root may do in a container: Linux' capabilities, by the names that pods use. Pure.
+"""The Linux capabilities of a container, by the names that pod specs use. Pure.
 
 Source: capabilities(7); https://docs.docker.com/engine/containers/run (runtime privilege).
 """

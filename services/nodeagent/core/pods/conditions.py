@@ -1,4 +1,4 @@
-"""The conditions of a pod for which its node answers. Pure.
+"""The pod conditions that the node agent owns. Pure.
 
 Source: kubelet, pkg/kubelet/status/generate.go.
 """

@@ -1,4 +1,4 @@
-"""What the agent tells of one container. Pure.
+"""Computes the status of one container. Pure.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go (convertToAPIContainerStatuses).
 """

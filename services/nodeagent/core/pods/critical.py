@@ -1,4 +1,4 @@
-"""Pods that a node keeps whatever happens. Pure.
+"""Critical pods, which a node never evicts. Pure.
 
 Source: kubelet, pkg/kubelet/types/pod_update.go (IsCriticalPod).
 """

@@ -1,4 +1,4 @@
-"""What to do next about one pod: `decide(...) -> Plan`. Pure.
+"""Computes the next actions for one pod: `decide(...) -> Plan`. Pure.
 
 The plan is made afresh from what is true now; performing a part of it and deciding again leads to
 the same end. Source: kubelet, pkg/kubelet/kuberuntime (computePodActions).

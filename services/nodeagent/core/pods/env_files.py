@@ -1,4 +1,4 @@
-"""Files of variables that a pod's init containers write for the others. Pure.
+"""Parses the env files that a pod's init containers write for the other containers. Pure.
 
 A line is `NAME='value'`; values may go over lines. Source: kubelet, pkg/kubelet/util/env.
 """

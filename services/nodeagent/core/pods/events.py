@@ -1,4 +1,4 @@
-"""What a pod's events tell of a plan, beside what is told of each step. Pure."""
+"""The pod events that a plan produces, apart from those of its individual steps. Pure."""
 
 from collections.abc import Iterator
 

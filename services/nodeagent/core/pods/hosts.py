@@ -1,4 +1,4 @@
-"""What a pod is called, and its /etc/hosts. Pure.
+"""A pod's hostname and its /etc/hosts. Pure.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go (GeneratePodHostNameAndDomain, ensureHostsFile).
 """

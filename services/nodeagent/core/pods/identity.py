@@ -1,4 +1,4 @@
-"""Who a container is, and whose the files of its volumes are. Pure.
+"""The user and groups of a container, and the ownership of its volumes' files. Pure.
 
 Source: Kubernetes, pkg/securitycontext/util.go, pkg/volume/util/util.go (FsUserFrom).
 """

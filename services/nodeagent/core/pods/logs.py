@@ -1,4 +1,4 @@
-"""Which pieces of a container's output a caller gets. Pure.
+"""Selects the parts of a container's log that a request asks for. Pure.
 
 Source: kubelet, pkg/kubelet/kuberuntime/logs/logs.go.
 """

@@ -1,4 +1,4 @@
-"""Mirror pods: the objects by which the API knows a node's static pods. Pure.
+"""Mirror pods: the API objects that represent a node's static pods. Pure.
 
 Source: kubelet, pkg/kubelet/pod/mirror_client.go.
 """

@@ -1,4 +1,4 @@
-"""What the runtime has of one pod, as values: the input of every decision."""
+"""The observed runtime state of one pod: the input of every decision."""
 
 from dataclasses import field
 from datetime import datetime

@@ -1,4 +1,4 @@
-"""What may be done about a pod, and what a decision rests on."""
+"""The steps of a pod's plan, and the inputs that a decision depends on."""
 
 from collections.abc import Mapping
 from dataclasses import field

@@ -1,4 +1,4 @@
-"""Probe results to verdicts: ready, started, must restart. Pure.
+"""Turns readiness, startup and liveness probe results into verdicts. Pure.
 
 Source: kubelet, pkg/kubelet/prober (worker.go).
 """

@@ -1,4 +1,4 @@
-"""Quality of service: how a pod's requests and limits class it.
+"""Computes a pod's QoS class from its requests and limits.
 
 Source: Kubernetes, pkg/apis/core/v1/helper/qos.
 """

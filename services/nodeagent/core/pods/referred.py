@@ -1,4 +1,4 @@
-"""Which objects of the API a pod cannot do without. Pure."""
+"""The API objects that a pod references and requires. Pure."""
 
 from pybernetes.api.core_v1 import DownwardAPIVolumeFile, Pod
 

@@ -1,4 +1,4 @@
-"""Changing what a running pod may use: whether the node has it, what to do, and what to tell. Pure.
+"""In-place pod resize: feasibility on the node, actions and status. Pure.
 
 What a pod has been given is in its status; its spec is what it wants. While the node has too
 little, it keeps what it has. Where the runtime limits nothing, requests may change, for they only

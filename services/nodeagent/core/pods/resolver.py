@@ -1,4 +1,4 @@
-"""Which name servers a pod asks, and how: its /etc/resolv.conf. Pure.
+"""A pod's DNS configuration: its /etc/resolv.conf. Pure.
 
 Source: kubelet, pkg/kubelet/network/dns/dns.go; limits: pkg/apis/core/validation.
 """

@@ -1,4 +1,4 @@
-"""When a container that ended, or could not begin, may be started again.
+"""Restart policy and CrashLoopBackOff: when an exited or failed container may start again.
 
 Source: kubelet, pkg/kubelet/kuberuntime (doBackOff), client-go's flowcontrol.Backoff, and
 pkg/api/v1/pod/util.go (ContainerShouldRestart).

@@ -1,4 +1,4 @@
-"""What a container's programs may do. Pure.
+"""The effective security context of a container. Pure.
 
 Source: Kubernetes, pkg/securitycontext/util.go, pkg/kubelet/kuberuntime/security_context.go.
 """

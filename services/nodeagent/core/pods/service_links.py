@@ -1,4 +1,4 @@
-"""Variables by which a pod finds Services: `DB_SERVICE_HOST` and its like. Pure.
+"""Service link environment variables, such as `DB_SERVICE_HOST`. Pure.
 
 Source: kubelet, pkg/kubelet/envvars.
 """

@@ -1,4 +1,4 @@
-"""Static pods: pods that a node takes from files. Pure.
+"""Static pods: pods that a node reads from manifest files. Pure.
 
 Source: kubelet, pkg/kubelet/config/common.go.
 """

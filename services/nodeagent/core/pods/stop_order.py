@@ -1,4 +1,4 @@
-"""How containers end: in which order, and how much time they have. Pure.
+"""Container termination: the order and the grace periods. Pure.
 
 Source: kubelet, pkg/kubelet/kuberuntime/kuberuntime_termination_order.go and
 setTerminationGracePeriod.

@@ -1,4 +1,4 @@
-"""Which kernel settings a pod may have. Pure.
+"""Checks which sysctls a pod may set. Pure.
 
 Source: kubelet, pkg/kubelet/sysctl; Linux' namespaces(7).
 """

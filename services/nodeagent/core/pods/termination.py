@@ -1,4 +1,4 @@
-"""What a container says of its end: in a file that it writes, or last in its log. Pure.
+"""A container's termination message: from its file, or from the end of its log. Pure.
 
 Source: kubelet, pkg/kubelet/kuberuntime/kuberuntime_container.go (getTerminationMessage).
 """

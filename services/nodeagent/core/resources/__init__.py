@@ -1,1 +1,1 @@
-"""What pods may take of a node, and what happens when there is not enough. Pure."""
+"""Node resource management: allocatable, cgroup limits and node-pressure eviction. Pure."""

@@ -1,4 +1,4 @@
-"""What of a node pods may take: all but what is reserved for the system. Pure.
+"""Node allocatable: the capacity minus the system's reservations. Pure.
 
 Source: Kubernetes, pkg/kubelet/cm/node_container_manager_linux.go.
 """

@@ -1,4 +1,4 @@
-"""Which pod has to go, and what is said of it. Pure.
+"""Node-pressure eviction: selects the pod to evict, and the message. Pure.
 
 Source: Kubernetes, pkg/kubelet/eviction (helpers.go, eviction_manager.go).
 """

@@ -1,4 +1,4 @@
-"""What control groups are told and tell, as the files of version 1 and of version 2. Pure.
+"""Formats and parses the interface files of cgroup v1 and v2. Pure.
 
 Source: the kernel's Documentation/admin-guide/cgroup-v1 and cgroup-v2.rst; for weights
 github.com/opencontainers/cgroups, utils.go.

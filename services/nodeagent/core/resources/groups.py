@@ -1,4 +1,4 @@
-"""What the control groups of a node, its classes, pods and containers are set to. Pure.
+"""The cgroup settings of a node, its QoS classes, pods and containers. Pure.
 
     ROOT/kubepods                          all pods
     ROOT/kubepods/podUID                   a Guaranteed pod

@@ -1,4 +1,4 @@
-"""Whom the kernel ends first when the whole machine runs out of memory. Pure.
+"""OOM scores: which processes the kernel kills first when the host runs out of memory. Pure.
 
 Source: kubelet, pkg/kubelet/qos/policy.go.
 """

@@ -1,4 +1,4 @@
-"""Whether a node has too little of something, since when, and whether pods have to go. Pure.
+"""Node pressure: which thresholds are met, since when, and whether to evict pods. Pure.
 
 A condition is told as soon as a threshold is met, and for a while after it no longer is. Pods go
 once a threshold has been met for as long as its grace says, until more is available again than the

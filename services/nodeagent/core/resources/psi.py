@@ -1,4 +1,4 @@
-"""How long processes had to wait for processors, memory and disks. Pure.
+"""Pressure stall information (PSI) for CPU, memory and I/O. Pure.
 
 Source: the kernel's Documentation/accounting/psi.rst.
 """

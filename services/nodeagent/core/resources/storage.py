@@ -1,4 +1,4 @@
-"""What is kept on disks, in numbers."""
+"""Disk usage statistics."""
 
 from typing import NamedTuple
 

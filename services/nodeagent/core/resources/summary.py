@@ -1,4 +1,4 @@
-"""The kubelet's Summary, of what was measured. Pure.
+"""Builds the kubelet's Summary from measurements. Pure.
 
 Source: Kubernetes, pkg/kubelet/stats (cri_stats_provider.go, helper.go).
 """

@@ -1,4 +1,4 @@
-"""When a node has too little of something left. Pure.
+"""Eviction thresholds. Pure.
 
 Source: Kubernetes, pkg/kubelet/eviction/helpers.go and api/types.go.
 """

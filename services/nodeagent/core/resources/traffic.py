@@ -1,4 +1,4 @@
-"""What went through the interfaces of a network, as the kernel counts it. Pure."""
+"""Parses the kernel's traffic counters of network interfaces. Pure."""
 
 from datetime import datetime
 from typing import Final, NamedTuple

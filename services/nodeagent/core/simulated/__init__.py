@@ -1,1 +1,1 @@
-"""What simulated nodes decide: how they look, and what becomes of their pods and when. Pure."""
+"""Pure logic of simulated nodes: their Node objects and the lifecycle of their pods. Pure."""

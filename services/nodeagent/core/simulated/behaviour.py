@@ -1,4 +1,4 @@
-"""What simulated pods do: as a file says of all that match, and as a pod's annotations say of it.
+"""The behaviour of simulated pods, from a file's matching rules and from pod annotations.
 
 Pure. A value may be a range, `1s..5s`: each pod has its own in it, always the same one.
 """

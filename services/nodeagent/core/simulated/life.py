@@ -1,4 +1,4 @@
-"""The life of a simulated pod: what its status is by now, and when that changes. Pure.
+"""The lifecycle of a simulated pod: its current status, and when that next changes. Pure.
 
 A node agent's own decisions, on containers that are only values. All that was is in the pod's
 status: nothing is remembered here, so whoever starts anew goes on where it was.

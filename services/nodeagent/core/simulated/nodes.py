@@ -1,4 +1,4 @@
-"""How a simulated node looks to the API. Pure."""
+"""The Node object of a simulated node. Pure."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

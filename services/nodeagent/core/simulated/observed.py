@@ -1,4 +1,4 @@
-"""What there is of a simulated pod, from what its status says: nobody else remembers it. Pure."""
+"""Recovers a simulated pod's state from its status, the only place where it is stored. Pure."""
 
 from dataclasses import replace
 from datetime import datetime

@@ -1,4 +1,4 @@
-"""The file that says which simulated nodes there are, and what their pods do. Pure."""
+"""The configuration file of simulated nodes and their pods' behaviour. Pure."""
 
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""What simulated pods take of processors and memory. Pure."""
+"""The CPU and memory usage of simulated pods. Pure."""
 
 from collections.abc import Mapping, Sequence
 from functools import lru_cache

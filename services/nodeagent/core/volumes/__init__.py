@@ -1,1 +1,1 @@
-"""What a pod's volumes hold."""
+"""Pure logic of pod volumes and their contents."""

@@ -1,4 +1,4 @@
-"""What is behind a claim that a pod mounts: a path of this node, or a reason to wait. Pure.
+"""Resolves a pod's PVC to a path on this node, or to a reason to wait. Pure.
 
 Source: kubelet, pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
 """

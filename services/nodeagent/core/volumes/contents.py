@@ -1,4 +1,4 @@
-"""Volumes of a pod: what each of them is, or why it cannot be had. Pure."""
+"""Resolves each volume of a pod to its content, or to the reason why it is unavailable. Pure."""
 
 import hashlib
 import re

@@ -1,4 +1,4 @@
-"""What the API says of a CSI driver, and means for its volumes. Pure.
+"""How a CSIDriver object affects the driver's volumes. Pure.
 
 Source: Kubernetes pkg/volume/csi (csi_mounter.go, csi_util.go).
 """

@@ -1,4 +1,4 @@
-"""What a volume of a pod is on its node. Pure."""
+"""The types that describe a pod's volume on its node. Pure."""
 
 from collections.abc import Mapping
 from dataclasses import field

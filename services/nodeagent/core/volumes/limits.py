@@ -1,4 +1,4 @@
-"""Whether a pod's volumes hold more than they may: then it is evicted. Pure.
+"""Checks whether a pod's volumes exceed their size limits, which evicts the pod. Pure.
 
 Source: kubelet, pkg/kubelet/eviction/eviction_manager.go (emptyDirLimitEviction).
 """

@@ -1,4 +1,4 @@
-"""Where a container sees the volumes of its pod. Pure.
+"""The volume mounts of a container. Pure.
 
 Source: kubelet, pkg/kubelet/kubelet_pods.go (makeMounts, resolveRecursiveReadOnly).
 """

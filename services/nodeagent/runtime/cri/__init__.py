@@ -1,1 +1,1 @@
-"""Containers kept by containerd, CRI-O or whatever else speaks Kubernetes' runtime interface."""
+"""The Container Runtime Interface (CRI) runtime, for containerd, CRI-O and others."""

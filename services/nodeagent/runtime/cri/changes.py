@@ -1,4 +1,4 @@
-"""What happens to containers: told by the runtime, or seen by looking where it tells nothing."""
+"""Detects container changes from the runtime's events, or by polling if it sends none."""
 
 import asyncio
 from collections.abc import Callable

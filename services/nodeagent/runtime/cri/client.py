@@ -1,4 +1,4 @@
-"""Calls of a CRI runtime, and what of this node it has."""
+"""The CRI client, and the listing of this node's resources in the runtime."""
 
 from collections.abc import Awaitable, Mapping, Sequence
 from typing import Any, TypeVar

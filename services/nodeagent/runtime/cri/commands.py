@@ -1,4 +1,4 @@
-"""Ending commands inside containers: the runtime interface has no call for that.
+"""Kills exec processes inside containers, for which CRI has no call.
 
 Whatever a runtime starts inside a container has its mounts, and a parent that has not.
 """

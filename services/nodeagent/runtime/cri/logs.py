@@ -1,4 +1,4 @@
-"""The log files that a CRI runtime writes: the same lines as those of the process runtime.
+"""The log files that a CRI runtime writes, in the same format as the process runtime's.
 
 LOGS/uid/container/attempt/log, and log.1, log.2 and so on, which are older.
 """

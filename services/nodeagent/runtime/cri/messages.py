@@ -1,4 +1,4 @@
-"""What a CRI runtime is told of sandboxes and containers, and what it tells of them. Pure.
+"""Builds and parses the CRI messages for sandboxes and containers. Pure.
 
 Source: kubelet, pkg/kubelet/kuberuntime (kuberuntime_sandbox.go, security_context.go).
 """

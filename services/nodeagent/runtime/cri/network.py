@@ -1,4 +1,4 @@
-"""How pods of a CRI runtime come to our bridge.
+"""The CNI setup that connects the pods of a CRI runtime to our bridge.
 
 Such a runtime makes a pod's network namespace and lets a plugin fill it, by the Container Network
 Interface. Ours is a script of a few lines: it tells the runtime the address that the agent has

@@ -1,4 +1,4 @@
-"""Sandboxes in a CRI runtime: made by it, and joined to our bridge unless it has its own network.
+"""CRI pod sandboxes, connected to our bridge unless the runtime has its own network.
 
 One that died is kept with its containers: their logs and exit codes are the pod's.
 """

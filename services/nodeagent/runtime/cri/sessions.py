@@ -1,4 +1,4 @@
-"""Commands inside containers of a CRI runtime, and being attached to containers.
+"""Exec and attach sessions of the CRI runtime.
 
 The runtime says where to connect to: a web server of its own that speaks SPDY, one stream for each
 of a program's. Source: Kubernetes staging/src/k8s.io/kubelet/pkg/cri/streaming/remotecommand.

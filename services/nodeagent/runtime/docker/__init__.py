@@ -1,1 +1,1 @@
-"""Containers kept by a Docker engine."""
+"""The container runtime that uses a Docker engine."""

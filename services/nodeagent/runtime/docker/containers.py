@@ -1,4 +1,4 @@
-"""A node's containers in a Docker engine: found by their labels, made and removed."""
+"""Creates, removes and finds (by label) a node's containers in a Docker engine."""
 
 import asyncio
 from collections.abc import Mapping

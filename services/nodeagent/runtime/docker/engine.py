@@ -1,4 +1,4 @@
-"""The Docker engine: how it is reached, what is ours there, and the network of a cluster's pods.
+"""The Docker client: the connection, our resources in the engine, and the pod network.
 
 The only importer of aiodocker.
 """

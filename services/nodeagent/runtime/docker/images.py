@@ -1,4 +1,4 @@
-"""The images of a Docker engine: found, pulled with a pod's logins, and told of."""
+"""Finds and lists Docker images, and pulls them with a pod's imagePullSecrets."""
 
 import base64
 import platform

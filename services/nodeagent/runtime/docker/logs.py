@@ -1,4 +1,4 @@
-"""How a Docker engine sends a container's output, with times: bytes in, lines out.
+"""Parses Docker's timestamped log stream into lines.
 
 Without a terminal each message is a frame (stream, three zero bytes, length, content). With one,
 the messages simply follow one another. A line that is longer than PIECE_BYTES comes as several.

@@ -1,4 +1,4 @@
-"""The image of a pod's sandbox in Docker: one program of a few bytes, that waits for ever.
+"""The pause image for Docker pod sandboxes: one program of a few bytes that waits forever.
 
 Made here, so that a sandbox needs no registry. Where a pod's containers see each other's programs,
 it is the first of them, and becomes the parent of those that lost theirs: it says that it does not

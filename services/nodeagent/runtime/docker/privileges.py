@@ -1,4 +1,4 @@
-"""What a Docker engine is told of what a container's programs may do. Pure.
+"""Translates a container's security context into Docker settings. Pure.
 
 Source: Docker Engine API, HostConfig; moby, daemon/daemon_unix.go (parseSecurityOpt).
 """

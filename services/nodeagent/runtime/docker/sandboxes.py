@@ -1,4 +1,4 @@
-"""Sandboxes in a Docker engine: containers that wait, whose networks we join to the bridge."""
+"""Docker pod sandboxes: pause containers whose networks we connect to the bridge."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

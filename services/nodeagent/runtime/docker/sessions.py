@@ -1,4 +1,4 @@
-"""Commands inside containers of the Docker runtime, and being attached to containers."""
+"""Exec and attach sessions of the Docker runtime."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""What a Docker engine is told of sandboxes and containers, and what it tells of them."""
+"""Builds and parses the Docker API's JSON for sandboxes and containers."""
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime

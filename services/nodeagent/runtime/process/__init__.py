@@ -1,1 +1,1 @@
-"""Containers without an engine: processes under shims of their own."""
+"""Containers without an engine: each is a process under its own shim."""

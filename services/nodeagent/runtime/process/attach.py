@@ -1,4 +1,4 @@
-"""Being attached to a container of the process runtime: frames on its shim's socket."""
+"""Attach for the process runtime: frames on the socket of a container's shim."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""What a container's security context means to its shim: fields of its `spec.json`."""
+"""Translates a container's security context into fields of its shim's `spec.json`."""
 
 import json
 from dataclasses import fields

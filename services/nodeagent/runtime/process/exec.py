@@ -1,4 +1,4 @@
-"""Commands inside containers of the process runtime, with pipes or with a terminal."""
+"""Exec for the process runtime, with pipes or with a TTY."""
 
 import asyncio
 import errno

@@ -1,4 +1,4 @@
-"""What the process runtime keeps on disk of each pod; enough to find all again after a crash.
+"""The process runtime's on-disk state of each pod, enough to recover after a crash.
 
 pods/UID/sandbox.json             the pod's network
 pods/UID/{netns,ipcns,userns}     its namespaces of network, IPC and users, held by mounts

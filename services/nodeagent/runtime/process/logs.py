@@ -1,4 +1,4 @@
-"""Reading the log that a shim writes, to its end or for as long as it grows.
+"""Reads or follows the log that a shim writes.
 
 The shim moves a full log to `log.1`, that one to `log.2` and so on, and begins anew. A reader keeps
 open what it reads, so that it misses nothing of a file that was moved meanwhile.

@@ -1,4 +1,4 @@
-"""What a container gets of its own on a node whose pods share the machine's network."""
+"""The isolation that a container gets on a node whose pods share the host's network."""
 
 import os
 from typing import Final

@@ -1,4 +1,4 @@
-"""Networks of the process runtime: one bridge a cluster, one namespace a pod.
+"""Pod networking of the process runtime: one bridge per cluster, one network namespace per pod.
 
 Every MAC address follows from what has it, the bridge's from its name and a pod's from its IP
 address: those who remember an address of one that came again still reach it.

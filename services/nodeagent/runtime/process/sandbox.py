@@ -1,4 +1,4 @@
-"""What the containers of a pod share beside their network: messages, memory, kernel settings.
+"""What a pod's containers share apart from the network: IPC, shared memory and sysctls.
 
 All of it hangs on files in the pod's directory, so that it is found, and removed, by looking there.
 Everything here blocks, for milliseconds; the runtime calls it in a thread.

@@ -1,4 +1,4 @@
-"""Profiles of system calls, in Docker's format, as the kernel wants them.
+"""Compiles seccomp profiles in Docker's format into filters for the kernel.
 
 Source: https://docs.docker.com/engine/security/seccomp, seccomp_rule_add(3).
 """

@@ -1,4 +1,4 @@
-"""The agent's side of shims: a server from which each is forked, and those that are there."""
+"""The agent's side of shims: the fork server that starts them, and the running shims."""
 
 import asyncio
 import json

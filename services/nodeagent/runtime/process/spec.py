@@ -1,4 +1,4 @@
-"""What a shim is told of the container that it starts: its `spec.json`."""
+"""Builds the `spec.json` that describes a container to its shim."""
 
 import os
 from dataclasses import asdict

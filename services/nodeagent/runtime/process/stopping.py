@@ -1,4 +1,4 @@
-"""How a run of a container is ended: a signal, some time, SIGKILL."""
+"""Stops a container: the stop signal, the grace period, then SIGKILL."""
 
 import asyncio
 import os

@@ -1,1 +1,1 @@
-"""CSI drivers of this node: how they register themselves, and how their volumes are mounted."""
+"""CSI on the node: driver registration and volume mounting."""

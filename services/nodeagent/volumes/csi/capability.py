@@ -1,4 +1,4 @@
-"""How a driver is told for what a volume shall be usable.
+"""Builds the CSI VolumeCapability of a volume.
 
 Source: Kubernetes pkg/volume/csi/csi_client.go.
 """

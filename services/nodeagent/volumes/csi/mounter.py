@@ -1,4 +1,4 @@
-"""CSI volumes: staged once for the node, published for each pod, and both undone.
+"""Stages CSI volumes once per node, publishes them for each pod, and undoes both.
 
 volumes/UID/..csi/NAME.json     which volume of which driver a pod has; written before it is asked
 csi/DRIVER/HASH/globalmount     where a driver has made a volume ready for all its pods

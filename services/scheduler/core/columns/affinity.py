@@ -1,4 +1,4 @@
-"""Near some pods, away from others, for all nodes at once."""
+"""Vectorised inter-pod affinity and anti-affinity."""
 
 import numpy as np
 

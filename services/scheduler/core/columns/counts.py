@@ -1,4 +1,4 @@
-"""Numbers of pods by place, as columns: copies of what is kept by event, brought up to date."""
+"""Pod counts by topology domain as arrays, synchronised from the incremental counts."""
 
 import numpy as np
 

@@ -1,4 +1,4 @@
-"""The decision on a pod over the columns of a large cluster.
+"""Vectorised scheduling of one pod in a large cluster.
 
 It comes to what `schedule` does node by node. Source: kube-scheduler schedule_one.go.
 """

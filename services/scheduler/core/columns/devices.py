@@ -1,4 +1,4 @@
-"""Devices, of which nodes that have some are asked one after the other: few pods need any."""
+"""The DRA filter: nodes with devices are checked one by one, as few pods need devices."""
 
 import numpy as np
 

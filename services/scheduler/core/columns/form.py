@@ -1,4 +1,4 @@
-"""What the plugins of a large cluster are asked: about all nodes at once."""
+"""The interfaces of vectorised filter and score plugins, which handle all nodes at once."""
 
 from typing import Protocol, TypeAlias
 

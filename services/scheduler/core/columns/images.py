@@ -1,4 +1,4 @@
-"""Where a pod's images are, for all nodes at once."""
+"""Vectorised ImageLocality."""
 
 from functools import partial
 

@@ -1,4 +1,4 @@
-"""Plugins to which many nodes are of one kind: each kind is asked about once."""
+"""Groups the nodes that are equivalent for a plugin, and calls it once for each group."""
 
 from collections import OrderedDict
 from collections.abc import Hashable

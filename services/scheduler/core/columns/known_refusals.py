@@ -1,4 +1,4 @@
-"""Refusals that still hold: of many like pods that find no room, only the first is decided on."""
+"""Caches unschedulable results that still hold, so that of many equal pods only one is tried."""
 
 from collections.abc import Hashable
 from typing import Final

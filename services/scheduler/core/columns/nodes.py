@@ -1,4 +1,4 @@
-"""Which nodes a pod names or selects, for all of them at once."""
+"""Vectorised NodeName and NodeAffinity."""
 
 import numpy as np
 

@@ -1,4 +1,4 @@
-"""Room that others were promised, as columns."""
+"""The resources reserved for nominated pods, as arrays."""
 
 from collections.abc import Callable
 

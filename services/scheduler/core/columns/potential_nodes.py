@@ -1,4 +1,4 @@
-"""On which nodes an eviction is worth trying: where those who would have to go matter least."""
+"""Orders the candidate nodes for preemption, those with the least important victims first."""
 
 import random
 from collections.abc import Iterator, Mapping

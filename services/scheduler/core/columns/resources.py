@@ -1,4 +1,4 @@
-"""What nodes have left, and how evenly it is used, for all of them at once."""
+"""Vectorised NodeResourcesFit and NodeResourcesBalancedAllocation."""
 
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,4 +1,4 @@
-"""Like pods spread over places, for all nodes at once."""
+"""Vectorised PodTopologySpread."""
 
 import math
 

@@ -1,4 +1,4 @@
-"""Nodes as rows of numbers. A row is read again when the cluster says that its node was touched."""
+"""Nodes as rows of numbers. A row is refreshed when the cluster marks its node as changed."""
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, ItemsView

@@ -1,4 +1,4 @@
-"""What became of all nodes in one decision: mappings by name that are made of arrays when read."""
+"""The results of one decision for all nodes: mappings by name, built lazily from arrays."""
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence

@@ -1,4 +1,4 @@
-"""Where a pod's volumes can be had, for all nodes at once."""
+"""Vectorised VolumeBinding."""
 
 import numpy as np
 

@@ -1,4 +1,4 @@
-"""Devices and who has them: which ones a pod's claims can be given on a node.
+"""Dynamic Resource Allocation (DRA): allocates devices on a node to a pod's ResourceClaims.
 
 Source: Kubernetes staging/src/k8s.io/dynamic-resource-allocation/structured.
 """

@@ -1,4 +1,4 @@
-"""The search: devices for all of a pod's claims at one node, the first in order that go together.
+"""The DRA allocator: finds the first compatible devices on one node for all of a pod's claims.
 
 Devices that are alike are tried once: where one leads nowhere, so does the next.
 Source: structured/internal/incubating/allocator_incubating.go.

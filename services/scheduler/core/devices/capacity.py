@@ -1,4 +1,4 @@
-"""How much of a device's capacity a request takes, where several may share the device.
+"""Consumable capacity: how much of a shared device's capacity a request takes.
 
 Source: structured/internal/incubating/consumable_capacity.go.
 """

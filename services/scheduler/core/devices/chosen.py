@@ -1,4 +1,4 @@
-"""What a search has chosen so far: it counts at once, and is taken back if it leads nowhere."""
+"""The allocator's tentative choices, which count at once and are undone on backtracking."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import field

@@ -1,4 +1,4 @@
-"""What must hold for the devices of a claim together: an attribute that all share, or none do.
+"""The matchAttribute and distinctAttribute constraints of a ResourceClaim.
 
 Source: structured/internal/incubating/constraint.go. Differs: `distinctAttribute` also holds among
 the devices of one request.

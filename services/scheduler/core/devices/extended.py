@@ -1,4 +1,4 @@
-"""Extended resources that nodes do not have, and devices of a class stand for.
+"""Extended resources that a DeviceClass provides, on nodes that do not have them.
 
 A pod that requests `example.com/gpu` then gets one claim for all such requests of its containers.
 Source: kube-scheduler plugins/dynamicresources/extendeddynamicresources.go.

@@ -1,4 +1,4 @@
-"""Devices, and claims to them, as scheduling sees them.
+"""The scheduler's view of DRA devices and ResourceClaims.
 
 What has been decided for one pod counts at once for the next: a promised device is not free.
 Source: kube-scheduler plugins/dynamicresources.

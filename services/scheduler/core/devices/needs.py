@@ -1,4 +1,4 @@
-"""What a pod needs of devices: claims that have some, claims that have none, and resources."""
+"""A pod's device needs: allocated claims, unallocated claims and extended resources."""
 
 from collections.abc import Mapping
 from dataclasses import field

@@ -1,4 +1,4 @@
-"""Pools of devices, as their drivers publish them: in slices, a generation at a time.
+"""Device pools, which DRA drivers publish as ResourceSlices, one generation at a time.
 
 Source: structured/internal/incubating/pools_incubating.go. Differs: whether a pool is right is
 judged for all of it, not for what is to be had at one node.

@@ -1,4 +1,4 @@
-"""Whether devices can be used yet: of some that takes time, and their drivers say when it is so."""
+"""Device binding conditions: whether drivers have reported allocated devices as ready."""
 
 from pybernetes.api.resource_v1 import AllocatedDeviceStatus, ResourceClaim
 

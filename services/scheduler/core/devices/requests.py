@@ -1,4 +1,4 @@
-"""What claims ask for, as the allocator sees it."""
+"""The device requests of ResourceClaims, in the allocator's form."""
 
 from collections.abc import Iterator, Mapping
 

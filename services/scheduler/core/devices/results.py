@@ -1,4 +1,4 @@
-"""What is written into a claim: its devices, their configuration, and where they are to be had."""
+"""Builds a claim's allocation result: its devices, their configuration and the node selector."""
 
 from collections.abc import Iterator, Sequence
 from uuid import UUID, uuid5

@@ -1,4 +1,4 @@
-"""Slices of a pool: which of their devices a request means, and at which nodes they are."""
+"""A pool's ResourceSlices: the devices that match a request, and the nodes that can use them."""
 
 from collections.abc import Iterator, Sequence
 

@@ -1,4 +1,4 @@
-"""Which devices are given away, and how much of those that are shared."""
+"""Tracks allocated devices, and the consumed capacity of shared ones."""
 
 from collections import Counter
 from decimal import Decimal

@@ -1,4 +1,4 @@
-"""The plugins, and profiles made of them: kube-scheduler's, unless a file changes it.
+"""The scheduler plugins and profiles; kube-scheduler's defaults unless configured otherwise.
 
 Source: Kubernetes pkg/scheduler/apis/config/v1/default_plugins.go.
 """

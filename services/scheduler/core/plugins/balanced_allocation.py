@@ -1,4 +1,4 @@
-"""NodeResourcesBalancedAllocation: use CPU and memory of a node in proportion.
+"""NodeResourcesBalancedAllocation: prefers nodes whose CPU and memory are used evenly.
 
 Source: kube-scheduler plugins/noderesources/balanced_allocation.go.
 """

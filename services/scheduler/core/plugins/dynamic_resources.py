@@ -1,4 +1,4 @@
-"""DynamicResources: a pod runs where its devices are, or where it can be given some.
+"""DynamicResources (DRA): selects nodes where a pod's devices are, or can be allocated.
 
 Source: kube-scheduler plugin of the same name. Differs: a selector that fails keeps the pod from
 the nodes whose devices it was to judge, not from all.

@@ -1,4 +1,4 @@
-"""ImageLocality: rather where a pod's images are already.
+"""ImageLocality: prefers nodes that already have a pod's images.
 
 Source: kube-scheduler plugin of the same name.
 """

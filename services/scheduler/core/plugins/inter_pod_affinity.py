@@ -1,4 +1,4 @@
-"""InterPodAffinity: near some pods, away from others; pods that have their place are heard, too.
+"""InterPodAffinity: pod affinity and anti-affinity, including the terms of existing pods.
 
 Source: kube-scheduler plugin of the same name.
 """

@@ -1,4 +1,4 @@
-"""NodeAffinity: where a pod must run and where it would rather, by the labels of nodes.
+"""NodeAffinity: required and preferred node affinity, by node labels.
 
 Source: kube-scheduler plugin of the same name, component-helpers/scheduling/corev1/nodeaffinity.
 """

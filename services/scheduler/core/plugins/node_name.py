@@ -1,4 +1,4 @@
-"""NodeName: a pod that names its node in advance goes nowhere else.
+"""NodeName: restricts a pod that names a node to that node.
 
 Source: kube-scheduler plugin of the same name.
 """

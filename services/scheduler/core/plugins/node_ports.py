@@ -1,4 +1,4 @@
-"""NodePorts: two pods cannot hold one port of a node.
+"""NodePorts: rejects nodes on which a pod's hostPort is already in use.
 
 Source: kube-scheduler plugin of the same name.
 """

@@ -1,4 +1,4 @@
-"""NodeResourcesFit: a node must have what a pod requests; the one with the most left is best.
+"""NodeResourcesFit: a node must fit a pod's requests; the least allocated one scores best.
 
 Or the one with the least, or as a shape says, if a KubeSchedulerConfiguration wants that.
 Source: kube-scheduler plugins/noderesources.

@@ -1,4 +1,4 @@
-"""NodeUnschedulable: nothing new on cordoned nodes.
+"""NodeUnschedulable: rejects cordoned nodes.
 
 Source: kube-scheduler plugin of the same name.
 """

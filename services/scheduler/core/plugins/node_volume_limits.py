@@ -1,4 +1,4 @@
-"""NodeVolumeLimits: a node has only so many volumes of a CSI driver at once.
+"""NodeVolumeLimits: enforces a node's limit of attached volumes for each CSI driver.
 
 Source: kube-scheduler plugin of the same name.
 """

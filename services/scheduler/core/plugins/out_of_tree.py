@@ -1,4 +1,4 @@
-"""Out-of-tree plugins, the user's own: whatever they raise becomes an error that names them.
+"""Wraps out-of-tree plugins, so that any exception becomes an error that names the plugin.
 
 A pod that such a plugin fails on is told so and tried again; all others are decided on as ever.
 """

@@ -1,4 +1,4 @@
-"""PodTopologySpread: like pods are spread over zones, nodes or whatever a label of nodes says.
+"""PodTopologySpread: spreads matching pods over zones, nodes or any other topology key.
 
 Source: kube-scheduler plugin of the same name.
 """

@@ -1,4 +1,4 @@
-"""SchedulingGates: a pod waits until nobody holds it back any more.
+"""SchedulingGates: holds a pod back until all its scheduling gates are removed.
 
 Source: kube-scheduler plugin of the same name.
 """

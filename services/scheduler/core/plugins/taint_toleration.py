@@ -1,4 +1,4 @@
-"""TaintToleration: a taint keeps away pods that do not tolerate it.
+"""TaintToleration: keeps pods off nodes whose taints they do not tolerate.
 
 Source: kube-scheduler plugin of the same name.
 """

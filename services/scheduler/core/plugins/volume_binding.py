@@ -1,4 +1,4 @@
-"""VolumeBinding: a pod runs where its volumes are, or can be made.
+"""VolumeBinding: selects nodes where a pod's PVCs are bound, or can be bound or provisioned.
 
 Source: kube-scheduler plugin of the same name.
 """

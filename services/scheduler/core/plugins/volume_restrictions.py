@@ -1,4 +1,4 @@
-"""VolumeRestrictions: a claim with the access mode ReadWriteOncePod is for one pod at a time.
+"""VolumeRestrictions: only one pod at a time may use a ReadWriteOncePod PVC.
 
 Source: kube-scheduler plugin of the same name.
 """

@@ -1,4 +1,4 @@
-"""VolumeZone: a volume that carries the label of a zone is to be had there only.
+"""VolumeZone: a PV with a zone label can be used only in that zone.
 
 Source: kube-scheduler plugin of the same name.
 """

@@ -1,4 +1,4 @@
-"""What a KubeSchedulerConfiguration says. Pure.
+"""Parses and validates a KubeSchedulerConfiguration. Pure.
 
 A field that could change a decision is honoured, or refused by name. Those that could not are
 returned, so that the scheduler can say so.

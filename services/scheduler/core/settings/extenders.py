@@ -1,4 +1,4 @@
-"""Extenders: programs of the user's own that are asked about nodes over HTTP.
+"""The configuration of scheduler extenders, the user's own HTTP services.
 
 Source: Kubernetes staging/src/k8s.io/kube-scheduler/config/v1/types.go (Extender),
 pkg/scheduler/apis/config/validation/validation.go (validateExtenders).

@@ -1,4 +1,4 @@
-"""What all parts of a KubeSchedulerConfiguration have in common: strict reading, and its errors."""
+"""Shared by all parts of a KubeSchedulerConfiguration: strict decoding and its errors."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Which plugins a profile has, at which extension points, in which order and with which weights.
+"""A profile's plugins at each extension point, with their order and weights.
 
 Source: Kubernetes pkg/scheduler/apis/config/v1/default_plugins.go (mergePluginSet),
 pkg/scheduler/framework/runtime/framework.go (expandMultiPointPlugins, getValidScoreWeights).

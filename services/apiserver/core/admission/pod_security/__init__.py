@@ -1,1 +1,1 @@
-"""Pod Security Standards: what pods may do in namespaces of a level."""
+"""Pod Security Standards (PSS): the checks of each level."""

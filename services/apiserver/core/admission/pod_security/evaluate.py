@@ -1,4 +1,4 @@
-"""Which checks a level has as of a version, and what they find.
+"""Selects the checks of a Pod Security level and version, and runs them.
 
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/policy/registry.go.
 """

@@ -1,4 +1,4 @@
-"""What a namespace's policy says of one pod or template, and of the pods that are already there.
+"""Evaluates a namespace's Pod Security policy on a pod, a pod template, or existing pods.
 
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/admission/admission.go.
 """

@@ -1,4 +1,4 @@
-"""Levels, versions, and what the labels of a namespace say of them.
+"""Pod Security levels and versions, parsed from namespace labels.
 
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/api/helpers.go.
 """

@@ -1,4 +1,4 @@
-"""What checks have in common: containers, and how findings are spelled."""
+"""Shared by the Pod Security checks: iterating over containers, and formatting violations."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final

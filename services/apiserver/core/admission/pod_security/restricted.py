@@ -1,4 +1,4 @@
-"""The checks of the level `restricted` beside those of `baseline`.
+"""The checks that the level `restricted` adds to `baseline`.
 
 Source: Kubernetes staging/src/k8s.io/pod-security-admission/policy.
 """

@@ -1,4 +1,4 @@
-"""Where workloads keep the template of their pods."""
+"""Finds the pod template in each workload kind."""
 
 from collections.abc import Mapping
 from typing import Final

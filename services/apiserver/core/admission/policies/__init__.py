@@ -1,1 +1,1 @@
-"""Admission policies: rules in CEL that judge objects, and rules that change them."""
+"""Admission policies: CEL rules that validate or mutate objects."""

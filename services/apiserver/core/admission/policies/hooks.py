@@ -1,4 +1,4 @@
-"""Policies and their bindings, read once: which of them are about which requests.
+"""Parsed admission policies and their bindings, indexed by the requests that they match.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/generic.
 """

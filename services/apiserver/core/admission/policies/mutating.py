@@ -1,4 +1,4 @@
-"""A MutatingAdmissionPolicy, ready to change objects.
+"""A compiled MutatingAdmissionPolicy.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/mutating.
 """

@@ -1,4 +1,4 @@
-"""Which objects a binding names as parameters.
+"""Resolves the paramRef of a policy binding.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/generic.
 """

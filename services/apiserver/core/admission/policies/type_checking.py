@@ -1,4 +1,4 @@
-"""What is odd about a policy's expressions, given the types of what it judges.
+"""Type-checks a policy's expressions against the types of the resources that it matches.
 
 Nothing follows from it: the policy's status says it.
 Source: Kubernetes .../pkg/admission/plugin/policy/validating/typechecking.go.

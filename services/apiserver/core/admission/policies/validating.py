@@ -1,4 +1,4 @@
-"""A ValidatingAdmissionPolicy, ready to judge.
+"""A compiled ValidatingAdmissionPolicy.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/validating.
 """

@@ -1,4 +1,4 @@
-"""What a container's programs may not do, whoever they are.
+"""Applies the restrictions that hold for a container's processes, whatever their user.
 
 What root may do is a set of capabilities. Those that are taken out of the bounding set here, no
 program of the container gets again: the kernel computes the rest when it starts one.

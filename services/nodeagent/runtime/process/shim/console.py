@@ -1,4 +1,4 @@
-"""What a container says goes to its log and to whoever is attached; what those type goes to it.
+"""Copies a container's output to its log and to attached clients, and their input to its stdin.
 
 An attached client speaks frames on a unix socket, both ways: kind (a byte), length (four bytes, big
 end first), content. See the kinds below.

@@ -1,4 +1,4 @@
-"""A container's first process, from fork to its program: all that it is comes about in order."""
+"""Sets up a container's first process step by step, from fork to exec."""
 
 import os
 import signal

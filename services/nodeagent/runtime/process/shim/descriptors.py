@@ -1,4 +1,4 @@
-"""Descriptors that come over a socket."""
+"""Receives file descriptors over a socket."""
 
 import socket
 import struct

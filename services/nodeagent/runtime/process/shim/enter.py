@@ -1,4 +1,4 @@
-"""A command in a container that runs, as `kubectl exec` and probes want it: confined as that is."""
+"""Runs a command in a running container, with its confinement, for `kubectl exec` and probes."""
 
 import fcntl
 import json

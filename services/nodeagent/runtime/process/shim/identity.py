@@ -1,4 +1,4 @@
-"""Who a container's programs are: the pod's word first, then the image's, by its own files."""
+"""Resolves a container's user and groups: the pod spec first, then the image and its files."""
 
 import os
 import stat

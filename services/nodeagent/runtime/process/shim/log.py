@@ -1,4 +1,4 @@
-"""A container's output as a file: a line each, with its time and stream, as CRI has them."""
+"""Writes a container's log file in CRI format: each line with its time and stream."""
 
 import os
 import time

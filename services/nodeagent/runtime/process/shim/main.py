@@ -1,4 +1,4 @@
-"""Where the shim's processes begin: `serve ROOT`, from which all others are forked."""
+"""The shim's entry point: `serve ROOT`, from which all other shim processes are forked."""
 
 import os
 import sys

@@ -1,4 +1,4 @@
-"""The first of the processes that a pod's containers share. It does nothing but take in orphans."""
+"""The pause process: PID 1 of a pod's shared PID namespace, which only reaps orphans."""
 
 import os
 import signal

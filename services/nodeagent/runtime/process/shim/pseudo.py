@@ -1,4 +1,4 @@
-"""What the kernel shows as files: /proc, /sys and /dev, as containers of any runtime have them."""
+"""Mounts /proc, /sys and /dev as other container runtimes do."""
 
 import os
 import stat

@@ -1,4 +1,4 @@
-"""The files that a container sees: an image's layers or the machine's own, and what is put there.
+"""Builds a container's root file system: image layers or the host's files, plus mounts.
 
 What comes from the machine is copied first, by descriptor; then the container's root is entered,
 and all else is made from inside. So no link of an image or of a volume leads out to the machine.

@@ -1,4 +1,4 @@
-"""The shim of one container: starts it, keeps its output, and notes how it has ended.
+"""The shim of one container: starts it, logs its output, and records its exit status.
 
 `spec.json` says what to run; `state.json` says that it runs; `exit.json` is written last.
 """

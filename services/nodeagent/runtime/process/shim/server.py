@@ -1,4 +1,4 @@
-"""Forks a process for each container, and each command in one: they start warm, and share memory.
+"""The fork server for containers and exec commands, which start fast and share memory.
 
 For each, a socket comes over standard input: the request on it is JSON after its length, and what
 the other side wants to know comes back. Who asks goes on alone; the server ends with the agent.

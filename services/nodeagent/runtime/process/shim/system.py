@@ -1,4 +1,4 @@
-"""System calls that Python lacks, and errors of them that say what was tried."""
+"""System calls that Python lacks, with errors that name the failed operation."""
 
 import ctypes
 import os

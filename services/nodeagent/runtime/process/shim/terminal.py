@@ -1,4 +1,4 @@
-"""Terminals of containers, made where their programs find them by name."""
+"""Creates a container's TTY where its programs can find it by name."""
 
 import fcntl
 import os

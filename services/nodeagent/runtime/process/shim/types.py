@@ -1,4 +1,4 @@
-"""Names of what the shim's functions hand to each other."""
+"""Type aliases that the shim's modules share."""
 
 from typing import Any
 

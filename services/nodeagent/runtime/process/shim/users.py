@@ -1,4 +1,4 @@
-"""User namespaces: a pod's own, and those of who is not root."""
+"""User namespaces: for a pod that requests its own, and for rootless mode."""
 
 import os
 import pwd
