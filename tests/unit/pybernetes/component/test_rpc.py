@@ -144,5 +144,5 @@ def test_the_environment_chooses_the_pair(monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setenv(VARIABLE, "grpcio")
     assert chosen_pair() is Pair.GRPCIO
     monkeypatch.setenv(VARIABLE, "smoke")
-    with pytest.raises(ValueError, match="there are h2, grpcio"):
+    with pytest.raises(ValueError, match="supported values: h2, grpcio"):
         chosen_pair()
