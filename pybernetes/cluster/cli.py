@@ -6,13 +6,14 @@ import shlex
 import sys
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import orjson
 
 from pybernetes import __version__
-from pybernetes.component.rpc_pair import VARIABLE, Pair
+from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 from pybernetes.machinery.errors import ApiError
 
 from . import control, leftovers, places, plan, renewal, status
@@ -21,6 +22,7 @@ from .table import table
 from .up import bring_up, prepare, stop, supervise
 
 UP_TIMEOUT_S = 120
+UP_TIMEOUT_MAX_S = 10**9
 SHAPE = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
@@ -31,25 +33,37 @@ SHAPE = (
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command; 0 done, 1 failed with a message, 2 wrong usage."""
     given = sys.argv[1:] if argv is None else argv
-    arguments = build_parser().parse_args(given or ["--help"])
+    arguments = argparse.Namespace()
     try:
+        _open_standard_streams()
+        build_parser().parse_args(given or ["--help"], arguments)
         command: Callable[[argparse.Namespace], int] = arguments.command
         code = command(arguments)
         sys.stdout.flush()
         return code
-    except ClusterError as error:
+    except (ClusterError, UnicodeError) as error:
         print(f"pybernetes: {error}", file=sys.stderr)
         return 1
     except BrokenPipeError:  # as in `pybernetes list | head -1`
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
-    except OSError as error:  # a full disk, another user's directory, too many processes
+    except BlockingIOError:  # from fork()
+        print("pybernetes: cannot fork: too many processes; see `ulimit -u`", file=sys.stderr)
+        return 1
+    except OSError as error:  # a full disk, another user's directory
         where = error.filename or (_directory(arguments) if "data_dir" in arguments else "")
         print(f"pybernetes: {where}: {error.strerror or error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         print("pybernetes: interrupted", file=sys.stderr)
         return 130
+
+
+def _open_standard_streams() -> None:
+    """Replace closed standard streams with /dev/null, so that no socket gets their descriptors."""
+    for name in ("stdin", "stdout", "stderr"):
+        if getattr(sys, name) is None:
+            setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), "w"))
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -145,7 +159,7 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
     flag("--context", "NAME", "kubeconfig context name (default pybernetes, or pybernetes-NAME)")
     up.add_argument(
         "--timeout",
-        type=float,
+        type=_seconds,
         default=UP_TIMEOUT_S,
         metavar="SECONDS",
         help=f"how long to wait until the cluster is ready (default {UP_TIMEOUT_S})",
@@ -165,14 +179,21 @@ def _add_chaos(chaos: argparse.ArgumentParser) -> None:
     chaos.add_argument("--url", default="", help="application URL to poll; failed GETs are counted")
 
 
+def _seconds(text: str) -> float:
+    with suppress(ValueError):
+        if float(text) >= 0:
+            return min(float(text), UP_TIMEOUT_MAX_S)
+    raise argparse.ArgumentTypeError(f"must be a number of seconds, 0 or more: {text!r}")
+
+
 def _whole_path(text: str) -> str:
     """Return where a file is, whoever looks from where; empty for none."""
-    return text and str(Path(text).expanduser().resolve())
+    return text and str(places.expand(text).resolve())
 
 
 def _directory(arguments: argparse.Namespace) -> Path:
     if arguments.data_dir is not None:
-        return Path(arguments.data_dir).expanduser().resolve()
+        return places.expand(arguments.data_dir).resolve()
     return places.directory_of(arguments.name or places.DEFAULT)
 
 
@@ -183,6 +204,10 @@ def _existing(arguments: argparse.Namespace) -> ClusterSpec:
         raise ClusterError(f"there is no cluster in {directory}; create one with `pybernetes up`")
     if spec.transport != Pair.H2:  # our own calls too: ngh2 may not be installed
         os.environ.setdefault(VARIABLE, spec.transport)
+    try:
+        chosen_pair()
+    except ValueError as error:
+        raise ClusterError(str(error)) from error
     return spec
 
 
@@ -214,6 +239,9 @@ def _up(arguments: argparse.Namespace) -> int:
 
 
 def _down(arguments: argparse.Namespace) -> int:
+    if load(directory := _directory(arguments)) is None:
+        print(f"There is no cluster in {directory}; nothing to stop.")
+        return 0
     spec = _existing(arguments)
     stop(spec, leftovers.locked_by(spec.run))
     if arguments.purge:
@@ -340,7 +368,7 @@ def _token(arguments: argparse.Namespace) -> int:
 
     from .joining import invite
 
-    spec = _existing(arguments)
+    spec = _running(arguments)
     try:
         invitation = asyncio.run(invite(spec))
     except ApiError as error:
@@ -363,7 +391,7 @@ def _env(arguments: argparse.Namespace) -> int:
 def _protos(arguments: argparse.Namespace) -> int:
     from .protos import write
 
-    directory = arguments.directory.expanduser()
+    directory = places.expand(arguments.directory)
     print(f"Wrote {write(directory)} .proto files to {directory}")
     return 0
 

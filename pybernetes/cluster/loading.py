@@ -14,6 +14,7 @@ from pybernetes.services.nodeagent.images import archives
 from pybernetes.services.nodeagent.images.store import Listed, Store
 from pybernetes.services.nodeagent.runtime.choose import resolve
 
+from .places import expand
 from .spec import ClusterError, ClusterSpec
 
 ENGINES = ("docker", "podman")
@@ -71,7 +72,7 @@ def _store(spec: ClusterSpec) -> Store:
 @contextmanager
 def _archive(source: str) -> Iterator[Path]:
     """Yield the archive that is meant: a file or directory, or what an engine makes of an image."""
-    path = Path(source).expanduser()
+    path = expand(source)
     if path.exists():
         yield path
         return

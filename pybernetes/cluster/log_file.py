@@ -7,6 +7,8 @@ from typing import Any
 
 SIZE_BYTES_MAX = 10 * 2**20
 """A larger NAME.log becomes NAME.log.1 and replaces the previous one."""
+FULL_BYTES = 64 * 2**10
+"""A disk with less free space counts as full: a failed write may have released some."""
 
 
 class LogFile(io.RawIOBase):
@@ -65,7 +67,8 @@ class LogFile(io.RawIOBase):
 def last_line(log: Path) -> str:
     """Return the last line of a log, or that its disk is full; empty if there is none."""
     try:
-        if os.statvfs(log.parent).f_bfree == 0:
+        disk = os.statvfs(log.parent)
+        if disk.f_bfree * disk.f_frsize < FULL_BYTES:
             return f"no space left on the disk of {log.parent.parent}"
         with log.open("rb") as file:
             file.seek(max(0, os.fstat(file.fileno()).st_size - 4096))

@@ -42,7 +42,15 @@ class Found:
 def home() -> Path:
     """Return the home directory: $PYBERNETES_DATA_DIR or ~/.pybernetes."""
     given = os.environ.get("PYBERNETES_DATA_DIR")
-    return Path(given).expanduser().resolve() if given else Path.home() / ".pybernetes"
+    return expand(given).resolve() if given else expand("~/.pybernetes")
+
+
+def expand(path: str | Path) -> Path:
+    """Return a path with a leading `~` or `~user` expanded. Raises ClusterError."""
+    try:
+        return Path(path).expanduser()
+    except RuntimeError as error:
+        raise ClusterError(f"{path}: cannot determine the home directory") from error
 
 
 def directory_of(name: str) -> Path:

@@ -1,9 +1,11 @@
 """Preflight checks before a cluster starts; each problem gets one clear message."""
 
 import errno
+import fcntl
 import ipaddress
 import shutil
 import socket
+import struct
 import sys
 from collections.abc import Collection
 from pathlib import Path
@@ -15,6 +17,8 @@ from .spec import LOOPBACK, ClusterError, ClusterSpec
 
 CAP_NET_ADMIN = 12
 CAP_SYS_ADMIN = 21
+SIOCGIFFLAGS = 0x8913
+IFF_UP = 1
 
 
 def is_privileged() -> bool:
@@ -31,12 +35,39 @@ def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
     problems = [
         *_programs(),
         *_directory(spec),
+        *_loopback(),
         *_ports(spec, listening),
         *_networks(spec),
         *_simulated(spec),
     ]
     if problems:
         raise ClusterError("\n".join(problems))
+
+
+def check_flags(spec: ClusterSpec, given: Collection[str]) -> None:
+    """Raise ClusterError for a flag that names an unusable file, before the flag is saved."""
+    if "scheduler_config" in given and spec.scheduler_config:
+        from pybernetes.component import yaml_text
+        from pybernetes.services.scheduler.core.settings import settings_of
+
+        try:
+            settings_of(yaml_text.read(Path(spec.scheduler_config)))
+        except ValueError as error:
+            raise ClusterError(f"--scheduler-config: {spec.scheduler_config}: {error}") from error
+    if spec.runtime == "cri" and ("runtime" in given or "cri_socket" in given):
+        path = Path(spec.cri_socket.removeprefix("unix:"))
+        if path.is_absolute() and not path.is_socket():
+            raise ClusterError(f"no container runtime at --cri-socket {spec.cri_socket}")
+
+
+def _loopback() -> list[str]:
+    if sys.platform != "linux":
+        return []
+    with socket.socket() as probe:
+        request = fcntl.ioctl(probe, SIOCGIFFLAGS, struct.pack("40s", b"lo"))
+    if struct.unpack_from("16xH", request)[0] & IFF_UP:
+        return []
+    return ["the loopback interface is down; run `ip link set lo up`"]
 
 
 def _programs() -> list[str]:

@@ -227,10 +227,14 @@ def load(data_dir: Path) -> ClusterSpec | None:
     try:
         content: Any = json.loads(path.read_text())
         found = content["format"]
-        known = {each.name for each in fields(ClusterSpec)}
+        known: Any = {each.name: each.type for each in fields(ClusterSpec)}
         if found == FORMAT:
             values = {key: value for key, value in content.items() if key in known}
-            return ClusterSpec(**{**values, "data_dir": data_dir})
+            values["data_dir"] = data_dir
+            for key, value in values.items():
+                if known[key] in (int, str, bool) and not isinstance(value, known[key]):
+                    raise TypeError(f"{key} has the wrong type")
+            return ClusterSpec(**values)
     except (ValueError, KeyError, TypeError) as error:
         raise ClusterError(
             f"{path} is damaged ({error}); repair it, or remove {data_dir} to start over"

@@ -50,6 +50,8 @@ def bring_up(
     with which a cluster that is started now ends. Raises ClusterError.
     """
     started_s = time.monotonic()
+    if owner is not None and not 0 < owner < 2**31:
+        raise ClusterError(f"--owner: Invalid value: {owner}: there is no such process")
     saved = load(directory)
     spec = _wanted(directory, name, given, saved)
     supervisor = leftovers.locked_by(spec.run)
@@ -112,6 +114,7 @@ def _wanted(
     shape = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
     spec = reconcile(saved, replace(shape, **given), frozenset(given))
     validate(spec)
+    preflight.check_flags(spec, given)
     return spec
 
 

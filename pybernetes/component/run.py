@@ -5,6 +5,7 @@ import gc
 import os
 import resource
 import signal
+import ssl
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
@@ -26,6 +27,8 @@ DESCRIPTORS = 65_536
 """The usual soft limit of 1,024 is raised to this. Not further: pods inherit it."""
 HEARTBEAT_S = 1.0
 """Between two heartbeats to the supervisor, which restarts a service that sends none."""
+BUGS = (AssertionError, AttributeError, LookupError, NameError, RuntimeError, TypeError)
+"""Errors that get a traceback even at the start; the others are due to settings or the host."""
 
 
 async def _nothing() -> None:
@@ -87,23 +90,40 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
     log = logs.get_logger("run")
     log.info("starting", pid=os.getpid(), **configuration.describe(settings))
 
+    started, stop = asyncio.Event(), asyncio.Event()
+
+    async def starting(config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
+        watching = tasks.create_task(_abort_start(stop), name="abort-start")
+        service = await _sparing_the_collector(start)(config, tasks, resources)
+        watching.cancel()
+        started.set()
+        return service
+
     async def main() -> None:
-        stop = asyncio.Event()
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, stop.set)
         _send_heartbeats(loop)
-        await serve(_sparing_the_collector(start), settings, stop)
+        await serve(starting, settings, stop)
 
     try:
         uvloop.run(main())
     except Exception as error:
-        log.exception("crashed")
-        for reason in _reasons(error):
-            sys.stderr.write(f"{program}: {reason}\n")
+        causes = _causes(error)
+        if started.is_set() or any(isinstance(each, BUGS) for each in causes):
+            log.exception("crashed")
+        for cause in causes:
+            sys.stderr.write(f"{program}: {_describe(cause)}\n")
         return 1
     log.info("stopped")
     return 0
+
+
+async def _abort_start(stop: asyncio.Event) -> None:
+    """Fail a start that outlasts a stop signal, as when it waits for an unreachable server."""
+    await stop.wait()
+    await asyncio.sleep(DRAIN_GRACE_S)
+    raise InterruptedError("stopped before the start was complete")
 
 
 def _raise_descriptor_limit() -> None:
@@ -132,8 +152,15 @@ def _sparing_the_collector(start: Start[C]) -> Start[C]:
     return started
 
 
-def _reasons(error: BaseException) -> list[str]:
-    """Return the innermost errors of a group, a line each."""
+def _causes(error: BaseException) -> list[BaseException]:
+    """Return the innermost errors of a group."""
     if isinstance(error, BaseExceptionGroup):
-        return [reason for inner in error.exceptions for reason in _reasons(inner)]
-    return [f"{type(error).__name__}: {error}"]
+        return [cause for inner in error.exceptions for cause in _causes(inner)]
+    return [error]
+
+
+def _describe(error: BaseException) -> str:
+    """Return one line: the supervisor reports the last line of a log."""
+    text = " ".join(map(str.strip, str(error).splitlines()))
+    hint = "; check the CA, certificate and key files" if isinstance(error, ssl.SSLError) else ""
+    return f"{type(error).__name__}: {text}{hint}"

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
-from pybernetes.component.config import ConfigError, option, overlaid
+from pybernetes.component.config import ConfigError, checking, option, overlaid
 from pybernetes.machinery.dataclass import dataclass
 
 INTERFACE_NAME_BYTES_MAX = 15
@@ -46,11 +46,13 @@ class Config:
 
     def __post_init__(self) -> None:
         """Refuse addresses that are none: ValueError."""
-        ipaddress.IPv4Network(self.service_cidr)
+        with checking("--service-cidr", self.service_cidr):
+            ipaddress.IPv4Network(self.service_cidr)
         if len(self.local_bridge.encode()) > INTERFACE_NAME_BYTES_MAX:
             raise ValueError(f"--local-bridge: {self.local_bridge!r} is not an interface name")
         if self.dns_address:
-            ipaddress.IPv4Address(self.dns_address)
+            with checking("--dns-address", self.dns_address):
+                ipaddress.IPv4Address(self.dns_address)
 
 
 def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:

@@ -199,8 +199,10 @@ def test_damaged_data_is_refused_with_an_explanation(tmp_path: Path) -> None:
     assert "has format 7, this version reads format 1" in failing("up", f"--data-dir={tmp_path}")
 
 
-def test_down_without_a_cluster_says_so(tmp_path: Path) -> None:
-    assert "there is no cluster in" in failing("down", f"--data-dir={tmp_path}")
+def test_down_without_a_cluster_succeeds(tmp_path: Path) -> None:
+    said = run(PYBERNETES, "down", "--purge", f"--data-dir={tmp_path}")
+    assert said == f"There is no cluster in {tmp_path}; nothing to stop.\n"
+    assert tmp_path.exists()
 
 
 def test_a_process_that_cannot_start_is_named_with_its_reason(tmp_path: Path) -> None:
