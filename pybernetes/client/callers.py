@@ -1,7 +1,7 @@
 """Delegated authentication and authorization: a component asks the API server about callers.
 
-Certificates are judged here, and administrators may do everything.
-Source: kubelet, cmd/kubelet/app/auth.go, and the defaults of its configuration.
+Client certificates are verified locally, and administrators are always authorized. Source: kubelet,
+cmd/kubelet/app/auth.go, and the defaults of its configuration.
 """
 
 import asyncio
@@ -24,14 +24,14 @@ from pybernetes.transport.subjects import names_of, validity_of
 from .objects import ObjectsClient
 
 KNOWN_S: Final = 120.0
-"""How long it is remembered whose a token is; why one is bad is asked every time."""
+"""How long an authenticated token is cached. Failures are not cached."""
 ALLOWED_S: Final = 300.0
 REFUSED_S: Final = 30.0
 REMEMBERED_MAX: Final = 4_096
 
 AUTHENTICATED: Final = "system:authenticated"
 ADMINISTRATORS: Final = "system:masters"
-"""Who may do everything: the API server would not say anything else."""
+"""Always authorized, as the API server would decide anyway."""
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
@@ -41,7 +41,7 @@ log = get_logger("callers")
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """Who calls."""
+    """An authenticated caller."""
 
     name: str
     groups: tuple[str, ...] = ()
@@ -51,7 +51,7 @@ class User:
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What somebody wants: something of an object, or a path that belongs to none."""
+    """The access that a request needs: to a resource, or to a non-resource path."""
 
     verb: str
     path: str = ""
@@ -61,7 +61,7 @@ class Access:
 
     @property
     def spec(self) -> Json:
-        """What a SubjectAccessReview says of it."""
+        """The access as part of a SubjectAccessReview spec."""
         if self.path:
             return {"nonResourceAttributes": {"verb": self.verb, "path": self.path}}
         attributes: Json = {
@@ -102,7 +102,7 @@ class _Answers(Generic[K, V]):
 
 
 class Callers:
-    """Knows callers of a component, and their rights."""
+    """Authenticates and authorizes the callers of a component."""
 
     def __init__(
         self,
@@ -110,7 +110,7 @@ class Callers:
         clock: Clock,
         other_token: Callable[[Request], str] = _no_token,
     ) -> None:
-        """`other_token` looks for one elsewhere than in the usual header; "" is none."""
+        """`other_token` finds a token outside the usual header; it returns "" for none."""
         self._client = client
         self._clock = clock
         self._other_token = other_token
@@ -122,7 +122,7 @@ class Callers:
         )
 
     async def identify(self, request: Request) -> User:
-        """Return who calls, by certificate or by token. Raises Unauthorized."""
+        """Authenticate the caller by certificate or by token. Raises Unauthorized."""
         user = self._certified(request.peer)
         if user is not None:
             return user
@@ -142,14 +142,14 @@ class Callers:
         return _user_of(review.status.user)
 
     async def admit(self, request: Request) -> None:
-        """Return if the caller may do this to a path. Raises ApiError: Unauthorized, Forbidden."""
+        """Authorize a request for a path. Raises ApiError: Unauthorized, Forbidden."""
         user = await self.identify(request)
         verb, path = request.method.lower(), request.path
         if not await self.may(user, Access(verb, path)):
             raise Forbidden(f'forbidden: User "{user.name}" cannot {verb} path "{path}"')
 
     async def may(self, user: User, access: Access) -> bool:
-        """Return whether somebody may do something here. Raises ApiError if nobody can say."""
+        """Return whether a user is authorized. Raises ApiError if the check itself fails."""
         if ADMINISTRATORS in user.groups:
             return True
         return await self._rights.get((user, access), lambda: self._ask(user, access))

@@ -1,9 +1,9 @@
 """Low-level calls to the Objects service: deadlines, read retries, errors as ApiError.
 
-The only place in the client that knows gRPC's status codes. Reads are retried within their
-deadline while the server is away. Writes are not: whether a broken call was carried out is
-unknown, so the caller must look again. Every call waits for a connection within its deadline,
-which rides out a restart of the server.
+This is the only place in the client that knows gRPC's status codes. Reads are retried within their
+deadline while the server is unavailable. Writes are not: a broken call may or may not have taken
+effect, so the caller must read again. Every call waits for a connection within its deadline, which
+rides out a restart of the server.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ STATUS_METADATA_KEY: Final = "pybernetes-status-bin"
 """Trailing metadata with the whole meta/v1 Status of a failed call, as JSON."""
 
 IMPERSONATE_KEY: Final = "impersonate-user"
-"""Metadata with the name of the user as whom a call is made, by somebody who may be that one."""
+"""The metadata key for impersonation: the user as whom an authorized caller makes a call."""
 
 RETRY_INITIAL_S = 0.05
 RETRY_MAX_S = 1.0
@@ -39,13 +39,13 @@ RETRY_MAX_S = 1.0
 
 WATCH_MIN_S = 300
 WATCH_MAX_S = 600
-"""A watch is renewed after a random time in between, so that servers can shed connections."""
+"""A watch is renewed after a random time in this range, so that servers can shed connections."""
 
 WATCH_GRACE_S = 30
 """How much longer than asked we wait for the server to end a watch."""
 
 LIST_PAGE = 5_000
-"""Objects asked for at once. The server ends a page early if it gets too large for a message."""
+"""The page size of lists. The server ends a page early if it gets too large for a message."""
 
 LISTS_MAX = 8
 """Pages requested at the same time. More would delay other calls, and a server closes a connection
@@ -86,7 +86,7 @@ _BY_CODE: dict[grpc.StatusCode, type[errors.ApiError]] = {
 
 
 def api_error(error: grpc.aio.AioRpcError) -> errors.ApiError:
-    """Return what the server said, or what the broken call amounts to."""
+    """Return the server's error, or the ApiError that corresponds to the broken call."""
     for key, value in error.trailing_metadata() or ():
         if key == STATUS_METADATA_KEY:
             return errors.from_status(orjson.loads(value))
@@ -103,7 +103,7 @@ def _payload(metadata_only: bool) -> "pb.Payload.ValueType":
 def ref(
     resource: Resource, namespace: str = "", name: str = "", subresource: str = ""
 ) -> pb.ResourceRef:
-    """Return the coordinates of a collection or of an object, as the wire wants them."""
+    """Return the ResourceRef of a collection or an object."""
     return pb.ResourceRef(
         group=resource.group,
         version=resource.version,
@@ -141,7 +141,7 @@ class Calls:
         rng: random.Random,
         wrote: Callable[[], None],
     ) -> None:
-        """`wrote` is called at the end of every write, heartbeats and questions apart."""
+        """`wrote` is called after every write, except heartbeats and reviews."""
         self._stub = pb_grpc.ObjectsStub(channel)
         self._wrote = wrote
         self._timeout_s = timeout_s
@@ -151,7 +151,7 @@ class Calls:
         self.requests = Requests()
 
     def acting_as(self, user: str) -> "Calls":
-        """Return the same calls in the name of somebody else."""
+        """Return the same calls, impersonating a user."""
         other = copy.copy(self)
         other._metadata = ((IMPERSONATE_KEY, user),)
         return other
@@ -240,7 +240,7 @@ class Calls:
         return (await self._write(self._stub.Patch, request)).object
 
     async def delete(self, request: pb.DeleteRequest) -> bytes:
-        """Delete; return the object as it was last, or a Status."""
+        """Delete; return the object's final state, or a Status."""
         return (await self._write(self._stub.Delete, request)).object
 
     async def delete_collection(self, request: pb.DeleteCollectionRequest) -> None:
@@ -248,13 +248,13 @@ class Calls:
         await self._write(self._stub.DeleteCollection, request)
 
     async def request_progress(self) -> str:
-        """Have the server's watches say how far they are; return a revision that all reach."""
+        """Request progress notifications on watches; return a revision that all will reach."""
         request = pb.RequestProgressRequest()
         reply = await self._read(partial(self._call, self._stub.RequestProgress, request))
         return reply.resource_version
 
     async def ask(self, path: str) -> bytes:
-        """Return what another server answers to a GET; asked once, whatever comes of it."""
+        """Return an extension API server's response to a GET; never retried."""
         request = pb.AskRequest(path=path)
         return (await self._call(self._stub.Ask, request, self._timeout_s)).object
 

@@ -21,11 +21,11 @@ async def connect(
     field_manager: str = FIELD_MANAGER,
     timeout_s: float = TIMEOUT_S,
 ) -> AsyncIterator[ObjectsClient]:
-    """Yield a client of the cluster that a kubeconfig names, closed at the end.
+    """Yield a client for the cluster in a kubeconfig, and close it on exit.
 
-    Without `kubeconfig` it is the one that kubectl would take. `field_manager` is who owns what
-    the client writes. Nothing is sent yet: a cluster that is away shows at the first call, as
-    Unavailable. Raises KubeconfigError.
+    Without `kubeconfig`, it uses the one that kubectl would. `field_manager` owns the fields that
+    the client writes. Nothing is sent yet: an unreachable cluster raises Unavailable on the first
+    call. Raises KubeconfigError.
     """
     path = Path(kubeconfig) if kubeconfig is not None else None
     with tempfile.TemporaryDirectory(prefix="pybernetes-client-") as scratch:

@@ -12,12 +12,12 @@ from typing import Final
 from pybernetes.machinery.dataclass import dataclass
 
 MESSAGES_MAX: Final = 10
-"""So many different messages of one reason make all further ones one event."""
+"""After this many different messages with one reason, further events are aggregated into one."""
 SIMILAR_FOR: Final = timedelta(minutes=10)
 BURST: Final = 25
-"""So many events of one object are written at once."""
+"""The number of events that one object can have in a burst."""
 REFILL_S: Final = 300.0
-"""And after that one more in this time."""
+"""After a burst, one more event is allowed in each such interval."""
 OBJECTS_MAX: Final = 4_096
 
 
@@ -28,13 +28,13 @@ class _Messages:
 
 
 class Similar:
-    """Knows which events differ only in their message, and too often."""
+    """Detects frequent events that differ only in their message."""
 
     def __init__(self) -> None:
         self._known: OrderedDict[Hashable, _Messages] = OrderedDict()
 
     def is_too_much(self, key: Hashable, message: str, now: datetime) -> bool:
-        """Whether an event is to become one with those like it."""
+        """Whether an event should be aggregated with similar ones."""
         seen = self._known.pop(key, None)
         if seen is None or seen.last is None or now - seen.last > SIMILAR_FOR:
             seen = _Messages()
@@ -55,13 +55,13 @@ class _Bucket:
 
 
 class Budget:
-    """How many events each object may still have."""
+    """A token bucket of events for each object."""
 
     def __init__(self) -> None:
         self._known: OrderedDict[Hashable, _Bucket] = OrderedDict()
 
     def takes(self, key: Hashable, now: datetime) -> bool:
-        """Take one event, if there is room for it."""
+        """Take a token for one event, if one is left."""
         bucket = self._known.pop(key, None) or _Bucket(BURST, now)
         refilled = (now - bucket.since).total_seconds() / REFILL_S
         bucket.left, bucket.since = min(BURST, bucket.left + refilled), now

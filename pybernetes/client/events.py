@@ -1,10 +1,10 @@
 """The event recorder: creates Kubernetes Events about objects.
 
-Recording never waits and never fails. What is recorded goes through a bounded queue; when that is
-full the oldest is dropped and counted. An event that repeats (same object, reason and message)
-raises the count of the one that exists. Events that differ only in their message become one after
-some, and an object has only so many. Events are hints: after a crash the unsent ones are lost.
-Source: client-go tools/record (event.go, events_cache.go).
+Recording never waits and never fails. Events go through a bounded queue; when it is full, the
+oldest is dropped and counted. A repeated event (same object, reason and message) increments the
+count of the existing one. Events that differ only in their message are aggregated after a few, and
+each object is rate-limited. Events are best effort: a crash loses the unsent ones. Source:
+client-go tools/record (event.go, events_cache.go).
 """
 
 import asyncio
@@ -28,7 +28,7 @@ from .kinds import Kind
 from .objects import ObjectsClient
 
 PENDING_MAX = 1_000
-"""Unsent events kept while the server is away: about a megabyte."""
+"""Unsent events kept while the server is unavailable: about a megabyte."""
 
 KNOWN_MAX = 4_096
 """Sent events remembered for counting. Source: client-go maxLruCacheEntries."""
@@ -97,7 +97,7 @@ class EventRecorder:
         rng: random.Random | None = None,
     ) -> None:
         self.dropped = 0
-        """Events lost because the queue was full or the server would not take them."""
+        """Events lost because the queue was full or the server rejected them."""
         self._client = client
         self._component = component
         self._host = host
@@ -116,11 +116,11 @@ class EventRecorder:
 
     @property
     def name(self) -> str:
-        """What humans call it."""
+        """The display name."""
         return f"events of {self._component}"
 
     def left(self) -> Iterator[str]:
-        """Name what is not sent yet."""
+        """Describe the events that are not sent yet."""
         for subject in (*self._sending, *self._pending):
             yield f"{subject.reason} of {subject.namespace}/{subject.name}"
 
@@ -136,8 +136,8 @@ class EventRecorder:
     ) -> None:
         """Record that something happened to `obj`; `type_` is `Normal` or `Warning`.
 
-        `field_path` names a part of the object: `spec.containers{web}`; `component` who says so, if
-        that is not the recorder's own.
+        `field_path` names a part of the object, such as `spec.containers{web}`. `component`
+        overrides the recorder's source component.
         """
         meta, now = obj.metadata, self._clock.now()
         about = (obj.resource.api_version, obj.resource.kind, meta.namespace, meta.name, meta.uid)
@@ -160,7 +160,7 @@ class EventRecorder:
         self._idle.clear()
 
     async def run(self) -> None:
-        """Send what is recorded, for ever."""
+        """Send recorded events until cancelled."""
         while True:
             while not self._pending:
                 self._recorded.clear()

@@ -1,8 +1,9 @@
 """Informers: caches of whole collections, kept current by list and watch.
 
-One task a collection asks what its Reflector wants, applies the answer to the cache and its
-indexes, and tells the handlers. When the server is away the caches stay as they were and the
-tasks try again for ever. A cache is therefore always some moment of the truth, perhaps an old one.
+One task for each collection makes the requests of its Reflector, applies the responses to the cache
+and its indexes, and calls the handlers. While the server is unavailable, the caches keep their
+contents and the tasks retry forever. A cache is therefore always a consistent snapshot, but may be
+stale.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ from .sharing import CacheDecoder
 
 BACKOFF_INITIAL_S = 0.1
 BACKOFF_MAX_S = 2.0
-"""Between two requests that brought nothing: a restarted server is found again within 2 s."""
+"""The longest backoff between fruitless requests: a restarted server is found within 2 s."""
 
 Handler = Callable[[T | None, T | None], None]
 
@@ -31,7 +32,7 @@ log = get_logger("informer")
 
 
 class Informer(Generic[T]):
-    """The cache of one collection. Objects are frozen; read them, never keep them as the truth."""
+    """The cache of one collection. Its objects are frozen and may be stale."""
 
     def __init__(
         self,
@@ -46,7 +47,7 @@ class Informer(Generic[T]):
     ) -> None:
         self.kind = kind
         self.synced = asyncio.Event()
-        """Set once the cache holds a first whole list, and its handlers have been told."""
+        """Set once the cache holds its first full list and its handlers have been called."""
         self._client = client
         self._namespace = namespace
         self._label_selector = label_selector
@@ -61,7 +62,7 @@ class Informer(Generic[T]):
 
     @property
     def name(self) -> str:
-        """What humans call it."""
+        """The display name."""
         return f"cache of {self.kind.resource.plural}"
 
     @property
@@ -95,15 +96,16 @@ class Informer(Generic[T]):
     def add_handler(self, handler: Handler[T]) -> None:
         """Call `handler(old, new)` at every change, on the loop, after the cache has changed.
 
-        An appearance has no old, a deletion no new. What is in the cache already appears at once.
-        A handler must not wait; one that raises crashes the process.
+        `old` is None for an addition, `new` for a deletion. Objects already in the cache are
+        reported as additions at once. A handler must not block; one that raises crashes the
+        process.
         """
         self._handlers.append(handler)
         for obj in self.list():
             handler(None, obj)
 
     async def run(self) -> None:
-        """Follow the server for ever."""
+        """List and watch until cancelled."""
         while True:
             try:
                 if await self._ask():
@@ -194,7 +196,7 @@ class Informer(Generic[T]):
 
 
 class Informers:
-    """One shared informer for each collection that a service follows."""
+    """An informer factory: one shared informer for each collection that a service watches."""
 
     def __init__(
         self,
@@ -204,7 +206,7 @@ class Informers:
         managed_fields: bool = True,
         rng: random.Random | None = None,
     ) -> None:
-        """Without `managed_fields` objects have none, and take a fraction of the memory."""
+        """Without `managed_fields`, objects omit them and take a fraction of the memory."""
         self._client = client
         self._tasks = tasks
         self._managed_fields = managed_fields
@@ -240,20 +242,20 @@ class Informers:
         return informer
 
     def start(self) -> None:
-        """Begin to follow the server: now, and for each informer asked for later."""
+        """Start all informers, including those that are requested later."""
         if not self._started:
             self._started = True
             for informer in self._all.values():
                 self._spawn(informer)
 
     def stop(self) -> None:
-        """End every informer; the caches stay as they are."""
+        """Stop every informer; the caches keep their contents."""
         for task in self._running.values():
             task.cancel()
         self._running.clear()
 
     def drop(self, informer: Informer[Any]) -> None:
-        """End one informer; its collection is no more."""
+        """Stop one informer, whose collection no longer exists."""
         self._all = {which: found for which, found in self._all.items() if found is not informer}
         self._client.progress.leave(informer)
         task = self._running.pop(informer, None)

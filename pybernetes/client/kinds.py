@@ -25,7 +25,7 @@ class Meta(Protocol):
 
     @property
     def uid(self) -> str:
-        """Unique for ever."""
+        """Unique across all objects and all time."""
         ...
 
     @property
@@ -35,7 +35,7 @@ class Meta(Protocol):
 
     @property
     def deletion_timestamp(self) -> datetime | None:
-        """When it was asked to go; None if it was not."""
+        """When its deletion was requested; None if it was not."""
         ...
 
     @property

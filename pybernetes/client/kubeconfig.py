@@ -19,13 +19,13 @@ from pybernetes.machinery.dataclass import dataclass
 
 VARIABLE = "KUBECONFIG"
 DEFAULT_PATH = ".kube/config"
-"""Below the home directory."""
+"""Relative to the home directory."""
 
 
 PROXY = "proxy"
-"""The context in a new node's kubeconfig that is the proxy's."""
+"""The name of the proxy's context in a new node's kubeconfig."""
 NODE_SETTINGS = "pybernetes.io/node"
-"""An extension of a cluster's entry: flags that node agents of the cluster have."""
+"""An extension of a cluster entry that holds the flags of the cluster's node agents."""
 
 
 class KubeconfigError(ValueError):
@@ -39,29 +39,29 @@ class Access:
     target: str
     """`host:port`."""
     tls: TlsFiles | None
-    """None: plain text."""
+    """None: no TLS."""
     namespace: str
     server_name: str = ""
-    """What the server's certificate must say; empty: the host."""
+    """The name that the server's certificate must have; empty: the host."""
 
 
 @dataclass(frozen=True, slots=True)
 class TokenAccess:
-    """How to reach a cluster with a bearer token, which REST takes and gRPC does not."""
+    """How to reach a cluster with a bearer token, over REST."""
 
     server: str
     """Its URL."""
     ca: Path
     token: str
     node_settings: Mapping[str, str]
-    """Flags of node agents there."""
+    """The flags of the cluster's node agents."""
 
 
 def load(scratch: Path, path: Path | None = None, context: str = "") -> Access:
-    """Return what a kubeconfig says of a context, by default the current one.
+    """Return the connection settings of a kubeconfig context, by default the current one.
 
-    Without `path` it is the file that $KUBECONFIG names first, or ~/.kube/config. Certificates that
-    stand in the file are written below `scratch`, readable by us alone; the caller removes it.
+    Without `path`, it reads the first file in $KUBECONFIG, or ~/.kube/config. Embedded certificates
+    are written under `scratch`, readable only by this user; the caller removes that directory.
     Raises KubeconfigError.
     """
     path = path or _default_path()
@@ -78,7 +78,7 @@ def load(scratch: Path, path: Path | None = None, context: str = "") -> Access:
 
 
 def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
-    """Return what a kubeconfig says whose user has a token; otherwise as `load`."""
+    """Like `load`, for a kubeconfig whose user has a bearer token."""
     found, cluster, user = _chosen(path, context)
     server, token = _server(path, found, cluster), user.get("token")
     if server.scheme != "https":

@@ -1,12 +1,13 @@
 """Leader election with a coordination/v1 Lease: only one of several replicas is active.
 
-The leader renews its lease every `retry_s`. When it could not renew for `renew_s`, counted from the
-start of the last renewal that succeeded, it stops acting. Others take the lease when they have not
-seen it change for `lease_s`, by their own clock; the difference, `lease_s - renew_s`, is what
-clocks may drift and stopping may take. So at most one acts at any instant, without equal clocks.
+The leader renews its Lease every `retry_s`. It stops acting when it could not renew for `renew_s`,
+counted from the start of the last successful renewal. Other candidates take the Lease when they
+have not seen it change for `lease_s`, by their own clock. The difference, `lease_s - renew_s`, is
+the allowance for clock drift and for stopping. So at most one replica acts at any instant, without
+synchronised clocks.
 
-An identity that outlives the process (host and port, say) lets a restarted leader go on at once.
-Source: client-go tools/leaderelection.
+An identity that outlives the process (such as host and port) lets a restarted leader continue at
+once. Source: client-go tools/leaderelection.
 """
 
 import asyncio
@@ -36,10 +37,10 @@ RETRY_S = 2.0
 """Source: Kubernetes' LeaderElectionConfiguration."""
 
 RELEASE_S = 1.0
-"""How long a leader that stops tries to hand the lease back."""
+"""How long a stopping leader tries to release the Lease."""
 
 JITTER = 0.2
-"""Candidates wait up to this share longer, so that they do not try in step."""
+"""Candidates wait up to this fraction longer, so that they do not retry in step."""
 
 Lead = Callable[[asyncio.TaskGroup], Awaitable[None]]
 
@@ -91,7 +92,7 @@ class Elected:
         self._seen: _Seen | None = None
 
     def metrics(self) -> "Iterator[Metric]":
-        """Yield whether we lead."""
+        """Yield the leader election metric: whether this replica is the leader."""
         name, help = (
             "leader_election_master_status",
             "1 if this replica is the leader, 0 if it is on standby.",
@@ -99,10 +100,10 @@ class Elected:
         yield labelled(name, help, ("name",), [((self._lease,), float(self.is_leader))])
 
     async def run(self, lead: Lead) -> None:
-        """Stand for election for ever; while leading, run `lead` and the tasks it starts.
+        """Campaign until cancelled; while leading, run `lead` and the tasks it starts.
 
-        When the lease is lost all of them are cancelled, and `lead` is called anew once it is won
-        again. An exception in one of them ends `run`.
+        When the Lease is lost, all of them are cancelled, and `lead` is called again once it is
+        regained. An exception in one of them ends `run`.
         """
         while True:
             deadline_s = await self._win()

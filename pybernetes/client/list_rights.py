@@ -9,7 +9,7 @@ from .objects import ObjectsClient
 
 
 async def require_list(client: ObjectsClient, context: Context, *resources: str) -> None:
-    """Return if the caller may list these in the whole cluster. Raises ApiError.
+    """Check that the caller may list these resources cluster-wide. Raises ApiError.
 
     Resources are written as `pods`, `endpointslices.discovery.k8s.io` or `*.*`. A call has no
     identity only on a server without TLS, which is open to all.

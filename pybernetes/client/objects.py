@@ -4,8 +4,9 @@ An object is read as the typed view that the caller names (a Struct of `pybernet
 written as a Struct or as a JSON tree. A view drops the fields that it does not know, so never
 `update` what was decoded from one: patch instead.
 
-Every call raises the ApiError that the server answered with; Unavailable when no server could be
-reached, Timeout when the deadline passed. After either a write may or may not have happened.
+Every call raises the ApiError that the server returned: Unavailable when no server could be
+reached, Timeout when the deadline passed. After either of those, a write may or may not have
+happened.
 """
 
 from collections.abc import AsyncGenerator, Callable
@@ -45,7 +46,7 @@ class Event(Generic[T]):
 
 
 class ObjectsClient(RawObjects):
-    """The API server behind one channel; the caller owns and closes the channel."""
+    """A typed client on one gRPC channel; the caller owns and closes the channel."""
 
     async def get(self, kind: type[T], name: str, namespace: str = "") -> T:
         """Return one object, consistent with every write acknowledged before."""
@@ -60,9 +61,9 @@ class ObjectsClient(RawObjects):
         field_selector: str = "",
         decode: Callable[[bytes], T] | None = None,
     ) -> Listed[T]:
-        """Return the objects selected; without a namespace, those of all.
+        """Return the selected objects; without a namespace, those of all namespaces.
 
-        `decode` makes an object of its JSON, for who needs it otherwise than whole.
+        `decode` replaces the default decoder from an object's JSON.
         """
         selection = selection_of(label_selector, field_selector)
         decode = decode or self._decoder(kind).decode
@@ -89,7 +90,7 @@ class ObjectsClient(RawObjects):
     ) -> AsyncGenerator[Listed[T], None]:
         """Yield the objects selected, at most `limit` at once, all of one revision.
 
-        Raises Gone when somebody took so long over a page that the revision has been compacted.
+        Raises Gone if the revision was compacted before the next page was requested.
         """
         selection = selection_of(label_selector, field_selector)
         pages = self._calls.pages(ref(kind.resource, namespace), selection, limit)
@@ -111,9 +112,9 @@ class ObjectsClient(RawObjects):
     ) -> AsyncGenerator[Event[T], None]:
         """Yield the changes after `resource_version` until the server ends the stream.
 
-        It does so every few minutes: go on from the last resource version seen. Raises Gone when
-        the revision has been compacted: list again. Close it (`aclosing`) to end it early. `decode`
-        is as that of `list`.
+        The server does so every few minutes: resume from the last resource version seen. Raises
+        Gone when the revision has been compacted: list again. Close the iterator (`aclosing`) to
+        end it early. `decode` is as in `list`.
         """
         events = self._calls.watch(
             ref(kind.resource, namespace),
@@ -138,8 +139,8 @@ class ObjectsClient(RawObjects):
     ) -> T:
         """Create an object and return it as stored.
 
-        `name` goes with a subresource (`binding`, `eviction`), whose answer may be a bare Status;
-        what is returned then is an empty view. Use `create_raw` for answers of another kind.
+        `name` is for a subresource (`binding`, `eviction`), whose response may be a bare Status;
+        the result is then an empty view. Use `create_raw` for responses of another kind.
         """
         tree = _tree(kind, obj, defaults=not subresource)
         answer = await self._create(kind.resource, tree, namespace, subresource, name)
@@ -195,12 +196,11 @@ class ObjectsClient(RawObjects):
         subresource: str = "",
         force: bool = False,
     ) -> T:
-        """Apply what is wanted of an object on the server, and return it as stored.
+        """Apply an object with server-side apply, and return it as stored.
 
-        `obj` holds the fields that the client's field manager cares for, and no others: it owns
-        them from then on, and fields that it owned and no longer names are removed. An object
-        that does not exist is made. Raises Conflict when another manager owns a field that would
-        change, unless `force` takes it over.
+        `obj` holds exactly the fields that the client's field manager wants to own. Fields that it
+        owned and no longer names are removed. An object that does not exist is created. Raises
+        Conflict when another manager owns a field that would change, unless `force` takes it over.
         """
         tree: Json = {"apiVersion": kind.resource.api_version, "kind": kind.resource.kind} | obj
         metadata = tree["metadata"]

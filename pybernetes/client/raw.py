@@ -1,6 +1,6 @@
 """The dynamic client: the Kubernetes API on plain JSON trees. The typed client builds on it.
 
-For objects whose kind is known only at run time, and for whoever wants to see every field.
+Use it for objects whose kind is known only at run time, or to see every field.
 """
 
 import copy
@@ -27,18 +27,18 @@ JsonPatch = list[Json]
 """RFC 6902 operations."""
 
 TIMEOUT_S = 10.0
-"""How long a call may take: longer than a restart of the server, shorter than patience."""
+"""The default deadline of a call: long enough to ride out a restart of the server."""
 
 
 class PatchType(Enum):
-    """How to read a patch."""
+    """The format of a patch."""
 
     MERGE = pb.PATCH_TYPE_MERGE
     """RFC 7386: null deletes, lists are replaced."""
     JSON = pb.PATCH_TYPE_JSON
     """RFC 6902: a list of operations."""
     STRATEGIC = pb.PATCH_TYPE_STRATEGIC
-    """Kubernetes' own: lists are merged by key."""
+    """Strategic merge patch: lists are merged by key."""
     APPLY = pb.PATCH_TYPE_APPLY
     """Server-side apply."""
 
@@ -52,7 +52,7 @@ class JsonEvent:
 
 
 class RawObjects:
-    """The API server behind one channel; the caller owns and closes the channel."""
+    """A dynamic client on one gRPC channel; the caller owns and closes the channel."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class RawObjects:
         progress: Progress | None = None,
     ) -> None:
         self.progress = progress or Progress()
-        """Where informers, queues and recorders of this client say what is left to do."""
+        """Where this client's informers, queues and recorders report their pending work."""
         self._calls = Calls(
             channel, timeout_s=timeout_s, rng=rng or random.Random(), wrote=self.progress.wrote
         )
@@ -73,7 +73,7 @@ class RawObjects:
 
     @property
     def requests(self) -> Requests:
-        """What was asked on this channel, in whoever's name."""
+        """The request metrics of this channel, including impersonated requests."""
         return self._calls.requests
 
     def with_options(
@@ -84,10 +84,10 @@ class RawObjects:
         field_validation: str | None = None,
         user: str | None = None,
     ) -> Self:
-        """Return a client on the same channel that differs in what is given, mostly in its writes.
+        """Return a client on the same channel with other options, which mostly affect writes.
 
-        `dry_run`: the server does everything but store. `field_validation`: what an unknown field
-        means, `Strict` (BadRequest), `Warn` or `Ignore`. `user`: in whose name it calls, if it may.
+        `dry_run`: the server does everything except store. `field_validation`: how unknown fields
+        are handled, `Strict` (BadRequest), `Warn` or `Ignore`. `user`: the user to impersonate.
         """
         options = pb.WriteOptions()
         options.CopyFrom(self._options)
@@ -161,7 +161,7 @@ class RawObjects:
         subresource: str = "",
         name: str = "",
     ) -> Json:
-        """Create from a JSON tree; return the answer, whatever its kind."""
+        """Create from a JSON tree; return the response, whatever its kind."""
         return _json(await self._create(resource, obj, namespace, subresource, name))
 
     async def patch_raw(
@@ -191,7 +191,7 @@ class RawObjects:
         grace_period_s: int | None = None,
         propagation: str | None = None,
     ) -> Json:
-        """Delete an object; return it as it was last, or a Status."""
+        """Delete an object; return its final state, or a Status."""
         options = delete_options(uid, resource_version, grace_period_s, propagation)
         return _json(
             await self._calls.delete(
@@ -219,14 +219,14 @@ class RawObjects:
         )
 
     async def request_progress(self) -> str:
-        """Have every watch of the server that allows bookmarks say how far it is, now.
+        """Request an immediate bookmark on every watch of the server that allows bookmarks.
 
         Return a revision that all of them reach, as new as any write acknowledged before the call.
         """
         return await self._calls.request_progress()
 
     async def ask(self, path: str) -> Json:
-        """Return what the server of an APIService answers to a GET, with its query."""
+        """Return the response of an APIService's server to a GET of a path with its query."""
         return _json(await self._calls.ask(path))
 
     async def discover(self) -> Sequence[tuple[Resource, tuple[str, ...]]]:
@@ -275,7 +275,7 @@ def _json(raw: bytes) -> Json:
 
 
 def selection_of(label_selector: str, field_selector: str) -> pb.Selection:
-    """Return the selectors as the wire wants them."""
+    """Return the selectors as a gRPC message."""
     return pb.Selection(label_selector=label_selector, field_selector=field_selector)
 
 

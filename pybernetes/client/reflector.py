@@ -21,46 +21,46 @@ from .objects import Event, Listed
 
 @dataclass(frozen=True, slots=True)
 class List:
-    """Ask for the whole collection."""
+    """The next request is a list of the whole collection."""
 
 
 @dataclass(frozen=True, slots=True)
 class Watch:
-    """Ask for the changes after this revision."""
+    """The next request is a watch from this revision."""
 
     resource_version: str
 
 
 @dataclass(frozen=True, slots=True)
 class Change(Generic[T]):
-    """An object appeared (`old` is None), changed, or vanished (`new` is None)."""
+    """An object was added (`old` is None), updated, or deleted (`new` is None)."""
 
     old: T | None
     new: T | None
 
 
 class Reflector(Generic[T]):
-    """What we know of a collection, and what to ask next."""
+    """The known state of a collection, and the next request to make."""
 
     def __init__(self) -> None:
         self.items: dict[Key, T] = {}
         self.failures = 0
-        """Requests since the last answer that brought news; sets the back-off."""
+        """Requests since the last response that made progress; determines the backoff."""
         self.revision = 0
-        """The newest revision that `items` reflects; never goes back, unlike the server may."""
+        """The newest revision that `items` reflects; never decreases, even if the server's does."""
         self._resume = ""
 
     @property
     def has_listed(self) -> bool:
-        """Whether `items` is a mirror at all."""
+        """Whether a first list has been received."""
         return self.revision > 0
 
     def next_request(self) -> List | Watch:
-        """Return what to ask now."""
+        """Return the next request to make."""
         return Watch(self._resume) if self._resume else List()
 
     def listed(self, answer: Listed[T]) -> list[Change[T]]:
-        """Take a whole list; what was here and is not in it has vanished."""
+        """Process a full list; known objects that it lacks have been deleted."""
         self.failures = 0
         found = {key_of(item): item for item in answer.items}
         vanished = [key for key in self.items if key not in found]
@@ -71,7 +71,7 @@ class Reflector(Generic[T]):
         return changes
 
     def event(self, event: Event[T]) -> Sequence[Change[T]]:
-        """Take one change of the watch."""
+        """Process one watch event."""
         self.failures = 0
         match event.type:
             case "ADDED" | "MODIFIED":
@@ -87,10 +87,10 @@ class Reflector(Generic[T]):
         return changes
 
     def failed(self, error: errors.ApiError | None) -> None:
-        """Take the end of a request without a (further) answer; None: the stream simply ended.
+        """Process a failed request; None means that the stream ended normally.
 
-        Only an absent server lets us go on where we were. After anything else the revision may
-        mean nothing any more, and a list is always right.
+        The watch resumes only if the server was unavailable. After any other error the revision may
+        no longer be valid, and a new list is always correct.
         """
         self.failures += 1
         if not isinstance(error, errors.Unavailable | errors.Timeout | None):

@@ -27,30 +27,30 @@ _METHODS: Final[dict[type, str]] = {
 
 
 class Requests:
-    """How many calls ended how, and how long they took; of watches only the former."""
+    """Counts and latencies of calls by result; watches are only counted."""
 
     def __init__(self) -> None:
         self._codes: Counter[tuple[int, str]] = Counter()
         self._took: dict[str, Histogram] = {}
 
     def answered(self, request: Any, took_s: float) -> None:
-        """Count a call that went well."""
+        """Count a successful call."""
         method = _METHODS.get(type(request), "GET")
         self._codes[CREATED if method == "POST" else OK, method] += 1
         self._observe(method, took_s)
 
     def failed(self, request: Any, code: int, took_s: float) -> None:
-        """Count a call that did not, by HTTP's code for that."""
+        """Count a failed call, by its HTTP status code."""
         method = _METHODS.get(type(request), "GET")
         self._codes[code, method] += 1
         self._observe(method, took_s)
 
     def watched(self) -> None:
-        """Count a watch that begins."""
+        """Count the start of a watch."""
         self._codes[OK, "GET"] += 1
 
     def metrics(self, host: str) -> "Iterator[Metric]":
-        """Yield all; `host` is where the API server is."""
+        """Yield all metrics; `host` is the API server's address."""
         yield labelled(
             "rest_client_requests_total",
             "Requests to the API server, by how they ended.",

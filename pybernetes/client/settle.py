@@ -5,14 +5,14 @@
         await cluster.settle()
         # its pods run, and the EndpointSlices of its Service are complete
 
-Nothing sleeps, and nothing is asked again and again: components answer when they are done. A round
-has the API server tell all watches its newest revision, then waits until each component has seen it
-and is idle. What one component does may give work to another that has answered already. So the
-cluster is settled when no component has written anything from its answer in one round to its answer
-in the next: then all of them were idle at the moment between the two.
+There is no sleeping and no polling: components respond when they are idle. In each round, the API
+server sends its newest revision to all watches, and then each component is awaited until it has
+seen that revision and is idle. One component's writes may create work for another that has already
+responded. So the cluster is settled when no component has written anything between its responses in
+two consecutive rounds: all of them were idle at the moment between the rounds.
 
-Heartbeats go on for ever. Nodes and leaders renew their Leases, which counts neither as a write nor
-as work left, and whoever looks at a Lease finds nothing to do; so they hold up nobody.
+Heartbeats never stop. Lease renewals of nodes and leaders count neither as writes nor as pending
+work, and cause no work elsewhere, so they do not delay settling.
 """
 
 import asyncio
@@ -34,11 +34,11 @@ from .objects import ObjectsClient
 TIMEOUT_S = 60.0
 
 ANSWER_S = 2.0
-"""So much longer than asked a component may take to say what is left."""
+"""The extra time beyond the timeout that a component gets to report its pending work."""
 
 
 class NotSettledError(TimeoutError):
-    """Something is still left to do; `left` names it, by component."""
+    """Work is still pending; `left` lists it by component."""
 
     def __init__(self, timeout_s: float, left: Mapping[str, tuple[str, ...]]) -> None:
         lines = [f"\n  {name}: {text}" for name, texts in left.items() for text in texts]
@@ -48,15 +48,15 @@ class NotSettledError(TimeoutError):
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """What the components answered in one round."""
+    """The components' responses in one round."""
 
     writes: Mapping[str, int] = field(default_factory=dict)
-    """How often each has written so far; without those that could not be asked."""
+    """The number of writes of each component so far; unreachable components are omitted."""
     left: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """What some of them had still to do when their time was over."""
+    """The work that components still had pending at the timeout."""
 
     def busy_since(self, before: "Round") -> dict[str, tuple[str, ...]]:
-        """Return who has something left to do, and what; else who wrote since the round before."""
+        """Return the pending work by component, or else those that wrote since `before`."""
         return dict(self.left) or {
             name: ("keeps writing",)
             for name, writes in self.writes.items()
@@ -77,12 +77,12 @@ class Components:
         self._last = Round()
 
     async def settle(self, timeout_s: float = TIMEOUT_S) -> None:
-        """Wait until nothing is left to do: no key in a queue, with a worker, or to be tried again.
+        """Wait until no work is pending: no key is queued, being processed or awaiting a retry.
 
-        What was written before the call has been dealt with then: pods that can run do, or are gone
-        if they were deleted. A pod that no node can take, and one that waits for its readiness
-        probe, have nothing left to do. Raises NotSettledError, which says who is busy with what,
-        and Unavailable when the API server does not answer.
+        Every write before the call has then been handled: runnable pods are running, and deleted
+        pods are gone. An unschedulable pod, or one that waits for its readiness probe, is not
+        pending work. Raises NotSettledError, which lists each component's pending work, and
+        Unavailable when the API server does not respond.
         """
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
@@ -128,10 +128,10 @@ async def _wait(stub: Any, revision: int, deadline_s: float) -> pb.WaitReply:
 async def components(
     apiserver: str, addresses: Mapping[str, str], tls: TlsFiles | None
 ) -> AsyncIterator[Components]:
-    """Yield the components of a cluster, their connections open until the end.
+    """Yield the components of a cluster, and close the connections on exit.
 
-    `apiserver` is where the API server speaks gRPC; `addresses` where the scheduler, the
-    controller, the proxy and the node agents do, by names of which errors tell. `tls` is a
+    `apiserver` is the API server's gRPC address. `addresses` are those of the scheduler, the
+    controller, the proxy and the node agents, keyed by the names to use in errors. `tls` is a
     certificate that they trust.
     """
     async with AsyncExitStack() as stack:

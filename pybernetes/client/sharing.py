@@ -1,8 +1,8 @@
 """Decodes objects for caches, sharing identical parts between them to save memory.
 
-Pods of one workload differ by their names, places and states. Their containers and volumes are the
-same bytes each time: who has decoded them once has them for all. Half of what a pod takes otherwise
-are its managed fields: whoever does not read them has a pod in 2.5 KB instead of 25.
+The pods of one workload differ in name, node and status, but their containers and volumes are the
+same bytes, which are decoded once for all of them. Half of an unshared pod is its managedFields.
+With sharing and without managedFields, a pod takes 2.5 KB instead of 25.
 """
 
 import sys
@@ -17,10 +17,10 @@ from msgspec.structs import force_setattr
 from .kinds import T
 
 SHARED_AFTER: Final = 100
-"""Objects of a kind, until when sharing is not worth its preparation."""
+"""Sharing starts after this many objects of a kind; for fewer it is not worth setting up."""
 
 REMEMBERED_BYTES_MAX: Final = 1 << 20
-"""Of one kind's parts; what did not come again among so many others is forgotten."""
+"""The cache size for one kind's parts; parts that do not recur within it are dropped."""
 PART_BYTES_MAX: Final = 16 << 10
 PART_OVERHEAD_BYTES: Final = 100
 
@@ -32,7 +32,7 @@ Make = Callable[[Any], Any]
 
 
 class CacheDecoder(Generic[T]):
-    """Decodes the objects of one kind, which nobody may change."""
+    """Decodes the objects of one kind. They share parts, so they must not be modified."""
 
     def __init__(self, kind: type[T], *, managed_fields: bool) -> None:
         self._kind = kind
@@ -57,7 +57,7 @@ class CacheDecoder(Generic[T]):
 
 
 def sharing(kind: type[T], *, managed_fields: bool) -> Callable[[bytes], T]:
-    """Return what decodes objects of a kind so that they share equal parts."""
+    """Return a decoder whose objects share equal parts."""
     members, make = _inline(kind, _Parts("" if managed_fields else _MANAGED), is_whole=True)
     decode = msgspec.json.Decoder(members).decode
     return lambda raw: make(decode(raw))

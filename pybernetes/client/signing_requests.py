@@ -12,11 +12,11 @@ from pybernetes.machinery.resource import Json
 from .objects import ObjectsClient
 
 WAIT_S: Final = 900.0
-"""For somebody to approve; then it is asked anew. Source: client-go certificateWaitTimeout."""
+"""How long to wait for approval before a new request. Source: client-go certificateWaitTimeout."""
 
 
 class Refused(Exception):
-    """There will be no certificate for this request; the text says why."""
+    """The request will never get a certificate; the message says why."""
 
 
 class ByClient:
@@ -26,7 +26,7 @@ class ByClient:
         self._client = client
 
     async def sign(self, tree: Json) -> bytes:
-        """Create the request and follow it."""
+        """Create the CSR and watch it."""
         name = tree["metadata"]["name"]
         with suppress(AlreadyExists):  # by us, before we were stopped
             await self._client.create(CertificateSigningRequest, tree)
@@ -51,7 +51,7 @@ class ByClient:
 
 
 def answer(request: CertificateSigningRequest) -> bytes:
-    """Return the certificate (PEM) of a request, nothing while there is none. Raises Refused."""
+    """Return a CSR's certificate (PEM), or nothing while it is pending. Raises Refused."""
     for each in request.status.conditions:
         if each.type in ("Denied", "Failed") and each.status != "False":
             raise Refused(f"{request.metadata.name} {each.type.lower()}: {each.message}")

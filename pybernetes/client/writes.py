@@ -1,8 +1,8 @@
 """Read-your-writes consistency: tracks whether a cache has seen a client's own writes.
 
-A controller that decides on a cache older than its own last write does the same thing twice. So it
-notes its writes under the key it works on, and leaves that key alone until the caches have caught
-up. Source: Kubernetes pkg/controller/util/consistency.
+A controller that reconciles on a cache older than its own last write does the same thing twice. So
+it records its writes under the key being reconciled, and skips that key until the caches have
+caught up. Source: Kubernetes pkg/controller/util/consistency.
 """
 
 from collections.abc import Callable, Hashable
@@ -14,7 +14,7 @@ K = TypeVar("K", bound=Hashable)
 
 
 class Cache(Protocol):
-    """What is asked of an Informer here."""
+    """The part of an Informer that this module uses."""
 
     @property
     def revision(self) -> int:
@@ -37,12 +37,12 @@ class Writes(Generic[K]):
         self._unseen: dict[K, list[Callable[[], bool]]] = {}
 
     def wrote(self, key: K, cache: Cache, written: Kind) -> None:
-        """Note that `written`, which belongs into `cache`, came back from a create or a patch."""
+        """Record that a create or a patch returned `written`, which `cache` will receive."""
         revision = int(written.metadata.resource_version or 0)
         self._note(key, lambda: cache.revision >= revision)
 
     def deleted(self, key: K, cache: Cache, gone: Kind) -> None:
-        """Note that `gone` was deleted, or marked as being deleted."""
+        """Record that `gone` was deleted, or marked for deletion."""
         meta = gone.metadata
         namespace, name, uid = meta.namespace, meta.name, meta.uid
 
@@ -66,7 +66,7 @@ class Writes(Generic[K]):
         return True
 
     def forget(self, key: K) -> None:
-        """Drop what was noted: the object behind `key` is no more."""
+        """Drop the records of `key`, whose object no longer exists."""
         self._unseen.pop(key, None)
 
     def _note(self, key: K, seen: Callable[[], bool]) -> None:

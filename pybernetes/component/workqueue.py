@@ -1,8 +1,8 @@
 """WorkQueue: the keys that a controller has to reconcile.
 
-Fair (first come, first served), stingy (a key waits at most once, and is with one worker at most:
-what is added meanwhile is handed out again afterwards), bounded by the number of keys that exist.
-Source: client-go util/workqueue.
+Fair: first come, first served. Stingy: a key is queued at most once and held by at most one worker;
+a key that is added meanwhile is handed out again afterwards. Bounded by the number of keys that
+exist. Source: client-go util/workqueue.
 """
 
 import asyncio
@@ -20,15 +20,15 @@ K = TypeVar("K", bound=Hashable)
 
 RETRY_INITIAL_S = 0.02
 RETRY_MAX_S = 30.0
-"""After failures of one key: a lost race is repaired at once, a broken object costs little."""
+"""The retry backoff of one key: a lost race is retried at once, a broken object costs little."""
 
 
 DURATIONS_S = tuple(10.0**exponent for exponent in range(-8, 2))
-"""Limits of what is counted together, as Kubernetes' dashboards know them."""
+"""The histogram buckets that Kubernetes' dashboards expect."""
 
 
 class WorkQueue(Generic[K]):
-    """Keys to look at, each with one worker at a time."""
+    """A queue of keys to reconcile, each held by one worker at a time."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class WorkQueue(Generic[K]):
         rng: random.Random | None = None,
         moved: Callable[[], None] = lambda: None,
     ) -> None:
-        """`moved` is called whenever there may be less to do."""
+        """`moved` is called whenever the pending work may have decreased."""
         self._moved = moved
         self._retry_initial_s = retry_initial_s
         self._retry_max_s = retry_max_s
@@ -68,7 +68,7 @@ class WorkQueue(Generic[K]):
         return len(self._failures)
 
     def left(self) -> Iterator[K]:
-        """Yield the keys that wait, are with a worker, or come again after work was put off."""
+        """Yield the keys that are queued, being processed, or delayed with pending work."""
         yield from self._working
         yield from self._waiting.keys() - self._working.keys()
         yield from self._owed.difference(self._working, self._waiting)
@@ -78,7 +78,7 @@ class WorkQueue(Generic[K]):
         return [*self._working.values()]
 
     def add(self, key: K) -> None:
-        """Have `key` looked at; again, if a worker has it now."""
+        """Enqueue `key`; if a worker holds it now, it is processed again afterwards."""
         if key in self._waiting:
             return
         self._waiting[key] = monotonic()
@@ -87,16 +87,16 @@ class WorkQueue(Generic[K]):
             self._push(key)
 
     def add_after(self, key: K, delay_s: float) -> None:
-        """Put off work on `key` for so many seconds; of several delays the shortest counts.
+        """Enqueue `key` after a delay in seconds; of several delays the shortest applies.
 
-        Whoever takes the key before then has done with the delay, too.
+        If a worker takes the key earlier, the delay is cancelled.
         """
         if delay_s > 0:
             self._owed.add(key)
         self.recheck_after(key, delay_s)
 
     def recheck_after(self, key: K, delay_s: float) -> None:
-        """As `add_after`, to look whether there is work then: nothing is left to do until then."""
+        """Like `add_after`, but the key does not count as pending work until then."""
         if delay_s <= 0:
             self.add(key)
             return
@@ -110,7 +110,7 @@ class WorkQueue(Generic[K]):
         self._timers[key] = loop.call_at(due, self._fire, key)
 
     def rest(self, key: K, delay_s: float) -> None:
-        """Hand `key` out no sooner than in so many seconds: what is added meanwhile waits together.
+        """Hold `key` back for some seconds, so that additions in the meantime are batched.
 
         To be called by the worker that has the key.
         """
@@ -119,7 +119,7 @@ class WorkQueue(Generic[K]):
         self._resting[key] = asyncio.get_running_loop().call_later(delay_s, self._rested, key)
 
     def retry(self, key: K, failure: Exception | None = None) -> None:
-        """Add `key` after a delay that doubles with each retry since `forget`; note why."""
+        """Add `key` after a delay that doubles with each retry since `forget`; record why."""
         if failure is not None:
             self._failures[key] = failure
         attempt = self._attempts.get(key, 0)
@@ -141,12 +141,12 @@ class WorkQueue(Generic[K]):
         return self._failures.get(key)
 
     def forget(self, key: K) -> None:
-        """The work on `key` succeeded: its next retry starts with a short delay again."""
+        """Reset the backoff of `key` after a success."""
         self._attempts.pop(key, None)
         self._failures.pop(key, None)
 
     def drop_timers(self) -> None:
-        """Forget what was to be added later: whoever takes keys again begins with all of them."""
+        """Cancel all delayed additions; the next consumer starts by enqueueing all keys."""
         for timer in self._timers.values():
             timer.cancel()
         self._owed.difference_update(self._timers)
@@ -170,7 +170,7 @@ class WorkQueue(Generic[K]):
         return key
 
     def done(self, key: K) -> None:
-        """Give `key` back; if it was added meanwhile, it waits for a worker now."""
+        """Release `key`; if it was added in the meantime, it is queued again."""
         self.worked_s.observe(monotonic() - self._working.pop(key))
         if key in self._waiting:
             self._push(key)

@@ -1,4 +1,4 @@
-"""Texts of YAML, event by event.
+"""Builds values from the events of a YAML parser.
 
 The parser is libyaml. Values are built here, in one pass that counts them: PyYAML's own
 construction is several times slower and has no limits on depth or on what aliases repeat.

@@ -5,8 +5,8 @@
         web = pyb.wait("deployment", "web", "Available")
         assert web["status"]["readyReplicas"] == 2
 
-The fixtures are `pyb`, `pyb_cluster` and `pyb_factory`; what they give are the classes below, named
-here for annotations. docs/testing.md has an example of everything.
+The fixtures are `pyb`, `pyb_cluster` and `pyb_factory`. Their classes are exported here for type
+annotations. docs/testing.md has an example of everything.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -29,7 +29,7 @@ __all__ = [*_MODULES]
 
 
 def __getattr__(name: str) -> Any:
-    """Load a class when it is asked for: every run of pytest imports this package."""
+    """Import a class on first use, because every pytest run imports this package."""
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from importlib import import_module

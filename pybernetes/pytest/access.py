@@ -20,12 +20,12 @@ from pybernetes.machinery.resource import Resource
 FIELD_MANAGER = "pybernetes-pytest"
 EXEC_PROTOCOL = "v5.channel.k8s.io"
 STDIN, STDOUT, STDERR, STATUS, CLOSE = 0, 1, 2, 3, 255
-"""What the first byte of a message says. Source: KEP-4006."""
+"""The channel numbers in the first byte of a message. Source: KEP-4006."""
 
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """A command that has run in a container."""
+    """The result of a command that has run in a container."""
 
     stdout: bytes
     stderr: bytes
@@ -34,7 +34,7 @@ class Finished:
 
 
 class Access:
-    """One cluster, as its kubeconfig says."""
+    """A connection to the cluster of a kubeconfig."""
 
     def __init__(self, client: ObjectsClient, target: str, tls: TlsFiles | None) -> None:
         self.client = client
@@ -45,7 +45,7 @@ class Access:
 
     @classmethod
     async def open(cls, kubeconfig: Path, held: AsyncExitStack) -> "Access":
-        """Return it, open for as long as `held`. Raises KubeconfigError."""
+        """Return a connection that stays open until `held` closes. Raises KubeconfigError."""
         scratch = Path(held.enter_context(TemporaryDirectory(prefix="pybernetes-pytest-")))
         found = kubeconfigs.load(scratch, kubeconfig)
         channel = dial(found.target, found.tls, server_name=found.server_name or None)
@@ -54,9 +54,9 @@ class Access:
         return cls(client, found.target, found.tls)
 
     async def resource(self, name: str, api_version: str = "") -> Resource:
-        """Return what kubectl would take a name for: a kind, a plural, a short name.
+        """Resolve a kind, a plural or a short name to a resource, as kubectl does.
 
-        Raises LookupError; a resource that came later is found, too.
+        Raises LookupError. Resources that were added since the last lookup are found too.
         """
         wanted = f"{api_version} {name}".lower()
         if wanted not in self._resources:
@@ -74,7 +74,7 @@ class Access:
         self._resources.clear()
 
     async def read(self, path: str, query: dict[str, str]) -> bytes:
-        """Return what the server answers to a GET. Raises ApiError."""
+        """Return the server's response to a GET. Raises ApiError."""
         import aiohttp  # takes a while to load, and most tests need none of it
 
         url = f"{self._scheme}://{self._target}{path}"
@@ -90,7 +90,7 @@ class Access:
     async def execute(
         self, path: str, query: Sequence[tuple[str, str]], stdin: bytes | None
     ) -> Finished:
-        """Run a command in a container to its end. Raises ApiError when it cannot start."""
+        """Run a command in a container until it exits. Raises ApiError when it cannot start."""
         import aiohttp
 
         said = {STDOUT: b"", STDERR: b"", STATUS: b""}

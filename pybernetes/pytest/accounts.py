@@ -15,7 +15,7 @@ _ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=T
 
 
 def in_namespace(kubeconfig: Path, directory: Path, namespace: str) -> Path:
-    """Return a kubeconfig like another one, whose current namespace is this."""
+    """Return a copy of a kubeconfig with another current namespace."""
     return _derived(kubeconfig, directory / f"{namespace}.kubeconfig", namespace, None)
 
 
@@ -27,10 +27,10 @@ async def of_service_account(
     name: str,
     namespace: str,
 ) -> Path:
-    """Return a kubeconfig with which a client is a service account, in its namespace.
+    """Return a kubeconfig that authenticates as a ServiceAccount, in its namespace.
 
-    It has a certificate where we have the cluster's `authority` (a directory), since that is good
-    for REST and gRPC alike; else a token.
+    It has a client certificate if the cluster's CA directory (`authority`) is available, since that
+    works for both REST and gRPC. Otherwise it has a token.
     """
     if authority is not None:
         user = _certified(authority, directory, name, namespace)

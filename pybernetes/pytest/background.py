@@ -14,11 +14,11 @@ from pybernetes.transport.log import Nowhere, write_to
 T = TypeVar("T")
 
 CLOSE_S = 2.0
-"""uvloop waits for ever for what a service that crashed has left half open; we do not."""
+"""The close timeout: uvloop would wait forever for what a crashed service left half open."""
 
 
 class Background:
-    """The thread in which clusters of this process and all clients live."""
+    """The thread that runs the in-process clusters and all clients."""
 
     def __init__(self) -> None:
         self._loop = uvloop.new_event_loop()
@@ -26,7 +26,7 @@ class Background:
         self._thread.start()
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Do something there and wait for it."""
+        """Run a coroutine on the thread and wait for its result."""
         future = self.submit(work)
         try:
             return future.result()
@@ -34,17 +34,17 @@ class Background:
             future.cancel()  # when we were interrupted
 
     async def arun(self, work: Coroutine[Any, Any, T]) -> T:
-        """Do something there, while the caller's own event loop goes on."""
+        """Run a coroutine on the thread without blocking the caller's event loop."""
         return await asyncio.wrap_future(self.submit(work))
 
     def submit(self, work: Coroutine[Any, Any, T]) -> "Future[T]":
-        """Begin something there."""
+        """Start a coroutine on the thread."""
         context = Context()  # what the test has in its own is not our business
         context.run(write_to, Nowhere())
         return context.run(asyncio.run_coroutine_threadsafe, work, self._loop)
 
     def close(self) -> None:
-        """End the thread; what was begun has ended."""
+        """Stop the thread; everything that was submitted has ended."""
         self.run(self._loop.shutdown_asyncgens())
         self.run(_shutdown_executor(self._loop))
         self._loop.call_soon_threadsafe(self._loop.stop)

@@ -27,16 +27,16 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 RUNTIMES = ("process", "fake")
-"""Those that need neither an engine nor a network of their own."""
+"""The runtimes that need neither a container engine nor their own network."""
 UP_TIMEOUT_S = 60
 SETTLE_S = 60.0
-"""Longer than a pod may take to go."""
+"""Longer than a pod may take to terminate."""
 EXPECTED = (ApiError, AssertionError, ClusterError, LookupError, ValueError)
-"""What tests provoke, or do wrong; anything else is shown with all its frames."""
+"""Errors that tests provoke or cause; any other is shown with its full traceback."""
 
 
 class Cluster:
-    """A cluster that is up. As a context manager it ends with its block."""
+    """A running cluster. As a context manager, it is stopped on exit."""
 
     def __init__(
         self,
@@ -48,13 +48,13 @@ class Cluster:
         life: "asyncio.Task[None] | None" = None,
         end: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """`life` is done when the cluster has ended, however; `end` ends it."""
+        """`life` completes when the cluster has stopped for any reason; `end` stops it."""
         self.kubeconfig = kubeconfig
-        """The administrator's."""
+        """The administrator's kubeconfig."""
         self.directory = directory
-        """For files of tests."""
+        """A directory for the files of tests."""
         self.spec = spec
-        """Where its services, data and logs are; None: it was there before us."""
+        """The locations of its services, data and logs; None for an existing cluster."""
         self._background = background
         self._life = life
         self._end = end
@@ -64,7 +64,7 @@ class Cluster:
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> "Pyb":
-        """Return a new namespace, whose name begins with `name`; it goes at the end of a block."""
+        """Return a new namespace with the prefix `name`; a `with` block deletes it on exit."""
         from .namespace import Namespace
         from .pyb import Pyb
 
@@ -83,12 +83,12 @@ class Cluster:
         return made.metadata.name
 
     def settle(self, timeout_s: float = SETTLE_S) -> None:
-        """Wait until nothing is left to do, as `Pyb.settle`."""
+        """Wait until no work is pending, like `Pyb.settle`."""
         __tracebackhide__ = True
         self.run(self.settled(timeout_s))
 
     async def settled(self, timeout_s: float) -> None:
-        """Do so; within `run` only."""
+        """The coroutine behind `settle`; use it within `run` only."""
         from .settling import components_of, settle
 
         if self.spec is None:
@@ -133,7 +133,7 @@ class Cluster:
 
     @property
     def authority(self) -> Path | None:
-        """Directory of the authority that signs clients' certificates, where we have it."""
+        """The directory of the CA that signs client certificates, if it is available."""
         return None if self.spec is None else self.spec.pki
 
     async def access(self) -> Access:
@@ -143,7 +143,7 @@ class Cluster:
         return self._access
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Do something with this cluster and wait for it. Raises ClusterError if that ends."""
+        """Run a coroutine and wait for it. Raises ClusterError if the cluster stops."""
         __tracebackhide__ = True
         try:
             return self._background.run(self._while_alive(work))
@@ -151,7 +151,7 @@ class Cluster:
             raise error.with_traceback(None) from None  # how we found out is not the test's concern
 
     async def arun(self, work: Coroutine[Any, Any, T]) -> T:
-        """Do the same, while the caller's own event loop goes on."""
+        """Like `run`, without blocking the caller's event loop."""
         __tracebackhide__ = True
         try:
             return await self._background.arun(self._while_alive(work))
@@ -174,7 +174,7 @@ class Cluster:
         raise ClusterError("this cluster has been closed")
 
     def close(self) -> None:
-        """End it. Raises ClusterError if it had crashed."""
+        """Stop the cluster. Raises ClusterError if it had crashed."""
         self._background.run(self._close())
 
     async def _close(self) -> None:
@@ -197,7 +197,7 @@ class Cluster:
 
 
 class Clusters:
-    """Makes clusters; what is still up in the end is ended then."""
+    """A cluster factory; `close` stops the clusters that are still running."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -218,12 +218,12 @@ class Clusters:
     ) -> Cluster:
         """Return a new cluster, whose services are tasks of this process.
 
-        `controllers` are the control loops that run, in the words of kube-controller-manager:
-        `"*,-deployment"` are all but one, `()` are none. With `runtime="fake"` every pod runs,
-        whatever its image, and does nothing. Containers run on this machine's own files, unless
-        `images` is `"always"`, or `"auto"`, as with `pybernetes up`. `scheduler_config` is a file
-        with a KubeSchedulerConfiguration, `simulated_config` one that says how `simulated_nodes`
-        are, and what their pods do.
+        `controllers` selects the controllers, in the syntax of kube-controller-manager:
+        `"*,-deployment"` is all but one, `()` is none. With `runtime="fake"` every pod runs,
+        whatever its image, and does nothing. Containers run on the host's file system, unless
+        `images` is `"always"` or `"auto"`, as with `pybernetes up`. `scheduler_config` is a
+        KubeSchedulerConfiguration file. `simulated_config` is a file that configures the
+        `simulated_nodes` and their pods.
         """
         if not 0 <= nodes <= NODES_MAX:
             raise ValueError(f"nodes: Invalid value: {nodes}: must be 0 to {NODES_MAX}")
@@ -280,10 +280,10 @@ class Clusters:
         simulated_nodes: int | None = None,
         keep: str = "",
     ) -> Cluster:
-        """Return a new cluster of separate processes, which end with this one.
+        """Return a new cluster of separate processes, which exit when this process does.
 
-        With `keep` it is the one of that name (`pybernetes list` shows it), as it was made, and
-        stays up. Raises ClusterError with what `pybernetes up` says.
+        With `keep`, it is the cluster of that name (`pybernetes list` shows it), with its original
+        settings, and stays up. Raises ClusterError with the output of `pybernetes up`.
         """
         data_dir = places.directory_of(keep) if keep else self._next_directory()
         where = f"--name={keep}" if keep else f"--data-dir={data_dir}"
@@ -313,7 +313,7 @@ class Clusters:
         return self._keep(Cluster(kubeconfig, self._directory, self._background, spec=spec))
 
     def close(self) -> None:
-        """End what is still up. Raises ClusterError if any of it had crashed."""
+        """Stop the running clusters. Raises ClusterError if any of them had crashed."""
         with ExitStack() as everything:
             everything.callback(self._background.close)
             for cluster in self._up:

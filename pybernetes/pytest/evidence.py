@@ -21,7 +21,7 @@ OMITTED = frozenset({"events", "podmetrics"})
 
 
 def leave(pyb: "Pyb", directory: Path, told: str) -> str:
-    """Write it all down; return what the report says of it, beside what it has `told` already."""
+    """Save the artifacts; return the text for the report, without what is already `told`."""
     try:
         files = pyb.cluster.run(_collect(pyb._of))
         directory.mkdir(parents=True, exist_ok=True)

@@ -11,10 +11,10 @@ from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json
 
 Manifest = Mapping[str, Any] | msgspec.Struct | str | PathLike[str]
-"""An object as a tree or as a Struct; YAML as a text; a file of it, or a folder of such files."""
+"""An object as a dict or a Struct; YAML text; a YAML file, or a directory of such files."""
 
 SUFFIXES = (".yaml", ".yml", ".json")
-"""Of the files that count in a folder. As kubectl."""
+"""The suffixes of the files that are read from a directory, as in kubectl."""
 
 _TEXT = "a text"
 

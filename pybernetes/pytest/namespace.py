@@ -28,7 +28,7 @@ CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
 
 
 class CommandError(AssertionError):
-    """A command ended with another code than 0."""
+    """A command exited with a non-zero code."""
 
     def __init__(self, command: str, code: int, stdout: str, stderr: str) -> None:
         super().__init__(f"{command}: exit {code}\n{stdout}{stderr}".rstrip())
@@ -44,11 +44,11 @@ class Namespace:
         self._strays: list[tuple[Resource, str, str]] = []
 
     async def apply(self, *manifests: Manifest) -> Sequence[Json]:
-        """Apply objects on the server; return them as stored.
+        """Apply objects with server-side apply; return them as stored.
 
-        A manifest is a tree, a Struct of `pybernetes.api`, YAML as a text of several lines, or the
-        path of a file or folder of it. Objects that name no namespace go into this one; those that
-        are elsewhere, or in none, are deleted after the test if it made them. A CRD is
+        A manifest is a dict, a Struct of `pybernetes.api`, multi-line YAML text, or the path of a
+        YAML file or directory. Objects without a namespace go into this one. Cluster-scoped objects
+        and those in other namespaces are deleted after the test if it created them. A CRD is
         established when this returns.
         """
         stored = []
@@ -102,12 +102,12 @@ class Namespace:
         return [_view(kind, each) for each in found]
 
     async def delete(self, kind: type | str, name: str) -> None:
-        """Delete an object, and in time what it owns. Raises NotFound."""
+        """Delete an object; its dependents are deleted in the background. Raises NotFound."""
         resource, client = await self._find(kind)
         await client.delete_raw(resource, name, self._place(resource), propagation="Background")
 
     async def wait(self, kind: Any, name: str, until: Any, timeout_s: float) -> Any:
-        """Return an object once it is as wanted. Raises AssertionError."""
+        """Wait until an object meets a condition, and return it. Raises AssertionError."""
         resource, client = await self._find(kind)
         if isinstance(until, str):
             test, described = waiting.test_of(until), until.removeprefix("condition=")
@@ -123,15 +123,15 @@ class Namespace:
         return _view(kind, found)
 
     async def settle(self, timeout_s: float = SETTLE_S) -> None:
-        """Wait until nothing is left to do in the cluster.
+        """Wait until the cluster has no pending work.
 
-        Every control loop, the scheduler, the nodes and the proxy have seen what was written before
-        the call, and are idle. Raises AssertionError with what is left after `timeout_s`.
+        Every controller, the scheduler, the nodes and the proxy have then seen all writes before
+        the call, and are idle. Raises AssertionError with the work still pending after `timeout_s`.
         """
         await self.cluster.settled(timeout_s)
 
     async def logs(self, pod: str, *, container: str = "", previous: bool = False) -> str:
-        """Return what a container has written so far."""
+        """Return a container's log so far."""
         access = await self.cluster.access()
         query = {"container": container, "previous": str(previous).lower()}
         said = await access.read(f"/api/v1/namespaces/{self.name}/pods/{pod}/log", query)
@@ -157,7 +157,7 @@ class Namespace:
         return stdout
 
     async def kubectl(self, *arguments: str, stdin: str = "") -> str:
-        """Run kubectl in this namespace; return its output. Skips the test where there is none.
+        """Run kubectl in this namespace; return its output. Skips the test without kubectl.
 
         Raises CommandError.
         """
@@ -179,11 +179,11 @@ class Namespace:
         return done.stdout
 
     async def address(self, service: str, port: str | int = "") -> str:
-        """Return `host:port` at which a Service answers, once an endpoint is ready.
+        """Return the `host:port` of a Service, once an endpoint is ready.
 
-        `port` is the name or the number of one, if there are several. Where its own port is one on
-        which only root can listen, and the cluster is not root's, it is that of an endpoint. Raises
-        AssertionError when no endpoint gets ready.
+        `port` is the name or number of a port, if there are several. For a privileged port in a
+        rootless cluster, it returns the address of an endpoint. Raises AssertionError when no
+        endpoint becomes ready.
         """
         spec = (await self.get("services", service))["spec"]
         ports = [each for each in spec["ports"] if port in ("", each.get("name"), each["port"])]
@@ -206,7 +206,7 @@ class Namespace:
         return f"{host}:{number}"
 
     async def kubeconfig_of(self, service_account: str) -> Path:
-        """Return a kubeconfig for a program that is a service account; made, if there is none."""
+        """Return a kubeconfig for a ServiceAccount, which is created if it does not exist."""
         resource, client = await self._find("serviceaccounts")
         tree = {"metadata": {"name": service_account}}
         with suppress(errors.AlreadyExists):
@@ -227,7 +227,7 @@ class Namespace:
         return accounts.in_namespace(self.cluster.kubeconfig, self.cluster.directory, self.name)
 
     async def close(self) -> None:
-        """Delete the namespace and what `apply` made elsewhere; nobody waits until it is gone."""
+        """Delete the namespace and what `apply` created elsewhere, without waiting."""
         resource, client = await self._find("namespaces")
         for each, name, namespace in (*reversed(self._strays), (resource, self.name, "")):
             with suppress(errors.NotFound):  # the test has done it itself

@@ -22,7 +22,7 @@ MARKER = (
 )
 SHAPE = ("nodes", "controllers", "runtime", "images", "simulated_nodes", "simulated_config")
 NAME_MAX = 40
-"""Of a namespace, before the server adds to it."""
+"""The longest namespace prefix, before the server adds its suffix."""
 
 _PYB = pytest.StashKey["Pyb"]()
 _FAILED = pytest.StashKey[bool]()
@@ -58,7 +58,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(scope="session")
 def pyb_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator["Clusters"]:
-    """Make further clusters, in a moment each; they end with a block, or with the session."""
+    """Create more clusters, quickly; each stops with its `with` block or with the session."""
     from pybernetes.services.nodeagent.node import private_dirs
 
     from .clusters import Clusters
@@ -72,7 +72,7 @@ def pyb_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator["Clusters"
 
 @pytest.fixture(scope="session")
 def pyb_cluster(pyb_factory: "Clusters", pytestconfig: pytest.Config) -> "Cluster":
-    """The cluster that tests share: one for the session, and for each worker of xdist."""
+    """The cluster that tests share: one for the session, or one for each xdist worker."""
     kubeconfig = pytestconfig.getoption("--pyb-kubeconfig")
     if kubeconfig:
         return pyb_factory.existing(Path(kubeconfig).expanduser().absolute())
@@ -86,7 +86,7 @@ def pyb_cluster(pyb_factory: "Clusters", pytestconfig: pytest.Config) -> "Cluste
 
 @pytest.fixture
 def pyb(request: pytest.FixtureRequest) -> Iterator["Pyb"]:
-    """A fresh namespace, and all that a test does there."""
+    """A fresh namespace, with methods to apply, get and wait for objects."""
     shape = _shape(request.node.get_closest_marker("pybernetes"))
     own = None if shape is None else request.getfixturevalue("pyb_factory")(**shape)
     cluster = own or request.getfixturevalue("pyb_cluster")
@@ -122,7 +122,7 @@ def _shape(marker: pytest.Mark | None) -> dict[str, Any] | None:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Write down what a failed test has left in its namespace, and name it in the report."""
+    """Save the artifacts of a failed test's namespace, and name them in the report."""
     report = yield
     namespace = item.stash.get(_PYB, None)
     if namespace is not None and report.failed and call.when != "teardown":
@@ -142,7 +142,7 @@ def pytest_runtest_makereport(
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """Tell the main process what a worker of xdist keeps."""
+    """Tell the main process which clusters an xdist worker keeps."""
     output = getattr(session.config, "workeroutput", None)
     if output is not None:
         output["pybernetes_kept"] = session.config.stash[_KEPT]
@@ -150,13 +150,13 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
-    """Hear it there."""
+    """Collect the clusters that an xdist worker keeps."""
     node.config.stash[_KEPT].extend(getattr(node, "workeroutput", {}).get("pybernetes_kept", ()))
 
 
 def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> None:
-    """Say where clusters are that were kept."""
+    """Print the locations of the clusters that were kept."""
     for kubeconfig in config.stash[_KEPT]:
         terminalreporter.write_line(f"A cluster is still up: export KUBECONFIG={kubeconfig}")

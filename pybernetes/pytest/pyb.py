@@ -58,7 +58,7 @@ class _Common:
 
 
 class AsyncPyb(_Common):
-    """The methods of `Pyb` as coroutines of any asyncio loop, which goes on meanwhile."""
+    """The methods of `Pyb` as coroutines, which run on any asyncio loop without blocking it."""
 
     @overload
     async def get(self, kind: type[T], name: str) -> T: ...
@@ -107,14 +107,14 @@ class AsyncPyb(_Common):
 
 
 class Pyb(_Common):
-    """One namespace of a cluster, and all that a test does there.
+    """One namespace of a cluster, with the operations that a test needs.
 
-    As a context manager it deletes the namespace in the end; the fixture does that itself.
+    As a context manager, it deletes the namespace on exit; the fixture does that itself.
     """
 
     @property
     def aio(self) -> AsyncPyb:
-        """The same for tests that have an event loop: `await pyb.aio.get(…)`."""
+        """The async API, for tests that have an event loop: `await pyb.aio.get(…)`."""
         return AsyncPyb(self._of)
 
     @overload
@@ -124,8 +124,8 @@ class Pyb(_Common):
     def get(self, kind: Any, name: str) -> Any:
         """Return an object. Raises NotFound.
 
-        `kind` is a Struct of `pybernetes.api`, which is what is returned then; or a word that
-        kubectl would understand (`"deployment"`, `"deploy"`), for a plain tree.
+        If `kind` is a Struct of `pybernetes.api`, the result has that type. If it is a name that
+        kubectl accepts (`"deployment"`, `"deploy"`), the result is a plain dict.
         """
         __tracebackhide__ = True
         return self.cluster.run(self._of.get(kind, name))
@@ -153,10 +153,10 @@ class Pyb(_Common):
         self, kind: str, name: str, until: str | Callable[[Json], object], *, timeout_s: float = ...
     ) -> Json: ...
     def wait(self, kind: Any, name: str, until: Any, *, timeout_s: float = WAIT_S) -> Any:
-        """Return an object once it is as wanted.
+        """Wait until an object meets a condition, and return it.
 
         `until` is a condition (`"Available"`, `"Ready=False"`), `"create"`, `"delete"`, or a
-        function of the object. Raises AssertionError with what was seen last, and the events.
+        predicate on the object. Raises AssertionError with the last state seen and the events.
         """
         __tracebackhide__ = True
         return self.cluster.run(self._of.wait(kind, name, until, timeout_s))

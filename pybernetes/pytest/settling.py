@@ -8,11 +8,11 @@ from pybernetes.cluster.spec import LOOPBACK, ClusterSpec
 from pybernetes.component.tls import TlsFiles
 
 SILENT = ("store-", "apiserver")
-"""Their work is done with each answer."""
+"""Components that have no pending work once they have responded to a request."""
 
 
 async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
-    """Return what works in a cluster of this machine, connected for as long as `held`."""
+    """Return the components of a local cluster, connected until `held` closes."""
     administrator = TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
     addresses = {
         process.name: process.health
@@ -24,7 +24,7 @@ async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
 
 
 async def settle(found: Components, timeout_s: float) -> None:
-    """Wait. Raises AssertionError with what is left to do."""
+    """Wait until no work is pending. Raises AssertionError with the pending work."""
     try:
         await found.settle(timeout_s)
     except NotSettledError as error:

@@ -13,11 +13,11 @@ from pybernetes.machinery.resource import Json, Resource
 EVENTS_SHOWN = 20
 
 Test = Callable[[Json | None], bool]
-"""Says of an object, None when there is none, whether it is as wanted."""
+"""A predicate on an object, which is None if the object does not exist."""
 
 
 def test_of(until: str) -> Test:
-    """Return what `kubectl wait --for` understands as a test; a bare word is a condition."""
+    """Return the predicate for a `kubectl wait --for` value; a bare word is a condition."""
     wanted = until.removeprefix("condition=")
     if until == "delete":
         return lambda found: found is None
@@ -48,9 +48,9 @@ async def wait(
     described: str,
     timeout_s: float,
 ) -> Json:
-    """Return the object once it passes; one that is gone, as it was last.
+    """Return the object once it passes the test; for a deleted one, its final state.
 
-    Raises AssertionError with what was seen last and what events say.
+    Raises AssertionError with the last state seen and the events.
     """
     selector = f"metadata.name={name}"
     last: Json | None = None
@@ -95,7 +95,7 @@ def _seen(last: Json | None) -> str:
 
 
 async def events_of(client: ObjectsClient, namespace: str) -> str:
-    """Return the last events of a namespace, a line each."""
+    """Return the latest events of a namespace, one per line."""
     resource = Resource("", "v1", "Event", "events", namespaced=True)
     return "\n".join(_lines(await client.list_raw(resource, namespace))) or "  none"
 

@@ -1,8 +1,8 @@
 """The scheduling framework: PodInfo, NodeInfo and the plugin interfaces.
 
-A plugin is one file. It filters (may this pod run there at all?), scores (how well?), or both, and
-says what can change its mind, so that the queue retries nothing in vain.
-Source: kube-scheduler framework/interface.go.
+A plugin is one file. It filters nodes, scores them, or both. It also declares which cluster events
+can change its result (queueing hints), so that the queue retries nothing in vain. Source:
+kube-scheduler framework/interface.go.
 """
 
 from collections import Counter
@@ -29,36 +29,36 @@ DEFAULT_NAME = "default-scheduler"
 
 
 class Change(Enum):
-    """What may make room for a pod that was refused."""
+    """A cluster event that may make an unschedulable pod schedulable."""
 
     NODE_ADDED = auto()
     NODE_LABELS = auto()
     NODE_TAINTS = auto()
-    """Cordoning included."""
+    """A node's taints changed, including cordoning."""
     NODE_ALLOCATABLE = auto()
     NODE_REMOVED = auto()
     POD_ADDED = auto()
-    """A pod has been seen on its node."""
+    """A pod was observed on its node."""
     POD_CHANGED = auto()
-    """Labels of a pod with a node, or that it is to go."""
+    """A scheduled pod's labels changed, or it started terminating."""
     POD_REMOVED = auto()
-    """A pod gave back what it held, in whole or in part."""
+    """A pod released all or some of its resources."""
     NAMESPACE_LABELS = auto()
     CLAIM = auto()
-    """One that the pod uses."""
+    """A PVC that the pod uses changed."""
     VOLUME = auto()
     STORAGE_CLASS = auto()
     ATTACHMENTS = auto()
-    """A volume is off its node, or a node can have more."""
+    """A volume was detached, or a node's volume limit rose."""
     DEVICES = auto()
-    """A claim to devices that the pod uses, or somebody gave some back, or there are others."""
+    """The pod's ResourceClaim changed, devices were released, or the available devices changed."""
     DEVICE_CLASS = auto()
     OWNERS = auto()
-    """A Service or a controller says otherwise which pods are alike."""
+    """The selector of a Service or a controller changed."""
 
 
 class Size(NamedTuple):
-    """What decides whether a pod has room on a node."""
+    """The properties that decide whether a pod fits on a node."""
 
     priority: int
     requests: frozenset[tuple[str, int]]
@@ -66,24 +66,24 @@ class Size(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PodInfo:
-    """A pod, with what plugins ask of it computed once."""
+    """A pod, with the values that plugins need precomputed."""
 
     pod: Pod
     uid: str
     priority: int
-    """How important it is."""
+    """The pod's priority."""
     alike: Likeness
-    """What others can ask about it."""
+    """The properties by which other pods' terms can match it."""
     requests: Amounts
     counted: Amounts
-    """Requests for scoring: what is unstated counts for something."""
+    """The requests for scoring, with non-zero defaults for missing ones."""
     host_ports: frozenset[HostPort]
     claims: tuple[str, ...] = ()
-    """Of volumes, as namespace/name."""
+    """Its PVCs, as namespace/name."""
     device_claims: tuple[str, ...] = ()
-    """Likewise."""
+    """Its ResourceClaims, as namespace/name."""
     terms: PodTerms = NONE
-    """What it asks about other pods."""
+    """Its terms about other pods, such as affinity and anti-affinity."""
 
     @classmethod
     def of(cls, pod: Pod) -> "PodInfo":
@@ -108,11 +108,11 @@ class PodInfo:
 
     @property
     def size(self) -> Size:
-        """The same for all pods that need the same room."""
+        """Equal for all pods that need the same resources."""
         return Size(self.priority, frozenset(self.requests.items()))
 
     def weighs_like(self, other: "PodInfo") -> bool:
-        """Whether it makes no difference to others which of the two is on a node."""
+        """Whether the two pods have the same effect on the scheduling of others."""
         mine = self.priority, self.alike, self.requests, self.counted, self.host_ports
         theirs = other.priority, other.alike, other.requests, other.counted, other.host_ports
         asks = self.claims, self.device_claims, self.terms
@@ -121,22 +121,22 @@ class PodInfo:
 
 @dataclass(slots=True)
 class NodeInfo:
-    """A node and what it carries. Owned by Cluster; plugins only read it."""
+    """A node and its pods. Owned by Cluster; plugins only read it."""
 
     name: str
     node: Node | None = None
-    """None while only pods on it are known."""
+    """None while only its pods are known."""
     allocatable: Amounts = field(default_factory=dict)
     requested: Amounts = field(default_factory=dict)
     counted: Amounts = field(default_factory=dict)
     pods: dict[str, PodInfo] = field(default_factory=dict)
     priorities: dict[int, Amounts] = field(default_factory=dict)
-    """What pods request by priority; `pods` is how many there are."""
+    """The pods' requests by priority; the key `pods` counts the pods."""
     ports: Counter[HostPort] = field(default_factory=Counter)
-    """Ports of the node that pods hold."""
+    """The hostPorts in use."""
 
     def set_node(self, node: Node) -> None:
-        """Take the node as it is now."""
+        """Update the Node object."""
         self.node = node
         self.allocatable = capped(resources.amounts(node.status.allocatable))
 
@@ -171,7 +171,7 @@ class NodeInfo:
                     del self.ports[port]
 
     def has_room(self, requests: Iterable[tuple[str, int]]) -> bool:
-        """Whether there is enough for a pod; extended resources may come from elsewhere."""
+        """Whether a pod's requests fit; extended resources may be provided elsewhere."""
         return len(self.pods) < self.allocatable.get(PODS, 0) and all(
             amount <= self.allocatable.get(name, 0) - self.requested.get(name, 0)
             for name, amount in requests
@@ -186,65 +186,65 @@ class NodeInfo:
 
 @dataclass(frozen=True, slots=True)
 class Rejection:
-    """Why a plugin refuses a node, in Kubernetes' words: they end up in events."""
+    """Why a plugin rejects a node, in Kubernetes' wording, because it appears in events."""
 
     plugin: str
     reasons: tuple[str, ...]
     is_final: bool = False
-    """Whether it stands even if pods leave the node."""
+    """Whether it holds even if pods leave the node, so that preemption cannot help."""
 
 
 class PluginError(Exception):
-    """A plugin of the user's own failed. The text names it, as Kubernetes does."""
+    """An out-of-tree plugin failed. The message names it, as in Kubernetes."""
 
 
 class PreEnqueue(Protocol):
-    """Says whether a pod is to be decided on at all yet."""
+    """The PreEnqueue extension point: decides whether a pod may be scheduled yet."""
 
     name: str
 
     def preenqueue(self, pod: Pod) -> str:
-        """Return why not; empty if it is. It is asked again when the pod changes."""
+        """Return why the pod must wait, or "". Called again when the pod changes."""
         ...
 
 
 class PreFilter(Protocol):
-    """Says whether a pod can run anywhere at all."""
+    """The PreFilter extension point: rejects a pod that cannot run on any node."""
 
     name: str
     wakes_on: frozenset[Change]
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
-        """Return why not; None if it depends on the node."""
+        """Return the rejection, or None if it depends on the node."""
         ...
 
 
 class Filter(Protocol):
-    """Says which nodes cannot run a pod."""
+    """The Filter extension point: rejects the nodes that cannot run a pod."""
 
     name: str
     wakes_on: frozenset[Change]
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        """Return why not; None if the pod may run there."""
+        """Return the rejection, or None if the pod may run on the node."""
         ...
 
 
 class PreScore(Protocol):
-    """Looks at all nodes that can run a pod before they are scored."""
+    """The PreScore extension point: sees all feasible nodes before they are scored."""
 
     def prescore(self, pod: PodInfo, nodes: Sequence[NodeInfo]) -> None:
-        """Take them in; the scores that follow are about this pod and these nodes."""
+        """Prepare for the `score` calls that follow, for this pod and these nodes."""
         ...
 
 
 class Score(Protocol):
-    """Says which of the nodes that can run a pod suit it better."""
+    """The Score extension point: ranks the feasible nodes of a pod."""
 
     name: str
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
-        """Return how well the node suits, on a scale of the plugin's own."""
+        """Return the node's score, on the plugin's own scale."""
         ...
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
@@ -254,7 +254,7 @@ class Score(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """Which plugins decide, in which order, with which weights."""
+    """A scheduler profile: the plugins, their order and their weights."""
 
     filters: tuple[Filter, ...]
     scores: tuple[tuple[Score, int], ...]
@@ -262,23 +262,23 @@ class Profile:
     prescores: tuple[PreScore, ...] = ()
     preenqueues: tuple[PreEnqueue, ...] = ()
     name: str = DEFAULT_NAME
-    """What pods that want it have as `schedulerName`."""
+    """The `schedulerName` of the pods that use it."""
     preemption: DefaultPreemptionArgs | None = DefaultPreemptionArgs()
-    """None: nobody is evicted."""
+    """None: preemption is disabled."""
     volumes: VolumeBindingArgs | None = VolumeBindingArgs()
-    """None: claims are somebody else's business."""
+    """None: this profile does not bind PVCs."""
     devices: DynamicResourcesArgs | None = DynamicResourcesArgs()
-    """None: so are claims to devices."""
+    """None: this profile does not allocate ResourceClaims."""
 
     def delay(self, pod: Pod) -> tuple[str, str] | None:
-        """Return which plugin does not let a pod be decided on yet, and why."""
+        """Return the PreEnqueue plugin that holds a pod back, and its reason."""
         for plugin in self.preenqueues:
             if why := plugin.preenqueue(pod):
                 return plugin.name, why
         return None
 
     def hints(self) -> dict[str, frozenset[Change]]:
-        """Return what can change the mind of each filter."""
+        """Return the queueing hints: the events that can change each filter's result."""
         first = {plugin.name: plugin.wakes_on for plugin in self.prefilters}
         return first | {plugin.name: plugin.wakes_on for plugin in self.filters}
 
@@ -289,7 +289,7 @@ def scheduler_of(pod: Pod) -> str:
 
 
 def hints_of(profiles: Iterable[Profile]) -> dict[str, frozenset[Change]]:
-    """Return what can change the mind of each plugin in any of some profiles."""
+    """Return the queueing hints of each plugin, merged over several profiles."""
     hints: dict[str, frozenset[Change]] = {}
     for profile in profiles:
         for name, changes in profile.hints().items():
@@ -298,7 +298,7 @@ def hints_of(profiles: Iterable[Profile]) -> dict[str, frozenset[Change]]:
 
 
 def scaled(scores: Mapping[str, int], *, fewer_is_better: bool = False) -> dict[str, int]:
-    """Stretch scores so that the largest becomes 100; of all zeros nothing is better."""
+    """Scale scores so that the largest becomes 100; all zeros remain equal."""
     largest = max(scores.values(), default=0)
     if largest == 0:
         return dict.fromkeys(scores, SCORE_MAX if fewer_is_better else 0)

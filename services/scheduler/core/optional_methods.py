@@ -12,76 +12,77 @@ if TYPE_CHECKING:
 
 
 class Concerned(Protocol):
-    """Optional, for a filter: says at once that it has nothing against any node."""
+    """Optional for a filter: lets the scheduler skip it for a pod that it cannot reject."""
 
     def concerns(self, pod: PodInfo) -> bool:
-        """Whether the plugin may refuse this pod a node."""
+        """Whether the plugin may reject any node for this pod."""
         ...
 
 
 def concerns(plugin: object, pod: PodInfo) -> bool:
-    """Whether a filter may refuse a pod a node, if it can say so."""
+    """Whether a filter may reject any node for a pod; true if it cannot tell."""
     asked = getattr(plugin, "concerns", None)
     return asked is None or asked(pod)
 
 
 class ByKind(Protocol):
-    """Optional: nodes of one kind get one answer, which large clusters keep for later pods.
+    """Optional: nodes of one kind get one result, which large clusters cache for later pods.
 
-    Answers depend on the question and the kind alone; `normalise` on which scores there are, not on
+    Results depend only on `question` and `kind`. `normalise` depends on the set of scores, not on
     how many nodes have each.
     """
 
     wakes_on: frozenset[Change]
-    """If pods are among it, a node may become of another kind with each pod on it."""
+    """If it includes pod events, a node's kind may change with each pod on it."""
 
     def question(self, pod: PodInfo) -> Hashable:
-        """Return what of the pod matters; None if all nodes are the same to it."""
+        """Return the part of the pod that matters; None if all nodes are equal for it."""
         ...
 
     def kind(self, node: NodeInfo) -> Hashable:
-        """Return what of the node matters."""
+        """Return the part of the node that matters."""
         ...
 
 
 @dataclass(slots=True)
 class Excess:
-    """Of what there is too much at a node for another pod."""
+    """A resource that is overcommitted on a node if another pod is added."""
 
     why: Rejection
     amount: int
-    """How much of it would have to go."""
+    """The amount that would have to be freed."""
     held: Callable[[PodInfo], int]
-    """Returns how much of it a pod there holds."""
+    """Returns the amount that a pod on the node holds."""
     is_told_with_others: bool = False
-    """Whether all such reasons of the plugin are told, not only the first."""
+    """Whether all such reasons of the plugin are reported, not only the first."""
 
 
 def nothing(pod: PodInfo) -> int:
-    """What a pod holds if it does not matter whether it goes."""
+    """The `held` function for an excess that evicting pods cannot reduce."""
     return 0
 
 
 class Countable(Protocol):
-    """Optional, for a filter that pods on a node matter to: says what they hold too much of.
+    """Optional for a filter that depends on a node's pods: reports what they overcommit.
 
-    Whom to evict is arithmetic then. Other plugins are asked again for each pod that is tried.
+    Selecting preemption victims is then arithmetic. Other plugins are called again for each
+    candidate victim.
     """
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterable[Excess]:
-        """Yield all that keeps a pod from a node; nothing if it may run there.
+        """Yield everything that keeps a pod off a node; nothing if it may run there.
 
-        `lower` are the pods that may go. Without them less must be left of everything.
+        `lower` are the pods that may be evicted. Without them less must be left of everything.
         """
         ...
 
 
 class Columnar(Protocol):
-    """Optional: judges all nodes of a large cluster at once, as arithmetic over columns.
+    """Optional: evaluates all nodes of a large cluster at once, vectorised over columns.
 
-    A plugin that is neither this nor `ByKind` is asked about node after node, until enough fit.
+    A plugin that is neither this nor `ByKind` is called node by node, until enough nodes fit.
     """
 
     def columnar(self) -> "ArrayForm":
-        """Return the form that does; whoever asks needs NumPy."""
+        """Return the vectorised form of the plugin; this loads NumPy."""
         ...

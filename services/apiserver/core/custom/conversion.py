@@ -1,6 +1,6 @@
 """Builds the ConversionReview for a CRD conversion webhook, and validates the response.
 
-It may change everything of an object but what the object is: of the metadata only labels and
+The webhook may change anything except an object's identity: of the metadata, only labels and
 annotations.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/conversion/

@@ -1,6 +1,6 @@
 """Addresses of simulated nodes and their pods. Pure.
 
-They are in the loopback network, beside those of clusters without root: whoever calls one never
+They are in the loopback network, beside those of rootless clusters: whoever calls one never
 leaves this machine. Each node has a /24, whose first address is its own.
 """
 
