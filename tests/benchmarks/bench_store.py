@@ -4,15 +4,18 @@ Run: .venv/bin/python tests/benchmarks/bench_store.py [--only put,watch] [--memb
 Client and servers share this machine, so absolute figures say little and ratios much. The client
 is Python on our own transport; what it costs is the same for both. Everything a user has is on:
 fsync, leases, history. Each figure is the better of some rounds, ours and etcd's in turn.
+A single client talks to the leader, except in the section `forwarded`. `--baseline CHECKOUT` also
+runs the store of another checkout, such as a release, and adds the ratio to it.
 """
 
 import argparse
 import asyncio
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -23,48 +26,62 @@ from store_load import Figure, Servers
 
 from pybernetes.cluster.ports import free_port
 from pybernetes.testing import interpreter
-from pybernetes.testing.local_store import local_store
 
+ROOT = Path(__file__).parents[2]
 ROUNDS = 3
 CLIENTS = (1, 64, 256)
 GIGABYTE_KEYS = 400_000
 
 
-@contextmanager
-def ours(directory: Path, members: int) -> Iterator[Servers]:
-    """Run our store."""
-    with local_store(directory, "--quota-backend-bytes=-1", members=members) as store:
-        yield Servers(
-            "ours",
-            [member.listen for member in store.members],
-            [member.process.pid for member in store.members if member.process],
-            store.members[0].kill,
-            store.members[0].start,
-            lambda: store.members[0].process.pid if store.members[0].process else 0,
+Ports = list[tuple[int, int]]
+"""Of each member: the client port and the peer port."""
+
+
+def ours(
+    directory: Path, members: int, checkout: Path = ROOT, name: str = "ours"
+) -> AbstractContextManager[Servers]:
+    """Run the store of a checkout."""
+
+    def command(at: int, ports: Ports) -> tuple[str, ...]:
+        cluster = ",".join(f"s{each}=127.0.0.1:{peer}" for each, (_, peer) in enumerate(ports))
+        return (
+            *("env", f"PYTHONPATH={checkout}", sys.executable, "-Pm", "pybernetes.services.store"),
+            *(f"--name=s{at}", f"--data-dir={directory / f'{name}{at}'}"),
+            *(f"--listen=127.0.0.1:{ports[at][0]}", f"--peer-listen=127.0.0.1:{ports[at][1]}"),
+            *(f"--initial-cluster={cluster}", "--quota-backend-bytes=-1"),
         )
 
+    return _running(name, members, command)
+
+
+def etcd(directory: Path, members: int) -> AbstractContextManager[Servers]:
+    """Run Debian's etcd."""
+
+    def command(at: int, ports: Ports) -> tuple[str, ...]:
+        urls = [[f"http://127.0.0.1:{port}" for port in pair] for pair in ports]
+        cluster = ",".join(f"e{each}={peer}" for each, (_, peer) in enumerate(urls))
+        client, peer = urls[at]
+        return (
+            *("etcd", "--name", f"e{at}", "--data-dir", str(directory / f"e{at}")),
+            *("--listen-client-urls", client, "--advertise-client-urls", client),
+            *("--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer),
+            *("--initial-cluster", cluster, "--log-level", "error"),
+            *("--quota-backend-bytes", str(8 << 30)),
+        )
+
+    return _running("etcd", members, command)
+
 
 @contextmanager
-def etcd(directory: Path, members: int) -> Iterator[Servers]:
-    """Run Debian's etcd."""
+def _running(
+    name: str, members: int, command: Callable[[int, Ports], tuple[str, ...]]
+) -> Iterator[Servers]:
     ports = [(free_port(), free_port()) for _ in range(members)]
-    cluster = ",".join(f"e{at}=http://127.0.0.1:{peer}" for at, (_, peer) in enumerate(ports))
     running: dict[int, subprocess.Popen[bytes]] = {}
 
     def start(at: int) -> None:
-        client, peer = ports[at]
         running[at] = subprocess.Popen(
-            (
-                *("etcd", "--name", f"e{at}", "--data-dir", str(directory / f"e{at}")),
-                *("--listen-client-urls", f"http://127.0.0.1:{client}"),
-                *("--advertise-client-urls", f"http://127.0.0.1:{client}"),
-                *("--listen-peer-urls", f"http://127.0.0.1:{peer}"),
-                *("--initial-advertise-peer-urls", f"http://127.0.0.1:{peer}"),
-                *("--initial-cluster", cluster, "--log-level", "error"),
-                *("--quota-backend-bytes", str(8 << 30)),
-            ),
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
+            command(at, ports), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )
 
     def kill(at: int) -> None:
@@ -75,9 +92,11 @@ def etcd(directory: Path, members: int) -> Iterator[Servers]:
         stack.callback(lambda: [kill(at) for at in list(running)])
         for at in range(members):
             start(at)
+        addresses = [f"127.0.0.1:{client}" for client, _ in ports]
+        asyncio.run(load.wait_serving(addresses))
         yield Servers(
-            "etcd",
-            [f"127.0.0.1:{client}" for client, _ in ports],
+            name,
+            addresses,
             [process.pid for process in running.values()],
             lambda: kill(0),
             lambda: start(0),
@@ -98,6 +117,7 @@ class Section:
 
 SECTIONS = {
     "put": Section("put/s", load.puts, CLIENTS),
+    "forwarded": Section("put/s at a follower", load.forwarded_puts, (1,), (3,)),
     "txn": Section("txn/s", load.txns, CLIENTS),
     "range": Section("linearizable range/s", load.ranges, CLIENTS),
     "serializable": Section("serializable range/s", load.serializable_ranges, CLIENTS[:2]),
@@ -121,13 +141,15 @@ def compare(servers: list[Servers], name: str, members: int, quick: bool) -> Non
                 if server.name not in best or figure.rate > best[server.name].rate:
                     best[server.name] = figure
         mine, other = best["ours"], best["etcd"]
+        baseline = best.get("baseline")
         print(
             f"{members} {section.title:32} {clients:5}"
             f" {mine.rate:10,.1f} {other.rate:10,.1f} {mine.rate / other.rate:6.2f}"
             f" {mine.p50_ms:8.2f} {other.p50_ms:8.2f} {mine.p50_ms / other.p50_ms:6.2f}"
             f" {mine.p99_ms:8.2f} {other.p99_ms:8.2f}"
             f" {mine.cpu_us:8.1f} {other.cpu_us:8.1f}"
-            + (f"  {mine.mib:.0f} and {other.mib:.0f} MiB" if mine.mib else ""),
+            + (f"  {mine.mib:.0f} and {other.mib:.0f} MiB" if mine.mib else "")
+            + (f"  {mine.rate / baseline.rate:.2f} of the baseline" if baseline else ""),
             flush=True,
         )
 
@@ -149,7 +171,10 @@ def main() -> None:
     parser.add_argument("--only", default=",".join([*SECTIONS, "snapshot"]))
     parser.add_argument("--members", default="1,3")
     parser.add_argument("--quick", action="store_true", help="one short round")
+    parser.add_argument("--baseline", type=Path, help="another checkout to compare with")
     arguments = parser.parse_args()
+    if arguments.baseline and not (arguments.baseline / "pybernetes/services/store").is_dir():
+        parser.error(f"--baseline: {arguments.baseline} is not a checkout of Pybernetes")
     only = arguments.only.split(",")
     if shutil.which("etcd") is None:
         raise SystemExit("etcd is not on the PATH (apt-get install etcd-server)")
@@ -164,13 +189,14 @@ def main() -> None:
             # Under the working directory: /tmp may be memory, where a sync costs nothing.
             with (
                 tempfile.TemporaryDirectory(dir=Path.cwd(), prefix=".bench-") as place,
-                ours(Path(place), members) as mine,
-                etcd(Path(place), members) as other,
+                ExitStack() as stack,
             ):
-                for servers in (mine, other):
-                    asyncio.run(load.wait_serving(servers.addresses))
+                stores = [ours(Path(place), members), etcd(Path(place), members)]
+                if arguments.baseline:
+                    stores.append(ours(Path(place), members, arguments.baseline, "baseline"))
+                servers = [stack.enter_context(store) for store in stores]
                 for name in group:
-                    compare([mine, other], name, members, arguments.quick)
+                    compare(servers, name, members, arguments.quick)
     if "snapshot" in only:
         with tempfile.TemporaryDirectory(dir=Path.cwd(), prefix=".bench-") as place:
             snapshots(Path(place))

@@ -6,7 +6,7 @@ import statistics
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import cast
 
@@ -136,7 +136,19 @@ def _figure(latencies: list[float], elapsed_s: float, cpu_s: float, mib: float =
     )
 
 
-async def _throughput(servers: Servers, operation: Operation, clients: int, quick: bool) -> Figure:
+async def _leads(address: str) -> bool:
+    channel = Channel(address)
+    status = await pb_grpc.MaintenanceStub(channel).Status(pb.StatusRequest(), timeout=CALL_S)
+    await channel.close()
+    return bool(status.leader == status.header.member_id)
+
+
+async def _throughput(
+    servers: Servers, operation: Operation, clients: int, quick: bool, *, at_leader: bool = True
+) -> Figure:
+    """The first client's member is chosen by its role: who wins the election must not matter."""
+    leads = {address: await _leads(address) for address in servers.addresses}
+    servers = replace(servers, addresses=sorted(leads, key=leads.__getitem__, reverse=at_leader))
     async with AsyncExitStack() as stack:
         channels = _channels(stack, servers, min(clients, max(CHANNELS, len(servers.addresses))))
         stubs = [pb_grpc.KVStub(channel) for channel in channels]
@@ -174,6 +186,11 @@ def _serializable(kv: pb_grpc.KVStub, client: int, number: int) -> Awaitable[obj
 async def puts(servers: Servers, clients: int, quick: bool) -> Figure:
     """Write one key after the other."""
     return await _throughput(servers, _put, clients, quick)
+
+
+async def forwarded_puts(servers: Servers, clients: int, quick: bool) -> Figure:
+    """Write through a follower."""
+    return await _throughput(servers, _put, clients, quick, at_leader=False)
 
 
 async def txns(servers: Servers, clients: int, quick: bool) -> Figure:
