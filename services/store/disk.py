@@ -21,10 +21,10 @@ T = TypeVar("T")
 
 FULL = (errno.ENOSPC, errno.EDQUOT)
 
-QUICK_S = 0.000_5
-"""A disk that syncs faster than this holds the loop up less than a thread would."""
+QUICK_S = 0.001
+"""Faster syncs are done on the event loop: the trip to a thread would add a third or more."""
 
-FORGET = 0.9
+FORGET = 0.5
 """What is left of a slow sync after each later one."""
 
 
