@@ -140,6 +140,7 @@ class Replica:
             self.machine.run(),
             self.node.run(),
             self.node.run_clock(),
+            self.node.run_commit_notices(),
             self.transfers.run(),
             LeaderTasks(self.store, self._config.compaction()).run(),
             self._publish(),

@@ -11,18 +11,18 @@ import pytest
 
 from pybernetes.services.store import leader_tasks, snapshots, wal
 from pybernetes.services.store.core import watch
-from pybernetes.services.store.raft import engine, journal, node, reads
+from pybernetes.services.store.raft import engine, journal, library, node, reads
 from pybernetes.testing import disk
 from pybernetes.testing.simulated_store.run import Failed, run
 from pybernetes.testing.simulated_store.truth import Violation
 
 SEEDS = range(60)
 FOUND_BY = {
-    "votes_for_shorter_logs": 12,
-    "commits_what_it_does_not_know_to_match": 10,
-    "votes_twice": 7,
+    "votes_for_shorter_logs": 36,
+    "votes_twice": 5,
     "reads_before_it_knows_what_is_committed": 1,
-    "reads_before_it_has_applied": 3,
+    "reads_before_it_has_applied": 1,
+    "renames_a_snapshot_before_it_is_durable": 1,
     "lets_leases_end_by_another_clock": 3,
 }
 """Seeds that bring a rare fault to light: they come first, the others when that has changed."""
@@ -37,13 +37,12 @@ def mangled(name: str) -> str:
 
 
 def acknowledges_before_it_is_durable(patch: Patch) -> None:
-    def pay(self: Any) -> None:
-        if self._owed is not None:
-            leader, term, matched = self._owed
-            self._owed = None
-            self._send(leader, engine.Ack(term, matched + 1, True, self._leader_round))
+    def release_ack(self: Any) -> None:
+        if self._held is not None:
+            (leader, ack), self._held = self._held, None
+            self._send(leader, ack)
 
-    patch.setattr(Engine, "_pay", pay)
+    patch.setattr(Engine, "_release_ack", release_ack)
 
 
 def counts_itself_before_it_is_durable(patch: Patch) -> None:
@@ -90,7 +89,7 @@ def commits_what_it_does_not_know_to_match(patch: Patch) -> None:
     def on_append(self: Any, peer: str, append: engine.Append) -> None:
         original(self, peer, append)
         if append.term == self.term:
-            self._commit(min(append.commit_index, self._journal.last_index))
+            self._on_commit(min(append.commit_index, self._journal.last_index))
 
     patch.setattr(Engine, "_on_append", on_append)
 
@@ -103,7 +102,7 @@ def votes_twice(patch: Patch) -> None:
 
     original = Engine._on_request_vote
     patch.setattr(Engine, "_on_request_vote", on_request_vote)
-    patch.setattr(engine, "ELECTION_S", (0.5, 0.51))  # so that several stand in one term
+    patch.setattr(library, "ELECTION_S", (0.5, 0.51))  # so that several stand in one term
 
 
 def reads_before_it_knows_what_is_committed(patch: Patch) -> None:

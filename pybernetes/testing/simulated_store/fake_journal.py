@@ -23,9 +23,6 @@ class FakeJournal:
     def __getitem__(self, at: int) -> Entry:
         return self._entries[at]
 
-    def __len__(self) -> int:
-        return len(self._entries)
-
     @property
     def first_index(self) -> int:
         """The mark."""
@@ -45,6 +42,11 @@ class FakeJournal:
         """Return the term of an entry; None if there is none."""
         at = index - self.first_index
         return self._entries[at][2] if 0 <= at < len(self._entries) else None
+
+    def span(self, first: int, last: int) -> list[Entry]:
+        """Return the entries from one index to another; the first may be the mark."""
+        assert self.first_index <= first <= last
+        return self._entries[first - self.first_index : last - self.first_index + 1]
 
     def entries(self, start: int, count: int) -> list[Entry]:
         """Return up to `count` entries from an index on."""
@@ -94,9 +96,6 @@ class FakeJournal:
         """Note what is committed; durable on return."""
         self.committed_index = index
         self.sync(self.unwritten)
-
-    def setRaftCommitIndex(self, index: int) -> None:
-        """Nothing, as the true one."""
 
     def sync(self, count: int) -> None:
         """The disk takes the oldest writes; all of them: they are known to be durable."""

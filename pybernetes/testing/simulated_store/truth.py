@@ -103,7 +103,7 @@ class Truth:
 
     def on_send(self, id: str, peer: str, message: Message) -> None:
         """Terms only grow and a vote is given once, whatever crashes; acks tell of the durable."""
-        self.traffic = zlib.crc32(repr((id, peer, message)).encode(), self.traffic)
+        self.traffic = zlib.crc32(msgspec.msgpack.encode((id, peer, message)), self.traffic)
         if isinstance(message, RequestVote | Vote) and message.is_trial:
             return
         name = self.name_of(id)

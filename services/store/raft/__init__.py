@@ -1,4 +1,4 @@
-"""Consensus: pysyncobj's Raft core on our own log, transport, reads and snapshots.
+"""Consensus: pysyncobj's Raft on our own log, transport, reads and snapshots.
 
-`engine` is the only importer of pysyncobj; `node` is the only module others need.
+`library` adapts pysyncobj, `engine` guards it, and `node` is what the rest of the store uses.
 """

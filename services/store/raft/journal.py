@@ -31,7 +31,7 @@ FIRST_INDEX = 1
 
 
 class Journal:
-    """What pysyncobj asks of a journal, plus durability."""
+    """The entries, the term and the vote of one member."""
 
     def __init__(
         self,
@@ -91,7 +91,8 @@ class Journal:
         try:
             while True:
                 await self._wake.wait()
-                if not self.write_here():
+                # Cleared again if `write_here` was called before this task had its turn.
+                if self._wake.is_set() and not self.write_here():
                     batch, truncations, last = self._take()
                     self.is_busy = True
                     await self._thread.run(self._write, batch)
@@ -115,10 +116,7 @@ class Journal:
         self._mark(truncations, last)
         return True
 
-    # Reading, as pysyncobj does.
-
-    def __len__(self) -> int:
-        return len(self._entries)
+    # Reading.
 
     def __getitem__(self, at: int) -> Entry:
         return self._entries[at]
@@ -142,6 +140,12 @@ class Journal:
         """Return the term of an entry; None if it is not in memory."""
         at = index - self.first_index
         return self._entries[at][2] if 0 <= at < len(self._entries) else None
+
+    def span(self, first: int, last: int) -> list[Entry]:
+        """Return the entries from one index to another; the first may be the mark."""
+        start = self._entries[0][1]
+        assert start <= first <= last, (start, first, last)
+        return self._entries[first - start : last - start + 1]
 
     def entries(self, start: int, count: int) -> list[Entry]:
         """Return up to `count` entries from an index on; not the mark."""
@@ -233,9 +237,6 @@ class Journal:
         self._record(Record(Kind.COMMIT, index, 0))
         self._sync_now()
 
-    def setRaftCommitIndex(self, index: int) -> None:
-        """Nothing: after a restart, the leader says what is committed."""
-
     # To the disk.
 
     def _record(self, record: Record) -> None:
@@ -259,6 +260,7 @@ class Journal:
         self._thread.wait(self._write, batch)
         if truncations == self._truncations:
             self.synced_index = last
+        self._wake.set()  # `on_synced` follows from `run`: our caller is in the middle of a step
 
     def _write(self, batch: list[Record]) -> None:
         """In the thread. An error ends the process: nobody knows what the disk holds then."""

@@ -1,5 +1,6 @@
 """What members tell each other, and how it is framed: length, then MessagePack."""
 
+from collections.abc import Callable
 from struct import Struct
 
 import msgspec
@@ -27,25 +28,25 @@ class Hello(_Message, frozen=True, tag=1):
 
 
 class RequestVote(_Message, frozen=True, tag=2):
-    """A candidate asks; when `is_trial`, only whether it would win, and no term moves."""
+    """A candidate asks for a vote. With `is_trial` it is a PreVote, which changes no term."""
 
     term: int
     last_index: int
     last_term: int
     is_trial: bool
     is_told: bool = False
-    """The leader itself wants it: that it is heard is no reason to refuse."""
+    """A leadership transfer: vote even though the leader is alive."""
 
 
 class Vote(_Message, frozen=True, tag=3):
-    """Yes."""
+    """A vote or a PreVote is granted."""
 
     term: int
     is_trial: bool
 
 
 class Append(_Message, frozen=True, tag=4):
-    """The leader's log goes on after (previous_index, previous_term); empty: a heartbeat."""
+    """AppendEntries: the log after (previous_index, previous_term). Empty: a heartbeat."""
 
     term: int
     previous_index: int
@@ -109,20 +110,20 @@ class Refused(_Message, frozen=True, tag=10):
 
 
 class AskIndex(_Message, frozen=True, tag=11):
-    """Say how far I must be, to read what is committed now."""
+    """ReadIndex: a follower asks for the index that it must apply before it reads."""
 
     sequence: int
 
 
 class Index(_Message, frozen=True, tag=12):
-    """So far."""
+    """The answer to `AskIndex`."""
 
     sequence: int
     index: int
 
 
 class StandNow(_Message, frozen=True, tag=13):
-    """Become leader in my place."""
+    """TimeoutNow: the leader tells a follower to start an election."""
 
     term: int
 
@@ -163,6 +164,9 @@ Message = (
     | MembersAre
     | Removed
 )
+
+Send = Callable[[str, Message], bool]
+"""Sends to a peer if it is connected, and returns whether it is."""
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)

@@ -12,7 +12,7 @@ says so, or when an entry of a later term is applied here: the old leader's log 
 import asyncio
 import random
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, TypeVar
 
 import msgspec
 
@@ -27,8 +27,8 @@ from ..core.errors import (
     TooManyRequests,
     TransferTimedOut,
 )
-from ..core.members import Member
 from .engine import Engine
+from .host import Machine, Peers, Snapshots
 from .journal import Entry, Journal
 from .membership import CHANGE, Batch, Membership, decode
 from .messages import AskIndex, Index, Message, Propose, Refused, SnapshotChunk, SnapshotWanted
@@ -48,6 +48,10 @@ BATCH_COMMANDS = TURN_COMMANDS
 BATCH_BYTES = 1 << 20
 """One Raft entry, unless a single command is larger."""
 
+COMMIT_NOTICE_S = 0.005
+"""In a stream of writes a commit index waits this long for the next AppendEntries to carry it,
+before it gets a message of its own. A follower whose client waits for a write is told at once."""
+
 RETRY_S = 0.05
 """Wait for a better leader at most so long before asking again."""
 
@@ -61,45 +65,9 @@ LEADERLESS_S = 3.0
 """Long enough for two elections that nobody wins."""
 
 Outcome = TypeVar("Outcome")
-Made = TypeVar("Made", covariant=True)
 
 _REGULAR = b"\0"
 """pysyncobj's mark of a command that is applied; its own entries have others."""
-
-
-class Peers(Protocol):
-    """The other members, as far as they can be reached."""
-
-    def send(self, peer: str, message: Message) -> bool:
-        """Send if connected; say whether it was. Sent does not mean received."""
-        ...
-
-
-class Machine(Protocol[Made]):
-    """What is replicated."""
-
-    def apply(self, command: bytes, now_ms: int) -> Made:
-        """Do a committed command; never raises for what a client did."""
-
-    def settle(self) -> None:
-        """Some commands were applied: tell whoever watches."""
-
-    def members(self) -> tuple[Member, ...]:
-        """Return who belongs to the store; the same object as long as nothing changes."""
-        ...
-
-
-class Snapshots(Protocol):
-    """Takes snapshots, and moves them between members."""
-
-    def applied(self, size_bytes: int) -> None:
-        """Some entries were applied; they are so long."""
-
-    def needed(self, peer: str) -> None:
-        """A peer cannot be helped with the log."""
-
-    def on_message(self, peer: str, message: SnapshotChunk | SnapshotWanted) -> None:
-        """A peer sends or asks for a piece."""
 
 
 class Node(Generic[Outcome]):
@@ -142,6 +110,8 @@ class Node(Generic[Outcome]):
         self._encoder = msgspec.msgpack.Encoder()
         self._decoder = msgspec.msgpack.Decoder(Batch)
         self._work = asyncio.Event()
+        self._notice_due = asyncio.Event()
+        self._noticed_index, self._committed_s = 0, float("-inf")
         self._leader_changed = asyncio.Event()
         self._leader_gone = asyncio.Event()
         self._applied_term = 0
@@ -162,8 +132,27 @@ class Node(Generic[Outcome]):
                 self._journal.write_here()
             self._reads.begin()
             self._apply()
-            self.engine.tell_commit()
+            self._tell_commit()
             await asyncio.sleep(0)
+
+    def _tell_commit(self) -> None:
+        """Tell the followers a new commit index: at once, unless the last one was just now."""
+        if self._noticed_index == self.engine.commit_index or not self.engine.has_followers:
+            return
+        before_s, self._committed_s = self._committed_s, self._clock.monotonic_s()
+        self._noticed_index = self.engine.commit_index
+        if self._committed_s - before_s >= COMMIT_NOTICE_S:
+            self.engine.tell_commit()
+        else:
+            self._notice_due.set()
+
+    async def run_commit_notices(self) -> None:
+        """Send the commit indexes that `_tell_commit` has put off, for ever."""
+        while True:
+            await self._notice_due.wait()
+            await asyncio.sleep(COMMIT_NOTICE_S)
+            self._notice_due.clear()
+            self.engine.tell_commit()
 
     async def run_clock(self) -> None:
         """Tell the engine the time, for ever."""
@@ -376,6 +365,8 @@ class Node(Generic[Outcome]):
                 pending = self._pending.pop(sequence, None)
                 if pending is not None and not pending[0].done():
                     pending[0].set_result(outcome)
+            else:
+                self.engine.tell_commit(origin)
         return len(batch.items)
 
     def _begin_term(self, term: int) -> None:

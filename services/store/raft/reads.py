@@ -1,4 +1,4 @@
-"""Linearizable reads: wait until a majority has confirmed the leader, and we have what it has.
+"""Linearizable reads by ReadIndex: a quorum confirms the leader, then we apply up to its commit.
 
 All reads that arrive while a round is under way share the next one. A follower asks its leader
 how far it must be. A round whose answers are lost, or that belongs to another term, begins anew.
@@ -14,8 +14,7 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..core.errors import NoLeader, TimedOut
 from .engine import Engine
-from .followers import Send
-from .messages import AskIndex, Index
+from .messages import AskIndex, Index, Send
 
 READ_S = 5.0
 ASK_AGAIN_S = 0.3

@@ -20,9 +20,8 @@ from ..machine import Machine
 from ..snapshots import SnapshotFile, SnapshotFiles
 from ..space import Space
 from .engine import Engine
-from .followers import Send
 from .journal import Journal
-from .messages import SnapshotChunk, SnapshotWanted
+from .messages import Send, SnapshotChunk, SnapshotWanted
 
 AGAIN_S = 1.0
 """A member that has asked for no piece for so long is offered the beginning again: every append

@@ -1,108 +1,8 @@
 """Raft's rules one by one: each test ends a way in which a member could go wrong."""
 
-import random
-
-from pybernetes.services.store.raft.engine import ELECTION_MAX_S, ELECTION_MIN_S, Engine
-from pybernetes.services.store.raft.journal import Entry
-from pybernetes.services.store.raft.messages import (
-    Ack,
-    Append,
-    Heard,
-    Message,
-    RequestVote,
-    StandNow,
-    Vote,
-)
-from pybernetes.testing.simulated_store.fake_journal import FakeJournal
-
-
-class One:
-    """One engine: what it is told is written here, what it says is kept."""
-
-    def __init__(self, *voters: str, learners: tuple[str, ...] = (), term: int = 0) -> None:
-        self.now_s = 1_000.0
-        self.journal = FakeJournal()
-        self.journal.setCurrentTerm(term, None)
-        self.sent: list[tuple[str, Message]] = []
-        self.rounds: list[int] = []
-        self.voters, self.learners = ("a", *voters), learners
-        self.start()
-
-    def start(self) -> None:
-        self.engine = Engine(
-            "a",
-            self.voters[1:],
-            self.journal,  # type: ignore[arg-type]
-            self,
-            self.send,
-            applied=1,
-            now_s=lambda: self.now_s,
-            rng=random.Random(1),
-        )
-        self.engine.configure(self.voters, self.learners)
-
-    def send(self, peer: str, message: Message) -> bool:
-        self.sent.append((peer, message))
-        return True
-
-    def on_leader(self) -> None:
-        pass
-
-    def on_commit(self) -> None:
-        pass
-
-    def on_round(self, round: int) -> None:
-        self.rounds.append(round)
-
-    def on_stored(self, entries: list[Entry]) -> None:
-        pass
-
-    def on_snapshot_needed(self, peer: str) -> None:
-        raise AssertionError
-
-    def hears(self, peer: str, message: Message) -> list[Message]:
-        """Give it a message; return what it answers to that peer."""
-        self.sent.clear()
-        self.engine.on_message(peer, message)
-        return [answer for to, answer in self.sent if to == peer]
-
-    def have(self, *terms: int) -> None:
-        """Let its log be of these terms, from entry 2 on, and durable."""
-        for term in terms:
-            self.journal.add(b"\0x", self.journal.last_index + 1, term)
-        self.journal.sync(1_000)
-
-    def times_out(self) -> None:
-        self.now_s += ELECTION_MAX_S + 0.01
-        self.engine.tick()
-
-    def lead(self, *voters: str) -> None:
-        """Become leader by these votes."""
-        self.times_out()
-        for voter in voters:
-            self.engine.on_message(voter, Vote(self.engine.term + 1, is_trial=True))
-        for voter in voters:
-            self.engine.on_message(voter, Vote(self.engine.term, is_trial=False))
-        assert self.engine.is_leader
-        self.sync()
-
-    def sync(self) -> None:
-        self.journal.sync(1_000)
-        self.engine.on_synced()
-
-    def acked(self, peer: str, index: int, *, term: int | None = None, round: int = 0) -> None:
-        """A follower says that it has everything up to an index."""
-        at = self.engine.term if term is None else term
-        self.engine.on_message(peer, Ack(at, index + 1, True, round))
-
-
-def following(*terms: int, term: int) -> One:
-    """A follower of b in a term, with a log of these terms."""
-    one = One("b", "c")
-    one.have(*terms)
-    one.hears("b", Append(term, 1, 0, [], 1, 0))
-    return one
-
+from pybernetes.services.store.raft.library import ELECTION_MAX_S, ELECTION_MIN_S
+from pybernetes.services.store.raft.messages import Ack, Append, Heard, RequestVote, StandNow, Vote
+from pybernetes.testing.simulated_store.one_engine import One, following
 
 # What is committed.
 
@@ -135,6 +35,17 @@ def test_a_leader_counts_itself_only_when_its_disk_has_it() -> None:
     assert one.engine.commit_index < index
     one.sync()
     assert one.engine.commit_index == index
+
+
+def test_a_quorum_of_followers_commits_without_the_disk_of_the_leader() -> None:
+    one = One("b", "c", "d", "e", learners=("f",))
+    one.lead("b", "c")
+    index = one.engine.append(b"\0x")
+    for peer in ("b", "c", "f"):
+        one.acked(peer, index)
+    assert one.engine.commit_index < index
+    one.acked("d", index)
+    assert (one.engine.commit_index, one.journal.synced_index) == (index, index - 1)
 
 
 def test_a_follower_commits_only_what_it_knows_to_match() -> None:
@@ -219,7 +130,7 @@ def test_a_vote_is_given_once_in_a_term() -> None:
     one = One("b", "c")
     assert one.hears("b", RequestVote(3, 1, 0, False)) == [Vote(3, False)]
     assert one.hears("c", RequestVote(3, 1, 0, False)) == []
-    assert one.hears("b", RequestVote(3, 1, 0, False)) == [Vote(3, False)]
+    assert one.journal.getVotedForNodeId() == "b"
 
 
 def test_a_vote_is_remembered_over_a_restart() -> None:
@@ -228,7 +139,7 @@ def test_a_vote_is_remembered_over_a_restart() -> None:
     one.journal.crash(0)
     one.start()
     assert one.hears("c", RequestVote(3, 1, 0, False)) == []
-    assert one.hears("b", RequestVote(3, 1, 0, False)) == [Vote(3, False)]
+    assert one.journal.getVotedForNodeId() == "b"
 
 
 def test_who_stands_votes_for_nobody_else() -> None:
@@ -337,6 +248,26 @@ def test_a_read_round_needs_a_majority_of_those_who_count() -> None:
     assert one.rounds == []
     one.engine.on_message("c", Heard(one.engine.term, round))
     assert one.rounds == [round]
+
+
+def test_a_read_round_is_confirmed_once_and_only_by_answers_to_it_or_a_later_one() -> None:
+    one = One("b", "c")
+    one.lead("b")
+    first, _, third = (one.engine.start_round() for _ in range(3))
+    for peer, round in (("b", first), ("b", first), ("c", third), ("b", third)):
+        one.hears(peer, Heard(1, round))
+    assert one.rounds == [first, third]
+
+
+def test_a_read_round_of_an_earlier_term_is_never_confirmed() -> None:
+    one = One("b", "c")
+    one.lead("b")
+    round = one.engine.start_round()
+    one.hears("b", Ack(2, 0, False, 0))
+    one.lead("b")
+    one.hears("b", Heard(3, round))
+    assert one.rounds == []
+    assert one.engine.start_round() == round + 1
 
 
 def test_a_leader_may_read_only_when_its_own_first_entry_is_committed() -> None:

@@ -1,14 +1,393 @@
-import hashlib
-from pathlib import Path
+"""What pysyncobj does for us, and why each guard around it exists.
 
-import pysyncobj.syncobj
+Every row of the table in docs/store.md has a test here. Each gives the same input to the stock
+library and to our engine, and states the stock library's fault.
+"""
+
+import gzip
+import hashlib
+import pickle
+import random
+import re
+import sys
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pysyncobj import SyncObj, SyncObjConf, syncobj
+from pysyncobj.node import Node
+from pysyncobj.transport import Transport
+
+from pybernetes.services.store.limits import LOG_LIMITS
+from pybernetes.services.store.raft.journal import Entry
+from pybernetes.services.store.raft.library import ELECTION_MAX_S
+from pybernetes.services.store.raft.messages import Ack, Append, Heard, RequestVote, Vote
+from pybernetes.testing.simulated_store.engines import World
+from pybernetes.testing.simulated_store.one_engine import One, following
 
 KNOWN = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
+NOOP = b"\1"
+
+Fields = dict[str, Any]
 
 
-def test_pysyncobj_is_the_very_version_whose_core_we_override() -> None:
-    source = Path(pysyncobj.syncobj.__file__).read_bytes()
+class Stock:
+    """An unchanged pysyncobj member called a, with a log of these terms from entry 2 on."""
+
+    def __init__(self, *voters: str, log: tuple[int, ...] = ()) -> None:
+        self.now_s = 1_000.0
+        self.sent: list[tuple[str, Fields]] = []
+        self.transport = Transport(None, None, ())
+        self.transport.send = lambda node, fields: self.sent.append((node.id, fields))
+        self._enter()
+        settings = SyncObjConf(
+            autoTick=False, pollerType="select", raftMinTimeout=0.5, raftMaxTimeout=1.0
+        )
+        self.raft = SyncObj(Node("a"), map(Node, voters), settings, transport=self.transport)
+        for voter in voters:
+            self.transport._onNodeConnected(Node(voter))
+        self.log = self.raft._SyncObj__raftLog
+        self.have(*log)
+
+    def _enter(self) -> None:
+        syncobj.monotonicTime, syncobj.random = lambda: self.now_s, random.Random(1)
+        self.sent.clear()
+
+    def have(self, *terms: int, command: bytes = NOOP) -> None:
+        for term in terms:
+            self.log.add(command, self.log[-1][1] + 1, term)
+
+    def tick(self, after_s: float = 0) -> None:
+        self._enter()
+        self.now_s += after_s
+        self.raft.doTick()
+
+    def hears(self, peer: str, type: str, **fields: Any) -> list[Fields]:
+        self._enter()
+        self.transport._onMessageReceived(Node(peer), {"type": type, **fields})
+        return self.sent_to(peer)
+
+    def sent_to(self, peer: str) -> list[Fields]:
+        return [fields for to, fields in self.sent if to == peer]
+
+    def appends(self, it: Append) -> list[Fields]:
+        previous = {"prevLogIdx": it.previous_index, "prevLogTerm": it.previous_term}
+        fields = {"term": it.term, "entries": it.entries, "commit_index": it.commit_index}
+        return self.hears("b", "append_entries", **previous, **fields)
+
+    def lead(self, *voters: str) -> None:
+        self.tick(ELECTION_MAX_S)
+        for voter in voters:
+            self.hears(voter, "response_vote", term=self.raft.raftCurrentTerm)
+        assert self.raft._isLeader()
+
+    def acked(self, peer: str, index: int, **more: Any) -> None:
+        self.hears(
+            peer, "next_node_idx", next_node_idx=index + 1, success=True, reset=False, **more
+        )
+
+
+@pytest.fixture(autouse=True)
+def restored_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("monotonicTime", "random"):
+        monkeypatch.setattr(syncobj, name, getattr(syncobj, name))
+
+
+def indexes(entries: list[Entry]) -> list[int]:
+    return [index for _, index, _ in entries]
+
+
+def library_calls(action: Callable[[], object]) -> Counter[tuple[str, str]]:
+    """Count the calls that pysyncobj's functions make, as (caller, callee)."""
+    calls: Counter[tuple[str, str]] = Counter()
+
+    def note(frame: Any, event: str, _: object) -> None:
+        if event == "call" and frame.f_back.f_code.co_filename == syncobj.__file__:
+            calls[frame.f_back.f_code.co_name, frame.f_code.co_name] += 1
+
+    before = sys.getprofile()
+    sys.setprofile(note)
+    try:
+        action()
+    finally:
+        sys.setprofile(before)
+    return calls
+
+
+def test_pysyncobj_is_the_version_whose_private_members_we_use() -> None:
+    source = Path(syncobj.__file__).read_bytes()
     assert hashlib.sha256(source).hexdigest() == KNOWN, (
-        "services/store/raft/engine.py overrides parts of pysyncobj by name: read what"
+        "services/store/raft/library.py uses private members of pysyncobj: read what"
         " changed there before you change this"
     )
+
+
+def test_pysyncobj_elects_replicates_and_commits_in_a_cluster_of_three() -> None:
+    world = World(1, 3)
+    election = library_calls(world.recover)
+    (leader,) = world.leading()
+    assert leader.engine.term == 1
+    assert election["_onTick", "__setCurrentTerm"] == 1  # the candidate votes for itself
+    assert election["__onMessageReceived", "__setCurrentTerm"] == 4  # two terms, two votes
+    assert election["__onMessageReceived", "__onBecomeLeader"] == 1
+
+    def write() -> None:
+        leader.propose(b"\0x")
+        world.deliver_all()
+        for member in world.members.values():
+            world.sync(member)
+        world.deliver_all()
+
+    replication = library_calls(write)
+    assert replication["__sendAppendEntries", "_translate"] == 2
+    assert replication["__onMessageReceived", "add"] == 2
+    assert replication["_onTick", "_on_commit"] == 1
+    assert leader.engine.commit_index == leader.journal.last_index == 3
+
+
+# Durability.
+
+
+def test_an_acknowledgement_waits_for_fsync() -> None:
+    append = Append(1, 1, 0, [(NOOP, 2, 1)], 1, 0)
+    assert [it["success"] for it in Stock("b", "c").appends(append)] == [True]
+    one = One("b", "c")
+    assert one.hears("b", append) == [Heard(1, 0)]
+    one.sync()
+    assert one.sent[-1] == ("b", Ack(1, 3, True, 0))
+
+
+def test_a_leader_commits_only_what_it_has_synced() -> None:
+    stock = Stock()
+    stock.lead()
+    assert stock.raft.raftCommitIndex == 2  # in the tick that wrote it
+    one = One()
+    one.times_out()
+    assert (one.journal.last_index, one.engine.commit_index) == (2, 1)
+    one.sync()
+    assert one.engine.commit_index == 2
+
+
+# The follower's log.
+
+
+def test_a_repeated_append_deletes_no_acknowledged_entry() -> None:
+    append = Append(1, 1, 0, [(NOOP, 2, 1)], 1, 0)
+    stock = Stock("b", "c", log=(1, 1, 1))
+    stock.appends(append)
+    assert stock.log[-1][1] == 2
+    one = following(1, 1, 1, term=1)
+    assert one.hears("b", append) == [Ack(1, 3, True, 0)]
+    assert one.journal.last_index == 4
+
+
+def test_a_conflict_skips_a_whole_term() -> None:
+    append = Append(3, 9, 2, [], 1, 0)
+    (answer,) = Stock("b", "c", log=(1,) * 8).appends(append)
+    assert answer["next_node_idx"] == 9
+    assert following(*(1,) * 8, term=3).hears("b", append) == [Ack(3, 2, False, 0)]
+
+
+# Answers.
+
+
+def test_an_acknowledgement_of_an_earlier_term_commits_nothing() -> None:
+    stock = Stock("b", "c")
+    stock.lead("b")
+    stock.acked("b", 2, term=0)
+    stock.tick()
+    assert stock.raft.raftCommitIndex == 2
+    one = One("b", "c")
+    one.lead("b")
+    one.acked("b", 2, term=0)
+    assert one.engine.commit_index == 1
+
+
+def test_a_leader_of_an_earlier_term_is_deposed_by_the_answer() -> None:
+    stock = Stock("b", "c")
+    stock.appends(Append(5, 1, 0, [], 1, 0))
+    assert stock.appends(Append(1, 1, 0, [], 1, 0)) == []
+    (answer,) = following(term=5).hears("c", Append(1, 1, 0, [], 1, 0))
+    one = One("b", "c")
+    one.lead("b")
+    one.hears("b", answer)
+    assert (one.engine.is_leader, one.engine.term) == (False, 5)
+
+
+def test_a_vote_counts_once_and_only_from_a_voter() -> None:
+    Stock("b", "c", "d", "e").lead("b", "b")
+    Stock("b", "c", "d", "e").lead("b", "f")
+    one = One("b", "c", "d", "e", learners=("f",))
+    one.stand("b", "c")
+    for peer in ("b", "b", "f"):
+        one.hears(peer, Vote(1, is_trial=False))
+    assert not one.engine.is_leader
+    one.hears("c", Vote(1, is_trial=False))
+    assert one.engine.is_leader
+
+
+def test_an_election_ends_when_the_voters_change() -> None:
+    stock = Stock("b", "c", "d", "e")
+    stock.tick(ELECTION_MAX_S)
+    stock.hears("b", "response_vote", term=1)
+    stock.raft._SyncObj__doChangeCluster(["rem", "b", Node("b")])
+    stock.hears("c", "response_vote", term=1)
+    assert stock.raft._isLeader()  # with two votes of four
+    one = One("b", "c", "d", "e")
+    one.stand("b", "c")
+    one.hears("b", Vote(1, is_trial=False))
+    one.engine.configure(("a", "c", "d", "e"), ())
+    one.hears("c", Vote(1, is_trial=False))
+    assert not one.engine.is_leader
+
+
+# Elections.
+
+
+def test_pre_vote_keeps_the_term_of_a_member_that_cannot_win() -> None:
+    stock, one = Stock("b", "c"), One("b", "c")
+    for _ in range(5):
+        stock.tick(ELECTION_MAX_S)
+        one.times_out()
+    assert (stock.raft.raftCurrentTerm, one.engine.term) == (5, 0)
+
+
+def test_a_follower_of_a_live_leader_ignores_candidates() -> None:
+    stock = Stock("b", "c")
+    stock.appends(Append(1, 1, 0, [], 1, 0))
+    assert stock.hears("c", "request_vote", term=2, last_log_index=1, last_log_term=0)
+    assert following(term=1).hears("c", RequestVote(2, 1, 0, False)) == []
+
+
+def test_a_member_that_may_have_lost_its_log_does_not_vote() -> None:
+    assert Stock("b", "c").hears("b", "request_vote", term=5, last_log_index=9, last_log_term=4)
+    one = One("b", "c")
+    one.engine.may_have_forgotten = True
+    assert one.hears("b", RequestVote(5, 9, 4, False)) == []
+
+
+# The leader's sending.
+
+
+def test_a_silent_follower_is_sent_only_a_window_of_entries() -> None:
+    count = 2 * LOG_LIMITS.window_entries
+    stock = Stock("b", "c")
+    stock.lead("b")
+    stock.have(*(1,) * count)
+    stock.tick(0.2)
+    assert sum(len(it["entries"]) for it in stock.sent_to("b")) == count
+    one = One("b", "c")
+    one.lead("b")
+    one.acked("b", 2)
+    one.sent.clear()
+    for _ in range(count):
+        one.engine.append(NOOP)
+    assert sum(map(len, one.taken("b"))) == LOG_LIMITS.window_entries
+
+
+def test_an_acknowledgement_does_not_resend_entries_in_flight() -> None:
+    stock = Stock("b", "c")
+    stock.lead("b")
+    stock.have(1, 1)
+    stock.tick(0.2)
+    stock.acked("b", 3)
+    stock.tick(0.2)
+    assert [indexes(it["entries"]) for it in stock.sent_to("b")] == [[4]]
+    one = One("b", "c")
+    one.lead("b")
+    one.acked("b", 2)
+    one.engine.append(NOOP)
+    one.engine.append(NOOP)
+    one.sent.clear()
+    one.acked("b", 3)
+    one.now_s += 0.2
+    one.engine.tick()
+    assert one.taken("b") == [[]]
+
+
+def test_a_follower_that_lost_its_log_no_longer_counts() -> None:
+    stock = Stock("b", "c", "d", "e")
+    stock.lead("b", "c")
+    stock.acked("b", 2)
+    stock.hears("b", "next_node_idx", next_node_idx=2, success=False, reset=True)
+    stock.acked("c", 2)
+    stock.tick()
+    assert stock.raft.raftCommitIndex == 2  # on two members of five
+    one = One("b", "c", "d", "e")
+    one.lead("b", "c")
+    one.acked("b", 2)
+    one.hears("b", Ack(1, 2, False, 0))
+    one.acked("c", 2)
+    assert one.engine.commit_index == 1
+
+
+def test_a_new_leader_does_not_scan_earlier_terms_in_every_tick() -> None:
+    stock = Stock("b", "c", log=(0,) * 500)
+    stock.lead("b")
+    stock.acked("b", 501)
+    assert library_calls(stock.tick)["_onTick", "__getEntries"] == 500
+    one = One("b", "c")
+    one.have(*(0,) * 500)
+    one.lead("b")
+    one.acked("b", 501)
+    assert library_calls(one.engine.tick)["_onTick", "__getEntries"] == 0
+    assert one.engine.commit_index == 1
+
+
+# Pickle.
+
+
+def test_a_committed_command_is_not_unpickled() -> None:
+    append = Append(1, 1, 0, [(b"\0cno_such_module\nname\n.", 2, 1)], 2, 0)
+    stock = Stock("b", "c")
+    stock.appends(append)
+    with pytest.raises(ModuleNotFoundError, match="no_such_module"):
+        stock.tick()
+    one = One("b", "c")
+    one.hears("b", append)
+    one.engine.tick()
+    assert one.engine.take_committed() == append.entries[0]
+
+
+def test_a_large_entry_is_not_pickled() -> None:
+    command = NOOP * (2 << 20)
+    stock = Stock("b", "c")
+    stock.lead("b")
+    stock.have(1, command=command)
+    stock.tick(0.2)
+    assert pickle.loads(b"".join(it["data"] for it in stock.sent_to("b"))) == (command, 3, 1)
+    one = One("b", "c")
+    one.lead("b")
+    one.acked("b", 2)
+    one.engine.append(command)
+    assert one.sent[-1] == ("b", Append(1, 2, 1, [(command, 3, 1)], 2, 0))
+
+
+def test_a_follower_behind_the_log_is_sent_our_snapshot() -> None:
+    stock = Stock("b", "c", log=(0, 0))
+    stock.lead("b")
+    stock.acked("c", 4)
+    stock.raft.forceLogCompaction()
+    stock.tick()
+    stock.tick()
+    stock.hears("b", "next_node_idx", next_node_idx=2, success=False, reset=True)
+    stock.tick(0.2)
+    assert pickle.loads(gzip.decompress(stock.sent_to("b")[0]["serialized"][0]))[1] == (NOOP, 4, 1)
+    one = One("b", "c")
+    one.have(0, 0)
+    one.lead("b")
+    one.journal._entries[:3] = [(b"", 3, 0)]
+    assert one.hears("b", Ack(1, 2, False, 0)) == [Append(1, 0, 0, [], 1, 0)]
+    assert one.snapshots_needed == ["b"]
+
+
+def test_the_table_of_guards_lists_exactly_these_tests() -> None:
+    document = (Path(__file__).parents[4] / "docs/store.md").read_text()
+    listed = set(re.findall(r"`(test_\w+)`", document))
+    assert listed == {name for name, it in globals().items() if "Stock" in _names(it)}
+
+
+def _names(value: object) -> tuple[str, ...]:
+    return getattr(getattr(value, "__code__", None), "co_names", ())

@@ -1,0 +1,115 @@
+"""A single Raft engine for unit tests: the test plays its peers, its disk and its clock."""
+
+import random
+
+from pybernetes.services.store.raft.engine import Engine
+from pybernetes.services.store.raft.journal import Entry
+from pybernetes.services.store.raft.library import ELECTION_MAX_S
+from pybernetes.services.store.raft.messages import Ack, Append, Message, Vote
+
+from .fake_journal import FakeJournal
+
+
+class One:
+    """The member a, and a record of what it sends."""
+
+    def __init__(self, *voters: str, learners: tuple[str, ...] = (), term: int = 0) -> None:
+        self.now_s = 1_000.0
+        self.journal = FakeJournal()
+        self.journal.setCurrentTerm(term, None)
+        self.sent: list[tuple[str, Message]] = []
+        self.rounds: list[int] = []
+        self.snapshots_needed: list[str] = []
+        self.voters, self.learners = ("a", *voters), learners
+        self.start()
+
+    def start(self) -> None:
+        """Start the engine on the journal."""
+        self.engine = Engine(
+            "a",
+            self.voters[1:],
+            self.journal,  # type: ignore[arg-type]
+            self,
+            self.send,
+            applied=1,
+            now_s=lambda: self.now_s,
+            rng=random.Random(1),
+        )
+        self.engine.configure(self.voters, self.learners)
+
+    def send(self, peer: str, message: Message) -> bool:
+        """Record it."""
+        self.sent.append((peer, message))
+        return True
+
+    def on_leader(self) -> None:
+        """Do nothing."""
+
+    def on_commit(self) -> None:
+        """Do nothing."""
+
+    def on_round(self, round: int) -> None:
+        """Record it."""
+        self.rounds.append(round)
+
+    def on_stored(self, entries: list[Entry]) -> None:
+        """Do nothing."""
+
+    def on_snapshot_needed(self, peer: str) -> None:
+        """Record it."""
+        self.snapshots_needed.append(peer)
+
+    def hears(self, peer: str, message: Message) -> list[Message]:
+        """Give it a message; return what it answers to that peer."""
+        self.sent.clear()
+        self.engine.on_message(peer, message)
+        return [answer for to, answer in self.sent if to == peer]
+
+    def have(self, *terms: int) -> None:
+        """Let its log be of these terms, from entry 2 on, and durable."""
+        for term in terms:
+            self.journal.add(b"\0x", self.journal.last_index + 1, term)
+        self.journal.sync(1_000)
+
+    def times_out(self) -> None:
+        """Let an election timeout pass."""
+        self.now_s += ELECTION_MAX_S + 0.01
+        self.engine.tick()
+
+    def taken(self, peer: str) -> list[list[int]]:
+        """Return the indexes sent to a peer since the last call, by message."""
+        appends = [it for to, it in self.sent if to == peer and isinstance(it, Append)]
+        self.sent.clear()
+        return [[index for _, index, _ in append.entries] for append in appends]
+
+    def stand(self, *voters: str) -> None:
+        """Become a candidate by these PreVotes."""
+        self.times_out()
+        for voter in voters:
+            self.engine.on_message(voter, Vote(self.engine.term + 1, is_trial=True))
+
+    def lead(self, *voters: str) -> None:
+        """Become leader by these votes."""
+        self.stand(*voters)
+        for voter in voters:
+            self.engine.on_message(voter, Vote(self.engine.term, is_trial=False))
+        assert self.engine.is_leader
+        self.sync()
+
+    def sync(self) -> None:
+        """Make the log durable."""
+        self.journal.sync(1_000)
+        self.engine.on_synced()
+
+    def acked(self, peer: str, index: int, *, term: int | None = None, round: int = 0) -> None:
+        """A follower says that it has everything up to an index."""
+        at = self.engine.term if term is None else term
+        self.engine.on_message(peer, Ack(at, index + 1, True, round))
+
+
+def following(*terms: int, term: int) -> One:
+    """A follower of b in a term, with a log of these terms."""
+    one = One("b", "c")
+    one.have(*terms)
+    one.hears("b", Append(term, 1, 0, [], 1, 0))
+    return one

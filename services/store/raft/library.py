@@ -1,0 +1,286 @@
+"""The adapter for pysyncobj 0.3.17: the only module that imports it or names its private members.
+
+pysyncobj's tick and message handler run elections, grant votes, build and match AppendEntries,
+advance the commit index and depose a leader without a quorum. This module connects them to our
+journal, messages and clock. `engine` decides what they are shown. docs/store.md lists every guard.
+"""
+
+import math
+import random
+import sys
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Any
+
+from pysyncobj import SyncObj, SyncObjConf, syncobj
+from pysyncobj.node import Node
+from pysyncobj.poller import Poller
+from pysyncobj.transport import Transport
+
+from .host import Host
+from .journal import Entry, Journal
+from .messages import Ack, Append, Message, RequestVote, StandNow, Vote
+
+HEARTBEAT_S = 0.1
+ELECTION_S = (ELECTION_MIN_S, ELECTION_MAX_S) = (0.5, 1.0)
+
+_STATE = syncobj._RAFT_STATE
+
+
+class _Node(int, Node):  # type: ignore[misc]
+    """A member. Hashed as an int, so that the order of messages is the same in every process."""
+
+    def __new__(cls, name: str) -> "_Node":
+        return super().__new__(cls, name, 16)
+
+
+_node = lru_cache(maxsize=256)(_Node)
+
+
+class _NoPoller(Poller):  # type: ignore[misc]
+    def poll(self, timeout: float) -> None:
+        """Do nothing: the event loop owns the sockets."""
+
+
+class _Log(list[Entry]):
+    """The journal seam: the slice of our journal that pysyncobj sees in one call."""
+
+    def __init__(self, journal: Journal, host: Host, on_commit: Callable[[int], None]) -> None:
+        self._journal, self._host = journal, host
+        self.setCurrentTerm = journal.setCurrentTerm
+        self.setRaftCommitIndex = on_commit
+
+    def add(self, command: bytes, index: int, term: int) -> None:
+        self._journal.add(command, index, term)
+        self.append((command, index, term))
+        self._host.on_stored(self[-1:])
+
+    def deleteEntriesFrom(self, position: int) -> None:
+        self._journal.truncate(self[position][1])
+        del self[position:]
+
+    def onOneSecondTimer(self) -> None:
+        """Do nothing: the journal syncs after every write."""
+
+
+class _SyncObj(SyncObj):  # type: ignore[misc]
+    """One member. With this class name, `self.__x` is pysyncobj's private attribute `__x`."""
+
+    # The subclass supplies these.
+    _may_campaign: Callable[[], bool]  # the election timeout has passed: start an election?
+    _heartbeat: Callable[[], None]  # calls `_send_entries` for every follower
+    _on_outgoing: Callable[[str, Message], None]  # sends a message of pysyncobj, or holds it
+
+    def __init__(
+        self,
+        name: str,
+        journal: Journal,
+        host: Host,
+        applied: int,
+        now_s: Callable[[], float],
+        rng: random.Random,
+    ) -> None:
+        self.name, self._journal, self._host = name, journal, host
+        self._now_s, self._rng = now_s, rng
+        self.applied_index = applied
+        self.commit_index = max(applied, journal.committed_index)
+        self.is_leader = self.is_candidate = False
+        settings = SyncObjConf(
+            autoTick=False,
+            pollerType="select",
+            appendEntriesPeriod=HEARTBEAT_S,
+            raftMinTimeout=ELECTION_S[0],
+            raftMaxTimeout=ELECTION_S[1],
+            leaderFallbackTimeout=ELECTION_MIN_S,
+            appendEntriesBatchSizeBytes=sys.maxsize,  # a larger entry would be pickled
+            logCompactionMinEntries=sys.maxsize,  # snapshots are ours
+            logCompactionMinTime=math.inf,
+            onStateChanged=self._on_state,
+        )
+        transport = Transport(self, _node(name), ())
+        transport.send = self._translate
+        self._log = _Log(journal, host, self._on_commit)
+        self._show(journal.last_index, journal.last_index)
+        super().__init__(_node(name), (), settings, transport=transport)
+        self._poller = _NoPoller()
+        self.__raftLog = self._log
+        self.__raftCurrentTerm = journal.getCurrentTerm()
+        self.__votedForNodeId = journal.getVotedForNodeId()
+        self.__raftCommitIndex = self.commit_index
+
+    # The three overridden methods.
+
+    def __connectedToAnyone(self) -> bool:
+        return self._may_campaign()
+
+    def __sendAppendEntries(self) -> None:
+        self.__newAppendEntriesTime = self._now_s() + HEARTBEAT_S
+        self._heartbeat()
+        self._show_durable()  # the tick that called us may go on to commit
+
+    def __applyLogEntries(self) -> bool:
+        return False  # pysyncobj would unpickle the commands; `Node` applies them
+
+    # pysyncobj's state.
+
+    @property
+    def term(self) -> int:
+        """The current term."""
+        return self.__raftCurrentTerm
+
+    @property
+    def leader(self) -> str | None:
+        """The leader, as far as we know."""
+        return None if self.__raftLeader is None else str(self.__raftLeader.id)
+
+    @property
+    def may_read(self) -> bool:
+        """We lead, and know everything that earlier leaders committed."""
+        return self.is_leader and self.commit_index >= self.__noopIDx
+
+    @property
+    def has_applied_own(self) -> bool:
+        """We lead, and have applied an entry of our own term."""
+        return self.is_leader and self.applied_index >= self.__noopIDx
+
+    def _progress(self, peer: str) -> tuple[int, int]:
+        """Return a follower's match index and next index."""
+        node = _node(peer)
+        return self.__raftMatchIndex.get(node, 0), self.__raftNextIndex.get(node, 0)
+
+    def _set_progress(self, peer: str, match_index: int, next_index: int) -> None:
+        node = _node(peer)
+        self.__raftMatchIndex[node], self.__raftNextIndex[node] = match_index, next_index
+
+    def reaches(self, peer: str) -> bool:
+        """Return whether a follower has answered recently."""
+        answered_s: float = self.__lastResponseTime.get(_node(peer), -math.inf)
+        return answered_s > self._now_s() - ELECTION_MAX_S
+
+    def _set_members(self, voters: tuple[str, ...], learners: tuple[str, ...]) -> None:
+        """Set the other members. pysyncobj calls learners read-only nodes."""
+        self._quorum = len(voters) // 2 + 1
+        known: set[Any] = self.otherNodes | self.readonlyNodes
+        self.__otherNodes = {_node(it) for it in voters if it != self.name}
+        self.__readonlyNodes = {_node(it) for it in learners if it != self.name}
+        for node in (self.__otherNodes | self.__readonlyNodes) - known:
+            self._set_progress(node.id, 0, self._journal.last_index + 1)
+            self.__lastResponseTime[node] = self._now_s()
+
+    def _election_in_s(self) -> float:
+        return self.__raftElectionDeadline - self._now_s()
+
+    def _reset_election_timer(self, *, is_due: bool = False) -> None:
+        wait_s = -math.inf if is_due else self._rng.uniform(*ELECTION_S)
+        self.__raftElectionDeadline = self._now_s() + wait_s
+
+    def _become_follower(self, term: int) -> None:
+        if term > self.term:
+            self.__setCurrentTerm(term, None)
+        self.__setState(_STATE.FOLLOWER)
+        self.__raftLeader: Any = None
+        self._reset_election_timer()
+
+    def _on_state(self, before: int, state: int) -> None:
+        self.is_leader, self.is_candidate = state == _STATE.LEADER, state == _STATE.CANDIDATE
+        # Every tick of a leader scans the log from here. Only entries of its own term can end the
+        # scan with a commit, so it skips the others. `commit_index` is not affected.
+        self.__raftCommitIndex = self._journal.last_index if self.is_leader else self.commit_index
+        if before == _STATE.LEADER:
+            self._reset_election_timer()
+
+    def _on_commit(self, index: int) -> None:
+        if index > self.commit_index:
+            self._set_commit(index)
+            self._host.on_commit()
+
+    def _set_commit(self, index: int) -> None:
+        self.commit_index = index
+        self.__raftCommitIndex = max(self.__raftCommitIndex, index)
+
+    # Calls into pysyncobj.
+
+    def _show(self, first: int, last: int) -> None:
+        """Prepare a call: set the entries that pysyncobj sees, its clock and its generator."""
+        self._log[:] = self._journal.span(first, last)
+        syncobj.monotonicTime, syncobj.random = self._now_s, self._rng
+
+    def _show_durable(self) -> None:
+        """Show a leader what it has synced or need not sync: it always counts its own copy."""
+        matches = sorted([self.__raftMatchIndex[node] for node in self.__otherNodes])
+        without_us = matches[-self._quorum] if len(matches) >= self._quorum else 0
+        first = self.__raftCommitIndex
+        self._show(first, max(first, self._journal.synced_index, without_us))
+
+    def _run_tick(self) -> None:
+        """Start an election, or commit, check the quorum and send heartbeats, as is due."""
+        if self.is_leader:
+            self._show_durable()
+        else:
+            self._show(self._journal.last_index, self._journal.last_index)
+        self._onTick()
+
+    def _send_entries(self, peer: str, previous: int, last: int) -> None:
+        """Send one follower the entries after `previous`, up to `last`."""
+        self._show(previous, last)
+        self.__connectedNodes = {_node(peer)}
+        heartbeat_s = self.__newAppendEntriesTime  # the other followers still need theirs
+        super().__sendAppendEntries()
+        self.__newAppendEntriesTime = heartbeat_s
+
+    def _send_timeout_now(self, peer: str) -> None:
+        """Tell a follower to start an election, if it has the whole log."""
+        self._show(self._journal.last_index, self._journal.last_index)
+        self.transferLeadership(_node(peer))
+
+    def _receive(self, peer: str, message: Append | Ack | RequestVote | Vote | StandNow) -> None:
+        """Pass a message to pysyncobj's handler."""
+        first = last = self._journal.last_index
+        fields: dict[str, Any]
+        match message:
+            case Append():
+                fields = {
+                    "type": "append_entries",
+                    "prevLogIdx": message.previous_index,
+                    "prevLogTerm": message.previous_term,
+                    "entries": message.entries,
+                    "commit_index": message.commit_index,
+                }
+                # It deletes and commits whatever it sees after prevLogIdx: show only a conflict.
+                first = min(message.previous_index, last)
+                last = min(first + bool(message.entries), last)
+            case Ack():
+                fields = {"type": "next_node_idx", "next_node_idx": message.next_index}
+                fields["success"] = message.is_success
+                fields["reset"] = not message.is_success and message.next_index > 0
+            case RequestVote():
+                fields = {"type": "request_vote", "last_log_index": message.last_index}
+                fields["last_log_term"] = message.last_term
+            case Vote():
+                fields = {"type": "response_vote"}
+            case StandNow():
+                fields = {"type": "timeout_now"}
+        fields["term"] = message.term
+        self._show(first, last)
+        self.__onMessageReceived(_node(peer), fields)
+
+    def _translate(self, node: Any, fields: dict[str, Any]) -> None:
+        """The transport seam: pysyncobj sends a message."""
+        message: Message
+        match fields["type"]:
+            case "append_entries":
+                previous = fields["prevLogIdx"], fields["prevLogTerm"]
+                message = Append(self.term, *previous, fields["entries"], self.commit_index, 0)
+            case "next_node_idx":
+                message = Ack(self.term, fields["next_node_idx"], fields["success"], 0)
+            case "request_vote":
+                last = fields["last_log_index"], fields["last_log_term"]
+                message = RequestVote(self.term, *last, is_trial=False)
+            case "response_vote":
+                message = Vote(self.term, is_trial=False)
+            case "timeout_now":
+                message = StandNow(self.term)
+        self._on_outgoing(node.id, message)
+
+
+Library = _SyncObj

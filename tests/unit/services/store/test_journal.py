@@ -1,0 +1,37 @@
+"""When the journal reports that entries are durable."""
+
+import asyncio
+import random
+from collections.abc import Callable
+from pathlib import Path
+
+from pybernetes.services.store.raft.journal import Journal
+from pybernetes.testing.disk import Medium
+from pybernetes.testing.loop import simulate
+
+
+def reports_after(action: Callable[[Journal], object]) -> list[int]:
+    """Add entry 2 on a fast disk and act at once; return the synced index of each report."""
+
+    async def main(rng: random.Random) -> list[int]:
+        journal = Journal(Medium(rng).mount(), Path("/wal"))
+        journal._thread.is_quick = True  # type: ignore[misc]
+        reports: list[int] = []
+        journal.on_synced = lambda: reports.append(journal.synced_index)
+        writer = asyncio.create_task(journal.run())
+        await asyncio.sleep(1)
+        journal.add(b"\0x", 2, 1)
+        action(journal)
+        await asyncio.sleep(10)
+        writer.cancel()
+        return reports
+
+    return simulate(main, seed=1)
+
+
+def test_a_write_on_the_event_loop_is_not_followed_by_an_empty_one_in_the_thread() -> None:
+    assert reports_after(Journal.write_here) == [2]
+
+
+def test_entries_that_were_synced_with_a_vote_are_reported() -> None:
+    assert reports_after(lambda journal: journal.setCurrentTerm(1, "a")) == [2]
