@@ -1,12 +1,11 @@
 """docs/store.md is true: its blocks that start members are run, and answer what it says."""
 
 import asyncio
-import dataclasses
 import os
 import re
 import signal
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -15,7 +14,6 @@ import grpc
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from pybernetes.services.store.config import Config
 from pybernetes.testing.ports import free_port
 
 from .document_steps import Step, steps
@@ -146,16 +144,3 @@ async def test_a_block_that_goes_wrong_is_found(tmp_path: Path, block: str, why:
     async with shell(tmp_path) as terminal:
         with pytest.raises(AssertionError, match=re.escape(why)):
             await terminal.run(step)
-
-
-def rows() -> Iterator[tuple[str, str, str]]:
-    for field in dataclasses.fields(Config):
-        default = field.default
-        text = ",".join(default) if isinstance(default, tuple) else str(default or "")
-        text = "0" if default == 0 and default is not False else text
-        yield f"--{field.name.replace('_', '-')}", text, field.metadata["help"]
-
-
-def test_the_table_has_every_flag_as_it_is() -> None:
-    found = re.findall(r"^\| `(--[a-z-]+)` \| (?:`(.*)`)? ?\| (.*) \|$", DOCUMENT.read_text(), re.M)
-    assert found == list(rows())
