@@ -53,13 +53,13 @@ class Requests:
         """Yield all metrics; `host` is the API server's address."""
         yield labelled(
             "rest_client_requests_total",
-            "Requests to the API server, by how they ended.",
+            "Requests to the API server, by status code.",
             ("code", "method", "host"),
             [((str(code), method, host), count) for (code, method), count in self._codes.items()],
         )
         yield labelled_histogram(
             "rest_client_request_duration_seconds",
-            "How long they took.",
+            "Latency of requests to the API server.",
             ("verb", "host"),
             [((method, host), taken) for method, taken in self._took.items()],
         )

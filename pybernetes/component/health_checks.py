@@ -44,13 +44,13 @@ class HealthChecks:
         found = self._look()
         yield labelled(
             "kubernetes_healthcheck",
-            "Whether a check went well just now.",
+            "Result of the last health check.",
             LABELS,
             [((name, TYPE), 0 if why else 1) for name, why in found.items()],
         )
         yield labelled(
             "kubernetes_healthchecks_total",
-            "How checks went.",
+            "Health checks, by result.",
             (*LABELS, "status"),
             self._seen.items(),
         )

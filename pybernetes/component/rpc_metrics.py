@@ -27,13 +27,13 @@ def call_metrics(methods: Iterable[Method]) -> "Iterator[Metric]":
     named = [(_labels(method), method) for method in methods]
     yield labelled(
         "grpc_server_started_total",
-        "Calls that began.",
+        "RPCs started.",
         _LABELS,
         [(labels, method.started) for labels, method in named],
     )
     yield labelled(
         "grpc_server_handled_total",
-        "Calls that ended, by their status.",
+        "RPCs completed, by status code.",
         (*_LABELS, "grpc_code"),
         [
             ((*labels, code), count)

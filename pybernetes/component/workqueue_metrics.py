@@ -20,30 +20,34 @@ def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Met
     now_s = monotonic()
     lasting = [(name, [now_s - since for since in it.working_since_s()]) for name, it in named]
     for suffix, help, values in (
-        ("depth", "Keys that wait for a worker.", [(name, len(it)) for name, it in named]),
-        ("adds_total", "Keys that were added.", [(name, it.adds) for name, it in named]),
-        ("retries_total", "Keys to try again.", [(name, it.retried) for name, it in named]),
+        ("depth", "Current depth of the work queue.", [(name, len(it)) for name, it in named]),
+        ("adds_total", "Keys added to the work queue.", [(name, it.adds) for name, it in named]),
+        (
+            "retries_total",
+            "Retries handled by the work queue.",
+            [(name, it.retried) for name, it in named],
+        ),
         (
             "unfinished_work_seconds",
-            "How long the keys in work have been so, together.",
+            "Total seconds of work in progress.",
             [(name, sum(each)) for name, each in lasting],
         ),
         (
             "longest_running_processor_seconds",
-            "How long the one that takes longest has been in work.",
+            "Duration of the longest-running work item.",
             [(name, max(each, default=0)) for name, each in lasting],
         ),
     ):
         yield labelled(f"workqueue_{suffix}", help, ("name",), values)
     yield labelled_histogram(
         "workqueue_queue_duration_seconds",
-        "How long keys waited.",
+        "Time that a key waits in the work queue.",
         ("name",),
         [(name, it.waited_s) for name, it in named],
     )
     yield labelled_histogram(
         "workqueue_work_duration_seconds",
-        "How long the work on one took.",
+        "Time to process a key.",
         ("name",),
         [(name, it.worked_s) for name, it in named],
     )

@@ -57,13 +57,15 @@ class ApiServerMetrics:
         yield from self._webhooks.collect()
         yield labelled(
             "aggregator_unavailable_apiservice",
-            "APIServices whose server cannot be used.",
+            "Unavailable APIServices.",
             ("name",),
             self._apiservices(),
         )
         yield from flow_control.collect(self._flow_control)
         values = [self._version[_camel(name)] for name in _BUILD_LABELS]
-        yield labelled("kubernetes_build_info", "What this is.", _BUILD_LABELS, [(values, 1)])
+        yield labelled(
+            "kubernetes_build_info", "Version and build information.", _BUILD_LABELS, [(values, 1)]
+        )
 
     def _apiservices(self) -> "Iterator[tuple[tuple[str], int]]":
         """Yield the name of each APIService, and whether something is wrong with it."""
@@ -75,7 +77,7 @@ class ApiServerMetrics:
         series = self._recorder.series()
         yield labelled(
             "apiserver_request_total",
-            "Requests that ended.",
+            "Completed requests.",
             (*LABELS, "dry_run", "component", "code"),
             [
                 ((*one.key, COMPONENT, str(code)), count)
@@ -85,13 +87,13 @@ class ApiServerMetrics:
         )
         yield labelled_histogram(
             "apiserver_request_duration_seconds",
-            "How long requests took.",
+            "Request latency.",
             (*LABELS, "dry_run", "component"),
             [((*one.key, COMPONENT), one.seconds) for one in series],
         )
         yield labelled_histogram(
             "apiserver_response_sizes",
-            "How many bytes answers have, before compression.",
+            "Response size in bytes, before compression.",
             (*LABELS, "component"),
             [
                 ((*one.key[:-1], COMPONENT), one.sizes)
@@ -103,7 +105,7 @@ class ApiServerMetrics:
     def _load(self) -> "Iterator[Metric]":
         yield labelled(
             "apiserver_current_inflight_requests",
-            "Requests under way that are no streams.",
+            "Requests in flight, excluding long-running ones.",
             ("request_kind",),
             [((kind,), count) for kind, count in self._recorder.inflight.items()],
         )
@@ -119,7 +121,7 @@ class ApiServerMetrics:
         )
         yield labelled(
             "apiserver_watch_events_total",
-            "Events that watches have told.",
+            "Events sent to watch clients.",
             ("group", "version", "resource"),
             [(_names(resource), count) for resource, count in self._watches.told.items()],
         )
@@ -159,7 +161,7 @@ class ApiServerMetrics:
         )
         yield labelled_histogram(
             "etcd_request_duration_seconds",
-            "How long the store took.",
+            "Latency of requests to the store.",
             ("operation", "group", "resource"),
             self._timings.taken.items(),
         )

@@ -56,7 +56,7 @@ class ControllerMetrics:
         for name, help, values in (
             ("zone_size", "Nodes.", sizes),
             ("unhealthy_nodes_in_zone", "Nodes that are not ready.", {z: silent[z] for z in sizes}),
-            ("zone_health", "How many percent of the nodes are ready.", healths),
+            ("zone_health", "Percentage of nodes that are ready.", healths),
         ):
             found = [((zone,), float(value)) for zone, value in values.items()]
             yield labelled(f"node_collector_{name}", help, ("zone",), found)

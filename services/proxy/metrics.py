@@ -43,28 +43,36 @@ class ProxyMetrics:
         family, label = FAMILY
         yield labelled_histogram(
             f"{prefix}_duration_seconds",
-            "How long it took to serve a new table.",
+            "Time to apply a new routing table.",
             label,
             [(family, syncs.took_s)],
         )
         yield labelled_histogram(
             "kubeproxy_network_programming_duration_seconds",
-            "How long it took from the change of a pod until it was heeded.",
+            "Time from a pod change until the proxy applies it.",
             label,
             [(family, syncs.late_s)],
         )
         wall_s = self._clock.now().timestamp() - self._clock.monotonic_s()
         for name, help, at_s in (
-            ("last_timestamp_seconds", "When a new table was served last.", syncs.served_at_s),
-            ("last_queued_timestamp_seconds", "When one became due.", syncs.noticed_at_s),
+            ("last_timestamp_seconds", "Time of the last routing table sync.", syncs.served_at_s),
+            (
+                "last_queued_timestamp_seconds",
+                "Time when a sync was last queued.",
+                syncs.noticed_at_s,
+            ),
         ):
             if at_s:
                 yield labelled(f"{prefix}_{name}", help, label, [(family, wall_s + at_s)])
         for kind, seen in (("endpoint", syncs.slices), ("service", syncs.services)):
             help = f"Changes of {kind}s"
             yield counter(f"{prefix}_{kind}_changes_total", f"{help}.", seen.total)
-            yield gauge(f"{prefix}_{kind}_changes_pending", f"{help} to be served.", seen.pending)
+            yield gauge(
+                f"{prefix}_{kind}_changes_pending", f"{help} waiting to be applied.", seen.pending
+            )
         yield gauge(
-            "pybernetes_proxy_sockets", "Of clients and backends.", self._engine.connections
+            "pybernetes_proxy_sockets",
+            "Open connections of clients and backends.",
+            self._engine.connections,
         )
         yield from self._client.requests.metrics(self._apiserver)

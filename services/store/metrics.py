@@ -43,15 +43,17 @@ class StoreMetrics:
             "Whether a leader is known to this member.",
             float(engine.leader is not None),
         )
-        yield gauge("etcd_server_is_leader", "Whether this member leads.", float(engine.is_leader))
+        yield gauge(
+            "etcd_server_is_leader", "Whether this member is the leader.", float(engine.is_leader)
+        )
         yield gauge(
             "etcd_server_is_learner",
-            "Whether this member learns, and has no vote.",
+            "Whether this member is a learner.",
             float(store.is_learner),
         )
         yield counter(
             "etcd_server_leader_changes_seen_total",
-            "Leaders that this member has seen.",
+            "Leader changes seen by this member.",
             store.node.leader_changes,
         )
         yield labelled(
@@ -59,7 +61,9 @@ class StoreMetrics:
         )
         for name in ("etcd_server_version", "etcd_cluster_version"):
             label = name.removeprefix("etcd_")
-            yield labelled(name, "Whose API is served.", (label,), [((ETCD_VERSION,), 1)])
+            yield labelled(
+                name, "The etcd version whose API is served.", (label,), [((ETCD_VERSION,), 1)]
+            )
         yield labelled(
             "etcd_debugging_server_alarms",
             "Alarms that are raised.",
@@ -74,22 +78,22 @@ class StoreMetrics:
         store, engine = self._store, self._store.node.engine
         yield gauge(
             "etcd_server_proposals_committed_total",
-            "Entries of the log that are committed.",
+            "Committed Raft log entries.",
             engine.commit_index,
         )
         yield gauge(
             "etcd_server_proposals_applied_total",
-            "Entries of the log that are applied here.",
+            "Raft log entries applied by this member.",
             engine.applied_index,
         )
         yield gauge(
             "etcd_server_proposals_pending",
-            "Proposals that wait here for their outcome.",
+            "Pending proposals.",
             store.node.pending,
         )
         yield counter(
             "etcd_server_proposals_failed_total",
-            "Proposals that were refused, or whose outcome is unknown.",
+            "Failed proposals, including those with an unknown outcome.",
             store.proposals_failed,
         )
 
@@ -99,18 +103,22 @@ class StoreMetrics:
         quota = store.limits.stored_bytes_max
         yield histogram(
             "etcd_disk_wal_fsync_duration_seconds",
-            "How long making a part of the log durable takes.",
+            "Latency of WAL fsync.",
             self._journal.fsync_s,
         )
         yield gauge(
             "etcd_mvcc_db_total_size_in_bytes",
-            "Keys and their history: what the quota is on.",
+            "Size of keys and their history, which the quota limits.",
             size,
         )
-        yield gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The same.", size)
+        yield gauge(
+            "etcd_mvcc_db_total_size_in_use_in_bytes",
+            "Size of keys and their history in use.",
+            size,
+        )
         yield gauge(
             "etcd_server_quota_backend_bytes",
-            "How large keys and history may become; 0: as large as they can.",
+            "Size quota for keys and their history; 0 means no limit.",
             quota if isfinite(quota) else 0,
         )
         yield gauge("pybernetes_store_disk_bytes", "Log and snapshots on disk.", store.disk_bytes())
@@ -130,24 +138,25 @@ class StoreMetrics:
         figures = {
             "keys_total": (mvcc.count(b"\0", b"\0"), "Keys."),
             "current_revision": (mvcc.revision, "Revision of the store."),
-            "compact_revision": (mvcc.compact_revision, "What is older is forgotten."),
+            "compact_revision": (mvcc.compact_revision, "Revision of the last compaction."),
         }
         for name, (number, help) in figures.items():
             yield gauge(f"etcd_debugging_mvcc_{name}", help, number)
-        yield gauge(
-            "etcd_debugging_lease_granted", "Leases that are alive.", len(state.leases.all())
-        )
+        yield gauge("etcd_debugging_lease_granted", "Active leases.", len(state.leases.all()))
 
     def _watches(self) -> "Iterator[Metric]":
         hub = self._hub
         figures = {
             "watch_stream_total": (hub.streams, "Watch streams."),
             "watcher_total": (hub.watchers, "Watchers."),
-            "slow_watcher_total": (hub.slow_watchers, "Watchers that still read history."),
+            "slow_watcher_total": (
+                hub.slow_watchers,
+                "Unsynced watchers, which are still reading history.",
+            ),
         }
         for name, (number, help) in figures.items():
             yield gauge(f"etcd_debugging_mvcc_{name}", help, number)
-        yield counter("etcd_debugging_mvcc_events_total", "Events for watchers.", hub.events)
+        yield counter("etcd_debugging_mvcc_events_total", "Events sent to watchers.", hub.events)
 
 
 def _alarm(raised: RaisedAlarm) -> tuple[str, str]:

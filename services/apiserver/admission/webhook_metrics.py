@@ -54,7 +54,7 @@ class WebhookMetrics:
         prefix = "apiserver_admission_webhook"
         yield labelled_histogram(
             f"{prefix}_admission_duration_seconds",
-            "How long webhooks took.",
+            "Admission webhook latency.",
             (*_WHICH, "rejected"),
             self._seconds.items(),
         )
@@ -62,16 +62,21 @@ class WebhookMetrics:
             ("request_total", "Calls.", (*_WHICH, "code", "rejected"), self._requests),
             (
                 "rejection_count",
-                "Requests refused by webhooks, or because one could not be asked.",
+                "Requests rejected by a webhook, or because calling it failed.",
                 (*_WHICH, "error_type", "rejection_code"),
                 self._rejections,
             ),
-            ("fail_open_count", "Failures that did not matter.", _WHICH[:2], self._open),
+            (
+                "fail_open_count",
+                "Webhook failures that were ignored (fail open).",
+                _WHICH[:2],
+                self._open,
+            ),
         ):
             yield labelled(f"{prefix}_{name}", help_, labels, counts.items())
         yield labelled(
             "apiserver_admission_match_condition_exclusions_total",
-            "Requests that match conditions have kept from webhooks.",
+            "Requests excluded from a webhook by its match conditions.",
             (*_WHICH, "kind"),
             [((*which, "webhook"), count) for which, count in self._excluded.items()],
         )

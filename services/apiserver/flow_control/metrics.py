@@ -20,36 +20,36 @@ def collect(control: FlowControl) -> "Iterator[Metric]":
     levels = [((name,), level) for name, level in control.levels.items()]
     yield labelled(
         f"{_PREFIX}dispatched_requests_total",
-        "Requests that have begun.",
+        "Requests dispatched.",
         _FLOW,
         [(key, flow.dispatched) for key, flow in flows if flow.dispatched],
     )
     yield labelled(
         f"{_PREFIX}rejected_requests_total",
-        "Requests that were refused.",
+        "Requests rejected.",
         (*_FLOW, "reason"),
         [((*key, why), count) for key, flow in flows for why, count in flow.rejected.items()],
     )
     yield labelled_histogram(
         f"{_PREFIX}request_wait_duration_seconds",
-        "How long requests waited that had to.",
+        "Time that queued requests waited.",
         _FLOW,
         [(key, flow.waits) for key, flow in flows if flow.waits.count],
     )
     for name, text, figures in (
         (
             "current_inqueue_requests",
-            "Requests that wait.",
+            "Requests in queues.",
             [(key, level.waiting) for key, level in levels],
         ),
         (
             "current_executing_seats",
-            "Seats that are taken.",
+            "Seats in use.",
             [(key, level.used) for key, level in levels],
         ),
         (
             "nominal_limit_seats",
-            "Seats of a level's own.",
+            "Nominal seats of each priority level.",
             [(key, level.seats) for key, level in levels],
         ),
     ):

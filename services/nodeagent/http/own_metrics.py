@@ -49,20 +49,23 @@ class OwnMetrics:
         pods = list(self._pods())
         running = sum(pod.status.phase == "Running" for pod in pods)
         yield labelled(
-            "kubelet_node_name", "Which node it is.", ("node",), [((self._node_name,), 1)]
+            "kubelet_node_name", "The node's name.", ("node",), [((self._node_name,), 1)]
         )
-        yield gauge("kubelet_running_pods", "Pods that run.", running)
+        yield gauge("kubelet_running_pods", "Running pods.", running)
         yield labelled(
             "kubelet_running_containers",
-            "Containers, by how they are.",
+            "Containers, by state.",
             ("container_state",),
             Counter((state,) for pod in pods for state in _states(pod)).items(),
         )
         left = end_of(self._certificate()) - self._clock.now()
         name = "kubelet_certificate_manager_server_ttl_seconds"
-        yield gauge(name, "How long its certificate is good.", left.total_seconds())
+        yield gauge(name, "Seconds until the certificate expires.", left.total_seconds())
         yield labelled(
-            "kubernetes_build_info", "What this is.", ("git_version",), [((VERSION,), 1)]
+            "kubernetes_build_info",
+            "Version and build information.",
+            ("git_version",),
+            [((VERSION,), 1)],
         )
         yield from self._counts.metrics()
         yield from self._requests.collect()

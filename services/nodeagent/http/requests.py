@@ -62,13 +62,13 @@ class Requests:
         )
         yield labelled(
             f"{prefix}_inflight_requests",
-            "Requests that are being answered.",
+            "Requests in flight.",
             LABELS,
             self._open.items(),
         )
         yield labelled_histogram(
             f"{prefix}_requests_duration_seconds",
-            "How long answers took.",
+            "Request latency.",
             LABELS,
             self._took.items(),
         )

@@ -97,16 +97,33 @@ class Counts:
         took = self._operations.items()
         yield labelled(
             f"{operations}_total",
-            "What was asked of the runtime.",
+            "Container runtime operations.",
             by_type,
             [(labels, each.count) for labels, each in took],
         )
         errors = self._errors.items()
-        yield labelled(f"{operations}_errors_total", "What of it failed.", by_type, errors)
+        yield labelled(
+            f"{operations}_errors_total", "Failed container runtime operations.", by_type, errors
+        )
         for name, help, labels, timings in (
-            (f"{operations}_duration_seconds", "How long it took.", by_type, self._operations),
-            ("kubelet_pod_worker_duration_seconds", "Looks at pods.", by_type, self._passes),
-            ("kubelet_pod_start_duration_seconds", "From seeing to running.", (), self._starts),
+            (
+                f"{operations}_duration_seconds",
+                "Latency of container runtime operations.",
+                by_type,
+                self._operations,
+            ),
+            (
+                "kubelet_pod_worker_duration_seconds",
+                "Duration of pod syncs.",
+                by_type,
+                self._passes,
+            ),
+            (
+                "kubelet_pod_start_duration_seconds",
+                "Time from first seeing a pod until it runs.",
+                (),
+                self._starts,
+            ),
         ):
             yield labelled_histogram(name, help, labels, timings.items())
 
@@ -115,7 +132,7 @@ class Counts:
         labels = (*PROBE, "pod_uid", "result")
         yield labelled("prober_probe_total", "Probes.", labels, self._probes.items())
         name = "prober_probe_duration_seconds"
-        yield labelled_histogram(name, "How long they took.", PROBE, self._probe_times.items())
+        yield labelled_histogram(name, "Probe latency.", PROBE, self._probe_times.items())
 
 
 def probed(pod: Pod, container: str, kind: Kind) -> Probed:

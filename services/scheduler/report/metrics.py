@@ -43,7 +43,7 @@ class SchedulerMetrics:
         sizes = self._cluster.sizes()
         yield labelled(
             "scheduler_cache_size",
-            "Nodes, pods that have one, and those of them whose binding is under way.",
+            "Nodes, pods and assumed pods in the scheduler cache.",
             ("type",),
             [((kind,), size) for kind, size in sizes.items()],
         )
@@ -62,18 +62,18 @@ class SchedulerMetrics:
         )
         yield labelled_histogram(
             "scheduler_scheduling_attempt_duration_seconds",
-            "How long they took, binding included.",
+            "Latency of scheduling attempts, including binding.",
             by_result,
             attempts.took_s.items(),
         )
         yield histogram(
             "scheduler_scheduling_algorithm_duration_seconds",
-            "How long deciding took.",
+            "Latency of the scheduling algorithm.",
             attempts.decided_s,
         )
         yield labelled_histogram(
             "scheduler_pod_scheduling_sli_duration_seconds",
-            "How long pods waited for a node, from their arrival on.",
+            "Time from when a pod is queued until it is scheduled.",
             ("attempts",),
             attempts.waited_s.items(),
         )
@@ -85,30 +85,30 @@ class SchedulerMetrics:
         preemptor = self._scheduler.preemptor
         yield counter(
             "scheduler_preemption_attempts_total",
-            "How often others were looked for that could make room for a pod.",
+            "Preemption attempts.",
             preemptor.attempts,
         )
         yield histogram(
-            "scheduler_preemption_victims", "How many had to go each time.", preemptor.victims
+            "scheduler_preemption_victims", "Number of victims per preemption.", preemptor.victims
         )
 
     def _pending(self) -> "Iterator[Metric]":
         queue = self._scheduler.queue
         yield labelled(
             "scheduler_pending_pods",
-            "Pods that wait, by what for.",
+            "Pending pods, by queue.",
             ("queue",),
             [((name,), count) for name, count in self._scheduler.pending().items()],
         )
         yield labelled(
             "scheduler_unschedulable_pods",
-            "Pods that a plugin refuses, one perhaps for several.",
+            "Unschedulable pods, by plugin; a pod counts for each plugin that rejects it.",
             ("plugin", "profile"),
             queue.refusals().items(),
         )
         yield labelled(
             "scheduler_queue_incoming_pods_total",
-            "Pods that were put into a queue, by what made them come.",
+            "Pods added to the scheduling queues, by event.",
             ("queue", "event"),
             queue.incoming.items(),
         )

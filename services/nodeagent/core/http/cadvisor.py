@@ -25,32 +25,32 @@ LABELS: Final = ("container", "id", "image", "name", "namespace", "pod")
 NODE: Final = ("", "/", "", "", "", "")
 
 USED: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
-    "cpu_user_seconds_total": ("Processor time in user mode.", lambda it: it.user_ns / NANOS),
-    "cpu_system_seconds_total": ("Processor time in the kernel.", lambda it: it.system_ns / NANOS),
+    "cpu_user_seconds_total": ("CPU time in user mode.", lambda it: it.user_ns / NANOS),
+    "cpu_system_seconds_total": ("CPU time in kernel mode.", lambda it: it.system_ns / NANOS),
     "memory_usage_bytes": ("Memory in use, caches included.", lambda it: it.memory_bytes),
     "memory_working_set_bytes": (
-        "Memory that cannot be had back at once.",
+        "Working set memory.",
         lambda it: it.working_set_bytes,
     ),
-    "memory_max_usage_bytes": ("The most that was in use.", lambda it: it.memory_peak_bytes),
-    "memory_rss": ("Memory of the programs themselves.", lambda it: it.rss_bytes),
-    "memory_cache": ("Memory that holds what is in files.", lambda it: it.cache_bytes),
-    "memory_mapped_file": ("Memory into which files are mapped.", lambda it: it.mapped_bytes),
-    "memory_swap": ("Memory that was written to disk.", lambda it: it.swap_bytes),
-    "memory_failcnt": ("How often the limit was reached.", lambda it: it.limit_hits),
-    "oom_events_total": ("Programs ended for want of memory.", lambda it: it.oom_kills),
-    "threads": ("Threads of all programs.", lambda it: it.pids),
+    "memory_max_usage_bytes": ("Peak memory usage.", lambda it: it.memory_peak_bytes),
+    "memory_rss": ("Resident set size (RSS).", lambda it: it.rss_bytes),
+    "memory_cache": ("Page cache memory.", lambda it: it.cache_bytes),
+    "memory_mapped_file": ("Size of memory-mapped files.", lambda it: it.mapped_bytes),
+    "memory_swap": ("Swap usage.", lambda it: it.swap_bytes),
+    "memory_failcnt": ("Number of times the memory limit was reached.", lambda it: it.limit_hits),
+    "oom_events_total": ("Number of OOM kills.", lambda it: it.oom_kills),
+    "threads": ("Number of threads.", lambda it: it.pids),
 }
 """What is told of everything, by the name behind `container_`."""
 
 THROTTLED: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
-    "cpu_cfs_periods_total": ("Periods in which it ran.", lambda it: it.periods),
+    "cpu_cfs_periods_total": ("Elapsed CFS periods.", lambda it: it.periods),
     "cpu_cfs_throttled_periods_total": (
-        "Periods in which it had used up its processor time.",
+        "Throttled CFS periods.",
         lambda it: it.throttled_periods,
     ),
     "cpu_cfs_throttled_seconds_total": (
-        "How long it had to wait for the next period.",
+        "Total time throttled.",
         lambda it: it.throttled_ns / NANOS,
     ),
 }
@@ -120,7 +120,7 @@ def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
     """Yield all that is counted."""
     yield Family(
         "container_cpu_usage_seconds_total",
-        "Processor time.",
+        "Cumulative CPU time.",
         (*LABELS, "cpu"),
         [((*each.labels, "total"), each.usage.cpu_ns / NANOS, None) for each in groups],
     )
@@ -129,14 +129,17 @@ def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
         THROTTLED, [each for each in groups if each.limits is None or each.limits.cpu_milli]
     )
     yield _family(
-        "start_time_seconds", "When it began.", groups, lambda it: it.began_at.timestamp()
+        "start_time_seconds",
+        "Start time of the container.",
+        groups,
+        lambda it: it.began_at.timestamp(),
     )
-    yield _family("last_seen", "When it was looked at.", groups, lambda it: now_s)
+    yield _family("last_seen", "Time when the container was last seen.", groups, lambda it: now_s)
     yield from _limits(groups)
     for name, counter in NETWORK.items():
         yield Family(
             f"container_network_{name}",
-            f"Counted at each interface: {name.removesuffix('_total').replace('_', ' ')}.",
+            f"Network counter per interface: {name.removesuffix('_total').replace('_', ' ')}.",
             (*LABELS, "interface"),
             [
                 ((*each.labels, traffic.name), getattr(traffic, counter), None)
@@ -153,12 +156,12 @@ def machine_metrics(
     for name, help, value in (
         ("cpu_cores", "Processors.", cpus),
         ("memory_bytes", "Memory.", memory_bytes),
-        ("swap_bytes", "Room on disk for memory.", swap_bytes),
+        ("swap_bytes", "Swap capacity of the machine.", swap_bytes),
     ):
         yield Family(f"machine_{name}", help, (), [((), value, None)])
     versions = ("kernelVersion", "osVersion")
     values = [((kernel, os_image), 1.0, None)]
-    yield Family("cadvisor_version_info", "On what this runs.", versions, values)
+    yield Family("cadvisor_version_info", "Kernel and operating system versions.", versions, values)
 
 
 def _families(
@@ -180,10 +183,10 @@ def _family(
 def _limits(groups: Iterable[Group]) -> Iterator[Family]:
     limited = [(each.labels, each.limits) for each in groups if each.limits is not None]
     for name, help, read in (
-        ("cpu_period", "Microseconds of a period.", lambda it: PERIOD_US),
-        ("cpu_quota", "Processor time in a period.", lambda it: quota_of(it.cpu_milli)),
-        ("cpu_shares", "Weight against others.", lambda it: shares_of(it.cpu_request_milli)),
-        ("memory_limit_bytes", "The most memory; 0: no limit.", lambda it: it.memory_bytes),
+        ("cpu_period", "CFS period in microseconds.", lambda it: PERIOD_US),
+        ("cpu_quota", "CPU quota per CFS period.", lambda it: quota_of(it.cpu_milli)),
+        ("cpu_shares", "CPU shares.", lambda it: shares_of(it.cpu_request_milli)),
+        ("memory_limit_bytes", "Memory limit; 0 means no limit.", lambda it: it.memory_bytes),
     ):
         values = [
             (labels, value, None)

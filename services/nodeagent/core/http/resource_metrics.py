@@ -32,7 +32,7 @@ def resource_metrics(seen: Summary) -> Iterator[Family]:
     for what, labels in LABELS.items():
         yield Family(
             f"{what}_cpu_usage_seconds_total",
-            f"Processor time of the {what}.",
+            f"Cumulative CPU time of the {what}.",
             labels,
             [
                 (which, each.cpu.usage_core_nano_seconds / NANOS, each.cpu.time.timestamp())
@@ -42,7 +42,7 @@ def resource_metrics(seen: Summary) -> Iterator[Family]:
         )
         yield Family(
             f"{what}_memory_working_set_bytes",
-            f"Memory of the {what} that cannot be had back at once.",
+            f"Working set memory of the {what}.",
             labels,
             [
                 (which, each.memory.working_set_bytes, each.memory.time.timestamp())
@@ -52,7 +52,7 @@ def resource_metrics(seen: Summary) -> Iterator[Family]:
         )
         yield Family(
             f"{what}_swap_usage_bytes",
-            f"Memory of the {what} that was written to disk.",
+            f"Swap usage of the {what}.",
             labels,
             [
                 (which, each.swap.swap_usage_bytes, each.swap.time.timestamp())
@@ -62,7 +62,7 @@ def resource_metrics(seen: Summary) -> Iterator[Family]:
         )
     yield Family(
         "container_start_time_seconds",
-        "When the container began.",
+        "Start time of the container.",
         LABELS["container"],
         [
             (which, each.start_time.timestamp(), None)
@@ -72,7 +72,7 @@ def resource_metrics(seen: Summary) -> Iterator[Family]:
     )
     yield Family(
         "resource_scrape_error",
-        "1 if not everything could be measured.",
+        "1 if some metrics could not be collected.",
         (),
         [((), 0, None)],
     )

@@ -10,12 +10,12 @@ from .families import Family
 
 LABELS: Final = ("namespace", "persistentvolumeclaim")
 TOLD: Final = {
-    "capacity_bytes": "What the volume's file system holds.",
-    "available_bytes": "What is free of it.",
-    "used_bytes": "What is in it.",
-    "inodes": "How many files it holds.",
-    "inodes_free": "How many more it takes.",
-    "inodes_used": "How many are in it.",
+    "capacity_bytes": "Capacity of the volume in bytes.",
+    "available_bytes": "Available bytes in the volume.",
+    "used_bytes": "Used bytes in the volume.",
+    "inodes": "Maximum number of inodes in the volume.",
+    "inodes_free": "Free inodes in the volume.",
+    "inodes_used": "Used inodes in the volume.",
 }
 """By the names in `VolumeCapacity`, and behind `kubelet_volume_stats_`."""
 
