@@ -16,7 +16,7 @@ from pybernetes import __version__
 from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 from pybernetes.machinery.errors import ApiError
 
-from . import control, leftovers, places, plan, renewal, status
+from . import control, forks, leftovers, places, plan, renewal, status
 from .spec import CLUSTERS, CONTAINERD, ClusterError, ClusterSpec, load
 from .table import table
 from .up import bring_up, prepare, stop, supervise
@@ -47,8 +47,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     except BrokenPipeError:  # as in `pybernetes list | head -1`
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
-    except BlockingIOError:  # from fork()
-        print("pybernetes: cannot fork: too many processes; see `ulimit -u`", file=sys.stderr)
+    except BlockingIOError:
+        print(f"pybernetes: {forks.TOO_MANY}", file=sys.stderr)
         return 1
     except OSError as error:  # a full disk, another user's directory
         where = error.filename or (_directory(arguments) if "data_dir" in arguments else "")
@@ -63,7 +63,7 @@ def _open_standard_streams() -> None:
     """Replace closed standard streams with /dev/null, so that no socket gets their descriptors."""
     for name in ("stdin", "stdout", "stderr"):
         if getattr(sys, name) is None:
-            setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), "w"))
+            setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), "w", closefd=False))
 
 
 def build_parser() -> argparse.ArgumentParser:

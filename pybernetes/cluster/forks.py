@@ -4,6 +4,9 @@ import os
 import sys
 from collections.abc import Callable
 
+TOO_MANY = "cannot fork: too many processes; see `ulimit -u`"
+"""What a BlockingIOError from `fork` means."""
+
 
 def fork(main: Callable[[], int]) -> int:
     """Run `main` in a copy of this process, whose exit code it returns; return the copy's pid.

@@ -207,7 +207,11 @@ def supervise(spec: ClusterSpec, held: list[socket.socket], owner: int | None = 
 
     `held` are its control socket and what `prepare` reserved.
     """
-    issuing = certificates.Issuing(spec)
+    try:
+        issuing = certificates.Issuing(spec)
+    except BlockingIOError:
+        print(f"pybernetes: {forks.TOO_MANY}", file=sys.stderr)
+        return 1
     from .supervisor import Supervisor
 
     set_process_title("pybernetes", f"{leftovers.SUPERVISE}{spec.data_dir}")

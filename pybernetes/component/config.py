@@ -78,8 +78,8 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
             text, source = environ[found[0]], found[0]
         if text is not None:
             values[field.name] = _convert(field.type, text, source)
-            if field.name.endswith("listen"):
-                _check_address(text, source)
+            if field.name.endswith("listen") or field.name == "apiserver":
+                check_address(text, source)
         elif field.default is dataclasses.MISSING:
             raise ConfigError(f"--{field.name.replace('_', '-')}: Required value")
     try:
@@ -182,7 +182,8 @@ def _default(value: object) -> str:
     return f" (default {str(value).lower() if isinstance(value, bool) else _text(value)})"
 
 
-def _check_address(text: str, source: str) -> None:
+def check_address(text: str, source: str) -> None:
+    """Raise ConfigError unless `text` is empty, host:port or a Unix socket."""
     _, has_port, port = text.rpartition(":")
     is_valid = has_port and port.isdecimal() and int(port) < 1 << 16
     if text and not text.startswith("unix:") and not is_valid:

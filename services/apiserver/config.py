@@ -4,7 +4,7 @@ import ipaddress
 from collections.abc import Mapping
 from pathlib import Path
 
-from pybernetes.component.config import checking, option
+from pybernetes.component.config import check_address, checking, option
 from pybernetes.machinery import durations
 from pybernetes.machinery.dataclass import dataclass
 
@@ -24,7 +24,9 @@ class Config(FlowControlOptions):
     listen: str = option(
         "127.0.0.1:6443", "address for REST clients such as kubectl; also serves gRPC"
     )
-    bind_address: str = option("", "IP address to listen on; overrides the host of --listen")
+    bind_address: str = option(
+        "", "IP address to listen on (one IP family only); overrides the host of --listen"
+    )
     secure_port: int | None = option(
         None, "port to listen on; overrides the port of --listen and the default --advertise-port"
     )
@@ -190,4 +192,6 @@ def _without_scheme(server: str, config: Config) -> str:
             raise ValueError("https requires --etcd-ca, --etcd-cert and --etcd-key")
         if scheme == "http" and config.etcd_ca is not None:
             raise ValueError("http cannot be used with --etcd-ca")
-    return address.rstrip("/") if scheme in ("http", "https") else server
+    address = address.rstrip("/") if scheme in ("http", "https") else server
+    check_address(address, "--etcd-servers")
+    return address

@@ -12,6 +12,7 @@ from typing import BinaryIO
 
 import grpc
 
+from pybernetes.component.config import check_address
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.tls import TlsFiles, tls_files
 from pybernetes.rpc.etcd import rpc_pb2 as pb
@@ -81,6 +82,7 @@ def build_parser() -> argparse.ArgumentParser:
 
 
 def _save(arguments: argparse.Namespace) -> str:
+    check_address(arguments.endpoint, "--endpoint")
     tls = tls_files(arguments.tls_ca, arguments.tls_cert, arguments.tls_key)
     scratch = arguments.file.with_name(arguments.file.name + ".part")
     asyncio.run(_download(arguments.endpoint, tls, scratch))

@@ -56,6 +56,7 @@ def test_kube_apiservers_value_formats_are_understood() -> None:
         ("--service-cluster-ip-range=ten", "--service-cidr: Invalid value: 'ten'"),
         ("--service-node-port-range=a-b", "--node-port-range: Invalid value: 'a-b'"),
         ("--listen=6443", "--listen: Invalid value: '6443': must be host:port"),
+        ("--etcd-servers=store", "--etcd-servers: Invalid value: 'store': must be host:port"),
         ("--secure-port=0", "--secure-port: Invalid value: 0"),
         ("--bind-address=here", "--bind-address: Invalid value: 'here'"),
         ("--etcd-compaction-interval=-1s", "--etcd-compaction-interval: Invalid value: '-1s'"),
