@@ -375,7 +375,7 @@ def test_a_data_directory_is_not_taken_for_another_members(tmp_path: Path) -> No
         member.flags = ("--name=s2", f"--initial-cluster=s2={member.peer_listen}")
         code, said = started_wrongly(member)
         assert code != 0
-        assert f"{member.directory}/member.json: the data belongs to member s1, not of s2" in said
+        assert f"{member.directory}/member.json: the data belongs to member s1, not s2" in said
         member.flags = flags
         store.start()
         assert store.etcdctl("get", "kept") == "kept\nv\n"
