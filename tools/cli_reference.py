@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.cluster import cli
+from pybernetes.cluster.kind import cli as kind_cli
 from pybernetes.component import config
 from pybernetes.pytest import plugin
 from pybernetes.services.store import snapshot_cli
@@ -74,6 +75,8 @@ def _section(parser: argparse.ArgumentParser, title: str, level: str, help: str)
         if isinstance(action, argparse._SubParsersAction):
             helps = {each.dest: each.help or "" for each in action._choices_actions}
             for name, command in action.choices.items():
+                if command.prog == "pybernetes kind":  # its parser is loaded on demand
+                    command = kind_cli.build_parser()
                 if name in helps:  # the others are aliases or hidden
                     yield from _section(command, f"{title} {name}", "###", helps[name])
 

@@ -17,9 +17,9 @@ from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 from pybernetes.machinery.errors import ApiError
 
 from . import control, forks, leftovers, places, plan, renewal, status
-from .spec import CLUSTERS, CONTAINERD, ClusterError, ClusterSpec, load
+from .spec import CONTAINERD, ClusterError, ClusterSpec, load
 from .table import table
-from .up import bring_up, prepare, stop, supervise
+from .up import bring_up, prepare, purge, stop, supervise
 
 UP_TIMEOUT_S = 120
 UP_TIMEOUT_MAX_S = 10**9
@@ -33,10 +33,15 @@ SHAPE = (
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command; 0 done, 1 failed with a message, 2 wrong usage."""
     given = sys.argv[1:] if argv is None else argv
+    if argv is None and Path(sys.argv[0]).name.partition("-")[0] == "kind":  # a link to us
+        given = ["kind", *given]
     arguments = argparse.Namespace()
     try:
         _open_standard_streams()
-        build_parser().parse_args(given or ["--help"], arguments)
+        if given and given[0] == "kind":  # which has its own parser
+            arguments = argparse.Namespace(command=_kind, rest=given[1:])
+        else:
+            build_parser().parse_args(given or ["--help"], arguments)
         command: Callable[[argparse.Namespace], int] = arguments.command
         code = command(arguments)
         sys.stdout.flush()
@@ -124,6 +129,7 @@ def build_parser() -> argparse.ArgumentParser:
     protos = command("protos", _protos, "Write the .proto files of the gRPC APIs to a directory.")
     protos.add_argument("directory", metavar="DIR", type=Path, help="output, for protoc -I DIR")
     of_one("supervise", _supervise, "Run an existing cluster in the foreground.")
+    command("kind", _kind, "Manage clusters with kind's arguments.")
     return parser
 
 
@@ -245,26 +251,9 @@ def _down(arguments: argparse.Namespace) -> int:
     spec = _existing(arguments)
     stop(spec, leftovers.locked_by(spec.run))
     if arguments.purge:
-        _purge(spec.data_dir)
+        purge(spec.data_dir)
     print("The cluster is down." + ("" if arguments.purge else f" Data directory: {spec.data_dir}"))
     return 0
-
-
-def _purge(directory: Path) -> None:
-    """Remove a cluster's data; those with names, which live below the home directory, stay."""
-    from pybernetes.services.nodeagent.images.folders import remove
-
-    for each in directory.iterdir():
-        if each.is_dir() and not each.is_symlink():
-            if each.name != CLUSTERS:
-                remove(each)
-        else:
-            each.unlink()
-    named = [directory.parent, directory.parent.parent] if directory.parent.name == CLUSTERS else []
-    for each in (directory, *named):
-        if any(each.iterdir()):
-            return
-        each.rmdir()
 
 
 def _load(arguments: argparse.Namespace) -> int:
@@ -320,6 +309,12 @@ def _chaos(arguments: argparse.Namespace) -> int:
     kinds = arguments.faults.split(",")
     targets = arguments.targets.split(",") if arguments.targets else []
     return run(_running(arguments), seed, arguments.seconds, kinds, targets, arguments.url)
+
+
+def _kind(arguments: argparse.Namespace) -> int:
+    from .kind import cli
+
+    return cli.main(arguments.rest)
 
 
 def _why(arguments: argparse.Namespace) -> int:

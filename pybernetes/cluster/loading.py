@@ -21,7 +21,7 @@ ENGINES = ("docker", "podman")
 """Programs that know images which were built here."""
 
 
-def load_image(spec: ClusterSpec, source: str, name: str) -> list[str]:
+def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool = True) -> list[str]:
     """Bring an image of an engine's store, or an archive, to all nodes; return names.
 
     `name` is for an image that has none. Raises ClusterError.
@@ -34,7 +34,7 @@ def load_image(spec: ClusterSpec, source: str, name: str) -> list[str]:
             "this cluster uses no images; to enable them, run `pybernetes down`, then `up"
             " --images=auto`"
         )
-    with _archive(source) as archive:
+    with _archive(source, may_be_file=may_be_file) as archive:
         match runtime:
             case "docker":
                 said = _run("docker", "load", "--quiet", "--input", str(archive))
@@ -70,13 +70,15 @@ def _store(spec: ClusterSpec) -> Store:
 
 
 @contextmanager
-def _archive(source: str) -> Iterator[Path]:
+def _archive(source: str, *, may_be_file: bool) -> Iterator[Path]:
     """Yield the archive that is meant: a file or directory, or what an engine makes of an image."""
     path = expand(source)
-    if path.exists():
+    if may_be_file and path.exists():
         yield path
         return
     engine = next((each for each in ENGINES if _has(each, source)), None)
+    if engine is None and not may_be_file:
+        raise ClusterError(f'image: "{source}" not present locally')
     if engine is None:
         known = " or ".join(each for each in ENGINES if shutil.which(each))
         where = (

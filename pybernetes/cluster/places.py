@@ -15,7 +15,7 @@ from .spec import CLUSTERS, CONTEXT, ClusterError, ClusterSpec, load
 DEFAULT = "default"
 """The cluster of whoever gives no name: it lives in the home directory itself."""
 
-_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
+_NAME = re.compile(r"[a-z0-9]([-.a-z0-9]{0,61}[a-z0-9])?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,8 @@ def directory_of(name: str) -> Path:
     if not _NAME.fullmatch(name):
         raise ClusterError(
             f"--name: Invalid value: {name!r}: must consist of lower case alphanumeric characters"
-            " or '-', start and end with an alphanumeric character, and be at most 63 characters"
+            ", '-' or '.', start and end with an alphanumeric character, and be at most 63"
+            " characters"
             " long"
         )
     return home() / CLUSTERS / name

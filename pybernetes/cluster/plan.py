@@ -99,9 +99,9 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
         *(
             Certificate(
                 f"node-{i}",
-                f"system:node:node-{i}",
+                f"system:node:{spec.node_name(i)}",
                 ("system:nodes",),
-                (*local, f"node-{i}", spec.node_ip(i)),
+                (*local, spec.node_name(i), spec.node_ip(i)),
             )
             for i in _count(spec.nodes)
         ),
@@ -145,7 +145,7 @@ def processes(spec: ClusterSpec) -> list[Process]:
 def node_flags(spec: ClusterSpec, number: int) -> tuple[str, ...]:
     """Return the flags of a node agent that also its clean-up needs."""
     return (
-        f"--node-name=node-{number}",
+        f"--node-name={spec.node_name(number)}",
         f"--data-dir={spec.data_dir / 'nodes' / f'node-{number}'}",
         f"--bridge={spec.bridge}",
         f"--runtime={spec.runtime}",
@@ -277,7 +277,8 @@ def _nodes(spec: ClusterSpec) -> Iterator[Process]:
             *((f"--external-ip={spec.api_address}",) if spec.api_address != LOOPBACK else ()),
             *_tls(spec.pki, name),
         )
-        yield Process(name, "pybernetes-nodeagent", flags, listen)
+        program = "pybernetes-kind-node" if i <= len(spec.kind_nodes) else "pybernetes-nodeagent"
+        yield Process(name, program, flags, listen)
 
 
 def _simulated(spec: ClusterSpec) -> Iterator[Process]:

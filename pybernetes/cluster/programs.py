@@ -20,11 +20,13 @@ MODULES = {
     for service in ("store", "apiserver", "scheduler", "controller", "nodeagent", "proxy")
 } | {"pybernetes-simulated-nodes": "pybernetes.services.nodeagent.simulated.__main__"}
 """The same as the console scripts of pyproject.toml."""
+ON_DEMAND = {"pybernetes-kind-node": "pybernetes.cluster.kind.node"}
+"""Programs that only the clusters that run them load."""
 
 
 def load(program: str) -> ModuleType:
     """Import a program, so that forks of this process need not."""
-    return importlib.import_module(MODULES[program])
+    return importlib.import_module(ON_DEMAND.get(program) or MODULES[program])
 
 
 def run(name: str, program: str, flags: Sequence[str], directory: Path, log: Path) -> int:

@@ -38,7 +38,7 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
 
     cleaning.clean_nodes(spec, numbers)
     try:
-        asyncio.run(_forget(spec, [f"node-{number}" for number in numbers]))
+        asyncio.run(_forget(spec, [spec.node_name(number) for number in numbers]))
     except ApiError as error:
         raise ClusterError(
             f"cannot delete the Node objects of the removed nodes: {error.message}"

@@ -84,6 +84,8 @@ class ClusterSpec:
     """The gRPC implementation of its services."""
     context: str = CONTEXT
     """Name of the context, cluster and user in its kubeconfig."""
+    kind_nodes: list[dict[str, Any]] = field(default_factory=list)
+    """The nodes of a cluster that `pybernetes kind` made: names, taints, port mappings."""
 
     @property
     def certificate_lifetime_s(self) -> int:
@@ -116,6 +118,11 @@ class ClusterSpec:
     def kubernetes_address(self) -> str:
         """ClusterIP of the `kubernetes` Service: the first service address."""
         return str(ipaddress.ip_network(self.service_cidr)[1])
+
+    def node_name(self, number: int) -> str:
+        """Return the name of the Node object of node `number`, whose process is node-NUMBER."""
+        is_kind = number <= len(self.kind_nodes)
+        return str(self.kind_nodes[number - 1]["name"]) if is_kind else f"node-{number}"
 
     def node_cidr(self, number: int) -> str:
         """Return the pod addresses of node `number`, which counts from 1."""

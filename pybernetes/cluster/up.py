@@ -28,7 +28,7 @@ from . import (
     store_data,
 )
 from .log_file import last_line
-from .spec import CHANGEABLE, ClusterError, ClusterSpec, load, reconcile, save, validate
+from .spec import CHANGEABLE, CLUSTERS, ClusterError, ClusterSpec, load, reconcile, save, validate
 
 STOP_TIMEOUT_S = 60
 TAKEOVER_GRACE_S = 2.0
@@ -277,3 +277,20 @@ def stop(spec: ClusterSpec, supervisor: int | None) -> None:
         leftovers.end_all(spec.run, STOP_TIMEOUT_S)
         cleaning.clean(spec)
     launch.forget(spec)
+
+
+def purge(directory: Path) -> None:
+    """Remove a cluster's data; those with names, which live below the home directory, stay."""
+    from pybernetes.services.nodeagent.images.folders import remove
+
+    for each in directory.iterdir():
+        if each.is_dir() and not each.is_symlink():
+            if each.name != CLUSTERS:
+                remove(each)
+        else:
+            each.unlink()
+    named = [directory.parent, directory.parent.parent] if directory.parent.name == CLUSTERS else []
+    for each in (directory, *named):
+        if any(each.iterdir()):
+            return
+        each.rmdir()

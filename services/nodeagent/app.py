@@ -21,7 +21,8 @@ from .config import Config
 from .core.pods.restarts import Backoff
 from .devices import drivers as dra
 from .devices.pods import PodDevices
-from .http.serve import serve
+from .extension import Extension
+from .http.serve import Drain, serve
 from .node import private_dirs
 from .node.addresses import AddressPool
 from .node.credentials import credentials_of, renewing
@@ -37,6 +38,7 @@ from .pods.actions import PodActions
 from .pods.manager import PodManager
 from .pods.prober import NoProber, Prober
 from .pods.references import ReferenceReader
+from .pods.reporter import MirrorReporter
 from .pods.static import follow_static
 from .pods.tokens import Tokens
 from .runtime.choose import choose
@@ -46,14 +48,18 @@ from .volumes.pods import PodVolumes
 from .volumes.sources import Sources
 
 
-async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Running:
+async def start(
+    config: Config,
+    tasks: asyncio.TaskGroup,
+    resources: AsyncExitStack,
+    extension: Extension | None = None,
+) -> Running:
     """Start the agent: its runtime, its pods, its Lease, its streams."""
-    clock, ids = SystemClock(), SystemIds()
+    clock, ids, progress = SystemClock(), SystemIds(), Progress()
     private_dirs.protect(config)
     credentials = await credentials_of(config, clock)
     config = credentials.applied(config)
     channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
-    progress = Progress()
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
     settings = read(config.config)
     config = overlaid(config, settings)
@@ -66,7 +72,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     informers = Informers(client, tasks, managed_fields=False)
     pods = informers.of(Pod, field_selector=f"spec.nodeName={config.node_name}")
-    services = informers.of(Service)
+    services, local_volumes = informers.of(Service), LocalVolumes(client, informers, config)
     addresses, sources = AddressPool(config.pod_cidr), Sources(informers)
     actions = PodActions(
         config=config,
@@ -81,8 +87,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         backoff=Backoff(max_s=int(settings.crash_loop_back_off.max_container_restart_period)),
         seccomp_default=settings.seccomp_default,
     )
-    local_volumes = LocalVolumes(client, informers, config)
-    manager = PodManager(pods, actions, client, clock, tasks)
+    manager = PodManager(pods, actions, client, clock, tasks, extension)
     volumes, devices = actions.volumes, actions.devices
     sources.on_change = volumes.on_change = devices.on_change = manager.on_provided
     plugins = Plugins(config, {csi.TYPE: volumes.drivers, dra.TYPE: devices.drivers})
@@ -103,14 +108,19 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tasks.create_task(plugins.run(), name="plugins")
     tasks.create_task(devices.run(), name="devices")
     host_ports = HostPorts(manager.pods, addresses, shares_network=runtime.shares_network)
+    if extension is not None:
+        host_ports.fixed = extension.host_ports
+        tasks.create_task(extension.run(pods, MirrorReporter(actions, client)), name="extension")
     heartbeat = Heartbeat(client, config, settings, runtime, clock, recorder, host_ports, evictions)
     heartbeat.on_known = manager.tell_of_static
     tasks.create_task(evictions.run(), name="evictions")
     tasks.create_task(groups.run(manager.pods), name="cgroups")
     tasks.create_task(heartbeat.run(), name="heartbeat")
     tasks.create_task(renewing(credentials, config, client, channel, clock), name="certificates")
-    shutdown = Shutdown(config, settings, manager, heartbeat, recorder)
+    return _running(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
 
+
+def _running(shutdown: Shutdown, stop_serving: Drain) -> Running:
     async def drain() -> None:
         await shutdown.run()
         await stop_serving(DRAIN_GRACE_S / 2)

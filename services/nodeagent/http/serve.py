@@ -52,6 +52,7 @@ async def serve(
         node_ip=config.node_ip,
         clock=clock,
         meter=statistics.meter,
+        extension=pods.extension,
     )
     v1_pb2_grpc.add_NodeAgentServicer_to_server(agent, rpc.server)
     rpc.add(v1_pb2.DESCRIPTOR.services_by_name["NodeAgent"].full_name)

@@ -24,6 +24,8 @@ class HostPorts:
     ) -> None:
         """`pods` returns all that the node looks after."""
         self.on_change: Callable[[], None] = lambda: None
+        self.fixed: Iterable[host_ports.Claim] = ()
+        """Ports that belong to no pod."""
         self._pods = pods
         self._addresses = addresses
         self._shares_network = shares_network
@@ -35,7 +37,7 @@ class HostPorts:
         if not self._addresses.is_known:
             return {}
         by_pod, shares_network = self._addresses.by_pod, self._shares_network
-        found = list(claims(self._pods(), by_pod, shares_network=shares_network))
+        found = [*claims(self._pods(), by_pod, shares_network=shares_network), *self.fixed]
         self._text = host_ports.encode(found) if found else None
         return {host_ports.ANNOTATION: self._text}
 

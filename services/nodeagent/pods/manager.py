@@ -15,6 +15,7 @@ from ..core.pods import admission
 from ..core.pods.mirrors import is_mirror, is_static
 from ..core.pods.observed import Observed
 from ..core.pods.resize import is_pending, wants_more
+from ..extension import Extension
 from .actions import PodActions
 from .worker import PodWorker
 
@@ -36,6 +37,7 @@ class PodManager:
         client: ObjectsClient,
         clock: Clock,
         tasks: asyncio.TaskGroup,
+        extension: Extension | None = None,
     ) -> None:
         self._pods = pods
         self._actions = actions
@@ -47,6 +49,7 @@ class PodManager:
         """How the node is, to which pods are admitted."""
         self.refusal: admission.Refusal | None = None
         """Why no new pod is admitted any more."""
+        self.extension = extension
         self._swept_at_s: float | None = None
         self._static: dict[str, Pod] = {}
         """Static pods that are wanted, by their uids."""
@@ -126,7 +129,7 @@ class PodManager:
                 self._workers[uid].vanish()
         static = {_name(each.pod) for each in self._workers.values() if is_static(each.pod)}
         for pod in self._pods.list():
-            if is_mirror(pod) and _name(pod) not in static:
+            if is_mirror(pod) and _name(pod) not in static and not self._extension_pod(*_name(pod)):
                 await self._remove_mirror(pod)
 
     async def _remove_mirror(self, pod: Pod) -> None:
@@ -165,7 +168,10 @@ class PodManager:
                 is_static(pod) or uid in ("", pod.metadata.uid)
             ):
                 return pod
-        return None
+        return self._extension_pod(namespace, name)
+
+    def _extension_pod(self, namespace: str, name: str) -> Pod | None:
+        return self.extension.find(namespace, name) if self.extension else None
 
     def pods(self) -> Iterator[Pod]:
         """Yield the pods of this node, each in its newest state."""

@@ -19,6 +19,7 @@ from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 
 from ..core.pods.logs import Piece, Selection
 from ..core.pods.observed import ContainerRun, Phase
+from ..extension import Extension
 from ..node.meter import MeasuredUsage, Meter
 from ..runtime import localhost
 from ..runtime.protocol import ContainerRuntime, ExecSession, LogLine, StartError
@@ -56,7 +57,9 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         node_ip: str = "127.0.0.1",
         clock: Clock | None = None,
         meter: Meter | None = None,
+        extension: Extension | None = None,
     ) -> None:
+        self._extension = extension
         self._runtime = runtime
         self._node_ip = node_ip
         self._pods = pods
@@ -73,11 +76,14 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
     async def open_logs(self, request: pb.LogsRequest) -> AsyncGenerator[bytes, None]:
         """Return a container's output. Raises ApiError when there is none."""
         pod, name = await self._container(request.container)
-        run = await self._run(pod, name, previous=request.previous)
         selection = self._selection(request)
         tail = request.tail_lines if request.HasField("tail_lines") else None
         follow = request.follow and not request.previous
-        lines = self._runtime.logs(pod.metadata.uid, name, run.attempt, follow=follow, tail=tail)
+        if self._extension and self._is_host_process(pod) and not request.previous:
+            lines = self._extension.logs(pod, follow=follow, tail=tail)
+        else:
+            attempt = (await self._run(pod, name, previous=request.previous)).attempt
+            lines = self._runtime.logs(pod.metadata.uid, name, attempt, follow=follow, tail=tail)
         return _selected(lines, selection, request.stream.lower().replace("all", ""))
 
     async def Exec(
@@ -89,6 +95,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         if not start.command:
             raise BadRequest("you must specify at least 1 command for the container")
         pod, name = await self._container(start.container)
+        self._require_container(pod)
         uid, command = pod.metadata.uid, list(start.command)
         session = self._runtime.exec(uid, name, command, tty=start.tty, stdin=start.stdin)
         async with aclosing(_converse(requests, session)) as outputs:
@@ -102,6 +109,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         authorize(context)
         start = await _start(requests)
         pod, name = await self._container(start.container)
+        self._require_container(pod)
         session = self._runtime.attach(pod.metadata.uid, name, stdin=start.stdin)
         async with aclosing(_converse(requests, session)) as outputs:
             async for output in outputs:
@@ -134,11 +142,23 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
             window_s=measured.window_s, node=_usage(measured.node), pods=pods.values()
         )
 
+    def _is_host_process(self, pod: Pod) -> bool:
+        meta = pod.metadata
+        return (
+            self._extension is not None and self._extension.find(meta.namespace, meta.name) is pod
+        )
+
+    def _require_container(self, pod: Pod) -> None:
+        if self._is_host_process(pod):
+            raise BadRequest(f"pod {pod.metadata.name} shows a host process and has no container")
+
     async def _dial(self, start: pb.ForwardStart) -> socket.socket:
         """Connect as asked. Raises OSError."""
         if not start.pod:
             return await localhost.dial_first((self._node_ip,), start.port)
         pod = await self._find(start.namespace, start.pod, start.pod_uid)
+        if self._is_host_process(pod):
+            return await localhost.dial_first(("127.0.0.1", self._node_ip), start.port)
         uid = pod.metadata.uid
         if not start.at_pod_ip:
             return await self._runtime.dial(uid, start.port)

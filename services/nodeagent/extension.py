@@ -1,0 +1,32 @@
+"""What a program that embeds the node agent may add to it; `pybernetes kind` does."""
+
+from collections.abc import AsyncGenerator, Sequence
+from typing import Protocol
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.client.informer import Informer
+from pybernetes.machinery.host_ports import Claim
+
+from .pods.reporter import MirrorReporter
+from .runtime.protocol import LogLine
+
+
+class Extension(Protocol):
+    """More host ports, and mirror pods for processes that the agent does not run."""
+
+    @property
+    def host_ports(self) -> Sequence[Claim]:
+        """Ports for which the proxy listens, besides those of pods."""
+        ...
+
+    def find(self, namespace: str, name: str) -> Pod | None:
+        """Return the static pod that stands for such a process."""
+        ...
+
+    def logs(self, pod: Pod, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:
+        """Yield the log of a pod that `find` returned."""
+        ...
+
+    async def run(self, pods: Informer[Pod], reporter: MirrorReporter) -> None:
+        """Create the mirror pods and keep their status current; `pods` are the node's."""
+        ...

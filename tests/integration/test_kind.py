@@ -1,0 +1,138 @@
+"""`pybernetes kind`, through a link named kind, as a script written for kind uses it."""
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from pybernetes.cluster.spec import load
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.testing.local_cluster import PYBERNETES, Lines, LocalCluster, run
+from pybernetes.testing.ports import free_port
+
+pytestmark = [pytest.mark.timeout(300), pytest.mark.needs("kubectl")]
+
+OTHERS = {
+    "apiVersion": "v1",
+    "kind": "Config",
+    "clusters": [{"name": "other", "cluster": {"server": "https://127.0.0.1:9"}}],
+    "users": [{"name": "other", "user": {"token": "1e3"}}],
+    "contexts": [{"name": "other", "context": {"cluster": "other", "user": "other"}}],
+}
+CONFIG = """
+kind: Cluster
+apiVersion: kind.x-k8s.io/v1alpha4
+name: v1.x
+nodes:
+- role: control-plane
+- role: worker
+  labels: {tier: web}
+  extraPortMappings: [{containerPort: 8080, hostPort: %d}]
+"""
+NODE = "v1.x-control-plane"
+
+
+@dataclass(frozen=True)
+class User:
+    home: Path
+    port: int
+
+    @property
+    def env(self) -> dict[str, str]:
+        unset = ("KUBECONFIG", "PYBERNETES_DATA_DIR", "KIND_CLUSTER_NAME")
+        inherited = {key: value for key, value in os.environ.items() if key not in unset}
+        return {**inherited, "HOME": str(self.home), "PYBERNETES_KIND_RUNTIME": "process"}
+
+    def kind(self, words: str, stdin: str = "") -> tuple[int, str, str]:
+        command = [self.home / "kind", *words.split()]
+        done = subprocess.run(command, input=stdin, env=self.env, capture_output=True, text=True)
+        return done.returncode, done.stdout, done.stderr
+
+    def kubectl(self, words: str, *more: str) -> str:
+        return run("kubectl", *words.split(), *more, env=self.env)
+
+    @property
+    def cluster(self) -> LocalCluster:
+        return LocalCluster.of(load(self.home / ".pybernetes/clusters/kind-v1.x"))
+
+
+@pytest.fixture(scope="module")
+def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
+    user = User(tmp_path_factory.mktemp("home"), free_port())
+    (user.home / "kind").symlink_to(PYBERNETES)
+    kubeconfig = user.home / ".kube/config"
+    kubeconfig.parent.mkdir()
+    kubeconfig.write_text(json.dumps(OTHERS))
+    try:
+        create = "create cluster --config - --wait 1m --image kindest/node:v1.29.2"
+        code, out, err = user.kind(create, CONFIG % user.port)
+        assert (code, out) == (0, ""), err
+        assert "WARNING: --image kindest/node:v1.29.2 is ignored" in err
+        yield user
+    finally:
+        assert user.kind("delete cluster -n v1.x") == (0, "", 'Deleting cluster "v1.x" ...\n')
+    assert yaml.safe_load(kubeconfig.read_text()) == OTHERS
+    assert not (user.home / ".pybernetes").exists()
+
+
+def test_clusters_nodes_and_contexts_have_the_names_of_kind(user: User) -> None:
+    assert user.kind("get clusters") == (0, "v1.x\n", "")
+    assert user.kind("get nodes --name=v1.x") == (0, f"{NODE}\nv1.x-worker\n", "")
+    assert user.kubectl("config current-context") == "kind-v1.x\n"
+    control_plane, worker = json.loads(user.kubectl("get nodes -o json"))["items"]
+    role = "node-role.kubernetes.io/control-plane"
+    assert control_plane["metadata"]["labels"][role] == ""
+    assert {"key": role, "effect": "NoSchedule"} in control_plane["spec"]["taints"]
+    assert worker["metadata"]["labels"]["tier"] == "web"
+
+
+def test_exit_codes_are_those_of_kind(user: User) -> None:
+    exists = 'failed to create cluster: node(s) already exist for a cluster with the name "v1.x"'
+    assert user.kind("create cluster --name v1.x") == (1, "", f"ERROR: {exists}\n")
+    assert user.kind("-q delete cluster --name absent") == (0, "", "")
+    assert user.kind("get kubeconfig") == (1, "", 'ERROR: no nodes found for cluster "kind"\n')
+    assert user.kind("get clusters --bad") == (1, "", "ERROR: unrecognized arguments: --bad\n")
+
+
+def test_a_mirror_pod_shows_the_restarts_and_the_log_of_its_service(user: User) -> None:
+    names = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-proxy", "kube-scheduler")
+    listed = user.kubectl("-n kube-system get pods -o name")
+    assert listed.split() == [f"pod/{name}-{NODE}" for name in names]
+    pod = f"-n kube-system pod/kube-scheduler-{NODE}"
+    with Lines(["kubectl", "logs", "--follow", *pod.split()], user.env) as lines:
+        killed = user.cluster.kill("scheduler")
+        lines.until(lambda line: f"pid={killed} " in line)
+        lines.until(lambda line: "event=starting" in line)
+    ended = "{.status.containerStatuses[0].lastState.terminated.exitCode}=137"
+    user.kubectl(f"wait {pod} --for=jsonpath={ended} --timeout=60s")
+    user.kubectl(f"delete {pod} --now")
+    user.kubectl(f"wait {pod} --for=create --timeout=60s")
+    user.kubectl(f"wait {pod} --for=condition=Ready --timeout=60s")
+    assert user.kubectl(f"get {pod} -ojsonpath={{..restartCount}}") == "1"
+
+
+@pytest.mark.needs("curl")
+def test_a_port_mapping_leads_to_a_pod_whose_log_is_exported(user: User, tmp_path: Path) -> None:
+    port = free_port()
+    container = {
+        "name": "web",
+        "image": "none",
+        "command": [sys.executable, "-m", "http.server", str(port)],
+        "ports": [{"containerPort": port, "hostPort": 8080}],
+        "readinessProbe": {"tcpSocket": {"port": port}, "periodSeconds": 1},
+    }
+    spec = {"containers": [container], "terminationGracePeriodSeconds": 0}
+    user.kubectl("run web --image=none", f"--overrides={json.dumps({'spec': spec})}")
+    user.kubectl("wait pod/web --for=condition=Ready --timeout=120s")
+    patience = ("--retry", "60", "--retry-delay", "1", "--retry-all-errors")  # for the route
+    page = run("curl", "-s", "--noproxy", "*", *patience, f"http://127.0.0.1:{user.port}/absent")
+    assert "Error code: 404" in page
+    assert user.kind(f"export logs {tmp_path} -n v1.x -q") == (0, f"{tmp_path}\n", "")
+    (log,) = tmp_path.glob("v1.x-worker/pods/default_web_*/web/0.log")
+    assert "GET /absent" in log.read_text()
+    assert "event=starting" in (tmp_path / "services/apiserver.log").read_text()

@@ -1,0 +1,98 @@
+import pytest
+
+from pybernetes.cluster.kind import config, create
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.services.nodeagent.core.node.report import VERSION
+
+HEAD = "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n"
+
+
+def parse(text: str) -> config.Cluster:
+    return config.parse((HEAD + text).encode())
+
+
+def test_nodes_are_named_and_tainted_as_by_kind() -> None:
+    cluster = parse("nodes: [{role: worker}, {}, {role: worker}]")
+    nodes = create.shape("a", cluster, print)["kind_nodes"]
+    assert [(each["name"], each["taints"], each["mirrors"]) for each in nodes] == [
+        ("a-worker", [], False),
+        ("a-control-plane", [create.TAINT], True),
+        ("a-worker2", [], False),
+    ]
+    assert create.shape("a", parse("nodes:"), print)["kind_nodes"][0]["taints"] == []
+
+
+@pytest.mark.parametrize("name", ["A", "../a", "a-", "a" * 39])
+def test_a_bad_name_is_refused(name: str) -> None:
+    assert config.node_names("a" * 38, config.DEFAULT) == ["a" * 38 + "-control-plane"]
+    with pytest.raises(ClusterError, match="cluster name"):
+        config.node_names(name, config.DEFAULT)
+
+
+def test_the_usual_ingress_config_is_honoured_without_a_warning() -> None:
+    cluster = parse("""
+nodes:
+- labels: {ssd: true}
+  kubeadmConfigPatches:
+  - |
+    kind: InitConfiguration
+    nodeRegistration: {kubeletExtraArgs: {node-labels: "ingress-ready=true"}}
+  extraPortMappings: [{containerPort: 80, hostPort: 80}, {containerPort: 443, hostPort: 8443}]
+""")
+    assert config.labels(cluster.nodes[0]) == {
+        "node-role.kubernetes.io/control-plane": "",
+        "ingress-ready": "true",
+        "ssd": "true",
+    }
+    (node,) = create.shape("a", cluster, print)["kind_nodes"]
+    assert node["port_mappings"] == [["127.0.0.1", 8443, 443, "TCP"]]
+    assert list(config.warnings(cluster, f"kindest/node:{VERSION}", is_privileged=False)) == []
+
+
+def test_everything_that_is_not_honoured_is_named() -> None:
+    cluster = parse("""
+featureGates: {Foo: true}
+runtimeConfig: {api/alpha: "false"}
+kubeadmConfigPatches: [a]
+containerdConfigPatchesJSON6902: [a]
+networking: {ipFamily: dual, apiServerAddress: 0.0.0.0, podSubnet: 10.1.0.0/16,
+  serviceSubnet: 10.96.0.0/12, disableDefaultCNI: true, kubeProxyMode: ipvs, dnsSearch: []}
+nodes:
+- image: kindest/node:v1.3.6
+  extraMounts: [{hostPath: /a, containerPath: /a}, {hostPath: /a, containerPath: /b}]
+  extraPortMappings: [{containerPort: 1, protocol: SCTP}, {containerPort: 2, listenAddress: "::"}]
+  kubeadmConfigPatches: ["kind: ClusterConfiguration"]
+""")
+    assert [text.split()[0] for text in config.warnings(cluster, "", is_privileged=True)] == [
+        "nodes[0].image",
+        "featureGates.Foo",
+        "runtimeConfig.api/alpha",
+        "kubeadmConfigPatches",
+        "containerdConfigPatchesJSON6902",
+        "networking.ipFamily",
+        "networking.apiServerAddress",
+        "networking.serviceSubnet",
+        "networking.disableDefaultCNI",
+        "networking.kubeProxyMode",
+        "networking.dnsSearch",
+        "nodes[0].extraMounts[1]",
+        "nodes[0].extraPortMappings[0]",
+        "nodes[0].extraPortMappings[1].listenAddress",
+        "nodes[0].kubeadmConfigPatches[0]",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("node: []", "unknown field `node`"),
+        ("nodes: [{role: worker}]", "at least one control-plane node"),
+        ("nodes: [{role: master}]", "nodes[0].role"),
+        ("nodes: [{labels: {a: b c}}]", "nodes[0].labels: a=b c"),
+        ("nodes: [{extraPortMappings: [{containerPort: 65536}]}]", "containerPort"),
+        ("nodes: [", "not YAML"),
+    ],
+)
+def test_a_mistake_is_named(text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message.replace("[", r"\[")):
+        parse(text)
