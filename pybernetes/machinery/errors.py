@@ -55,10 +55,9 @@ class ApiError(Exception):
             "status": "Failure",
             "message": self.message,
             **({"reason": self.reason} if self.reason else {}),
+            **({"details": self.details} if self.details else {}),
             "code": self.http_code,
         }
-        if self.details:
-            status["details"] = self.details
         return status
 
 

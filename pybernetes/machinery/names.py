@@ -67,7 +67,10 @@ Messages = tuple[str, ...]
 
 def dns1123_label(value: str) -> Messages:
     """Check a namespace, a container: one part of a DNS name."""
-    return _check(value, DNS1123_LABEL_LENGTH_MAX, _LABEL, _LABEL_RULE, "my-name", "123-abc")
+    messages = _check(value, DNS1123_LABEL_LENGTH_MAX, _LABEL, _LABEL_RULE, "my-name", "123-abc")
+    if "." in value and re.fullmatch(_SUBDOMAIN, value):
+        return (*messages[:-1], "must not contain dots")
+    return messages
 
 
 def dns1123_subdomain(value: str) -> Messages:

@@ -69,12 +69,18 @@ def shape_of(field: Field) -> Shape:
             return Shape(items=WHOLE, step=by_value)
         if field.list == "map" and field.type is not None:
             fields = field.type.fields
-            keys = [(key, fields[key].default) for key in field.keys]
+            keys = [(key, _key_default(fields[key])) for key in field.keys]
             return Shape(items=of_type(field.type), step=by_keys(keys))
         return WHOLE
     if field.type is None:
         return WHOLE
     return Shape(type=field.type) if field.list == "granular" else of_type(field.type)
+
+
+def _key_default(field: Field) -> Any:
+    """Return what an omitted key stands for: Go writes a required string as "" if it is unset."""
+    is_written = field.scalar is Scalar.STRING and field.keep and not field.presence
+    return "" if is_written and field.default is ABSENT else field.default
 
 
 def seen(shape: Shape, *values: Any) -> Shape:

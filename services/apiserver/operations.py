@@ -22,7 +22,7 @@ from .core.custom.kind import CustomResource
 from .core.resources import pods
 from .core.watching.entry import Entry
 from .core.watching.selection import Selection
-from .core.writing import deletion, scale
+from .core.writing import deletion, meta, scale
 from .reading.computed import Computed
 from .reading.reader import Listed, ListOptions, Reader
 from .reading.selecting import selection
@@ -209,7 +209,13 @@ class Operations:
         return written
 
     async def update(
-        self, target: Target, body: bytes, options: Options, media_type: str = JSON_TYPE
+        self,
+        target: Target,
+        body: bytes,
+        options: Options,
+        media_type: str = JSON_TYPE,
+        *,
+        needs_name: bool = False,
     ) -> Written:
         """Replace an object, or a subresource of it."""
         check_verb(target.served, target.subresource, "update")
@@ -218,6 +224,8 @@ class Operations:
             wanted = self._decode_sub(target, body, media_type, options).tree
             return await self._scale(target, lambda now: wanted, options)
         decoded = decode(body, media_type, target.served.type, options.validation)
+        if needs_name:  # REST; over gRPC the reference's name is enough
+            meta.check_has_name(decoded.tree, target.name)
         written = await self._registry.update(
             target.served,
             target.namespace,

@@ -100,7 +100,9 @@ def test_tables_and_metadata_lists_carry_all_metadata(api: ApiSession, templates
     rows = api.get(templates, TABLE)["rows"]
     assert [row["object"]["metadata"] for row in rows] == metadata
     rows = api.get(f"{templates}?includeObject=Object", TABLE)["rows"]
-    assert [row["object"] for row in rows] == items
+    assert [row["object"] for row in rows] == [
+        {"kind": "PodTemplate", "apiVersion": "v1"} | item for item in items
+    ]
     partial = TABLE.replace("Table", "PartialObjectMetadataList")
     listed = api.get(templates, partial)["items"]
     assert [item["metadata"] for item in listed] == metadata

@@ -127,7 +127,7 @@ def test_what_is_immutable_stays_and_the_rest_changes(
     if refused is not None:
         api.refused(422, "PATCH", path, refused, content_type=MERGE)
     changed = api.patch(path, {"metadata": {"labels": {"changed": "true"}}, **granted})
-    assert changed["metadata"]["labels"] == {"changed": "true"}
+    assert changed["metadata"]["labels"]["changed"] == "true"
     api.delete(path)
 
 

@@ -63,7 +63,8 @@ def test_what_was_just_written_is_read_at_any_version(api: ApiSession, maps: str
         written = api.patch(f"{maps}/map-1", {"data": {"turn": str(turn)}})
         assert api.get(f"{maps}/map-1?resourceVersion={version_of(written)}") == written
         assert api.get(f"{maps}/map-1") == written
-        assert written in api.get(f"{maps}?resourceVersion={version_of(written)}")["items"]
+        items = api.get(f"{maps}?resourceVersion={version_of(written)}")["items"]
+        assert written in [{"kind": "ConfigMap", "apiVersion": "v1"} | item for item in items]
 
 
 def test_a_version_of_the_future_is_waited_for_and_then_refused(

@@ -291,3 +291,39 @@ def test_it_survives_the_death_of_its_store_and_its_own(api: ApiServerProcess) -
     with api.watch(f"{MAPS}?watch=1&resourceVersion={start}") as events:
         kind, told = next(events)
     assert (kind, told["metadata"]["name"]) == ("ADDED", "after-2")
+
+
+def test_bad_writes_get_the_status_that_kubernetes_gives(api: ApiServerProcess) -> None:
+    def refusal(method: str, path: str, body: Any, **more: Any) -> tuple[int, str]:
+        status, answer = api.request(method, path, body, **more)
+        return status, answer["message"]
+
+    assert refusal("POST", f"{MAPS}?dryRun=Foo", {}) == (
+        422,
+        'CreateOptions.meta.k8s.io "" is invalid: dryRun: Unsupported value: ["Foo"]: '
+        'supported values: "All"',
+    )
+    assert refusal("PUT", f"{MAPS}/a?fieldValidation=Wrong", {}) == (
+        422,
+        'UpdateOptions.meta.k8s.io "" is invalid: fieldValidation: Unsupported value: "Wrong": '
+        'supported values: "", "Ignore", "Strict", "Warn"',
+    )
+    assert refusal("PUT", f"{MAPS}/a", {"data": {}}) == (
+        400,
+        "the name of the object (a based on URL) was undeterminable: name must be provided",
+    )
+    six = {"metadata": {"name": "a"}, "spec": {"ipFamilies": ["IPv6"], "ports": [{"port": 80}]}}
+    assert refusal("POST", "/api/v1/namespaces/default/services?dryRun=All", six) == (
+        422,
+        'Service "a" is invalid: spec.ipFamilies[0]: Invalid value: "IPv6": '
+        "not configured on this cluster",
+    )
+    spec = {"containers": [{"name": "c", "image": "i", "env": [{"value": "v"}]}]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": spec}
+    path = "/api/v1/namespaces/default/pods/a?fieldManager=m"
+    assert refusal(
+        "PATCH", path, pod, headers={"Content-Type": "application/apply-patch+yaml"}
+    ) == (
+        422,
+        'Pod "a" is invalid: spec.containers[0].env[0].name: Required value',
+    )

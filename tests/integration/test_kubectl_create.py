@@ -167,7 +167,7 @@ def test_what_is_unwise_is_made_with_a_warning(session: Session) -> None:
     session.play("""
 $ kubectl create -f pod.yaml
 pod/odd.name created
-Warning: metadata.name: this is used in the Pod's hostname, which can result in surprising behavior; a DNS label is recommended: [a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')]
+Warning: metadata.name: this is used in the Pod's hostname, which can result in surprising behavior; a DNS label is recommended: [must not contain dots]
 Warning: spec.containers[0].env[1]: hides previous definition of "A", which may be dropped when using apply
 $ kubectl create ingress old --rule="example.com/*=front:80" --annotation=kubernetes.io/ingress.class=nginx
 ingress.networking.k8s.io/old created

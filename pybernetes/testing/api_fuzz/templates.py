@@ -61,7 +61,7 @@ _TEXTS = {
         " averageUtilization: 50}}}]}"
     ),
     "autoscaling.v1.HorizontalPodAutoscaler": (
-        "spec: {maxReplicas: 3, scaleTargetRef: {kind: Deployment, name: one}}"
+        "spec: {maxReplicas: 3, scaleTargetRef: {kind: Deployment, name: one, apiVersion: apps/v1}}"
     ),
     "networking.v1.Ingress": (
         "spec: {rules: [{host: a.b, http: {paths: [{path: /, pathType: Prefix, backend: {service:"

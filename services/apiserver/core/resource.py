@@ -99,6 +99,8 @@ class Strategy:
     name_rule = staticmethod(names.dns1123_subdomain)
     """From a name to what is wrong with it."""
     columns: ClassVar[tuple[Column, ...]] = (cols.NAME, cols.CREATED_AT)
+    sort_column: ClassVar[int | None] = None
+    """The index of the column that orders the rows of a table, if not the name."""
     field_paths: ClassVar[Mapping[str, str]] = MappingProxyType(
         {"metadata.name": "metadata.name", "metadata.namespace": "metadata.namespace"}
     )

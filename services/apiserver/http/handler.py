@@ -42,7 +42,7 @@ from ..writing.patches import PatchRequest, patch_type
 from ..writing.registry import Written
 from . import request_options, watch_socket
 from .documents import Documents
-from .messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warned, warning_headers
+from .messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warning_headers
 from .negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, Form, form
 from .openid import OpenId
 from .paths import REMEMBERED_CHARS_MAX, ResourcePath, parse, verb_of
@@ -199,11 +199,11 @@ class Handler:
             return await self._streams.answer(target, request)
         if not verb:
             raise NotFound(NOT_FOUND_TEXT)
+        if route.warning:
+            request.notes += warning_headers([route.warning])
         if verb == "create":
-            answer: Answer = await self._create(target, request, user)
-        else:
-            answer = await self._verbs[verb](target, request)
-        return warned(answer, [route.warning]) if route.warning else answer
+            return await self._create(target, request, user)
+        return await self._verbs[verb](target, request)
 
     async def _extension(self, group: str, version: str, user: User) -> Answer | None:
         """Return what another server answers, None if there is none for the group."""
@@ -351,6 +351,7 @@ class Handler:
             await request.read(),
             request_options.options(request),
             request_options.media_type(request),
+            needs_name=True,
         )
         return _written(renderer, written)
 
@@ -369,7 +370,7 @@ class Handler:
         written = await self._operations.delete(
             target,
             await request.read(),
-            request_options.is_dry(query),
+            request_options.is_dry(request),
             request_options.deletion(query),
             request_options.media_type(request),
         )
@@ -383,7 +384,7 @@ class Handler:
             target,
             request_options.selectors(query),
             await request.read(),
-            request_options.is_dry(query),
+            request_options.is_dry(request),
             request_options.deletion(query),
             request_options.media_type(request),
         )

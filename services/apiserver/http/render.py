@@ -25,7 +25,7 @@ from ..reading import watching
 from ..reading.reader import Listed
 from ..reading.watching import Bookmark, WatchItem
 from ..wire import decode, protobuf
-from ..wire.encoding import json_of, protobuf_of
+from ..wire.encoding import json_items_of, protobuf_of
 from .body import ListBody
 from .messages import JSON_TYPE, Response
 from .negotiate import PARTIAL, PROTOBUF_TYPE, TABLE, Form
@@ -107,6 +107,8 @@ class Renderer:
         whole = self._table([], listed.metadata)
         async for piece in self._pieces(listed):
             whole["rows"] += self._table(map(read, piece), listed.metadata)["rows"]
+        if (column := (self._strategy or strategies.of(self._served)).sort_column) is not None:
+            whole["rows"].sort(key=lambda row: row["cells"][column])
         return whole
 
     async def _partial_list(self, listed: Listed) -> Json:
@@ -236,7 +238,7 @@ def json_list(listed: Listed, served: ResourceType) -> ListBody:
         served.resource.api_version.encode(),
         orjson.dumps(listed.metadata),
     )
-    return ListBody(head, listed.segments, json_of(served), b"]}")
+    return ListBody(head, listed.segments, json_items_of(served), b"]}")
 
 
 async def protobuf_list(listed: Listed, served: ResourceType) -> ListBody:
@@ -255,7 +257,7 @@ async def protobuf_list(listed: Listed, served: ResourceType) -> ListBody:
 
 async def yaml_list(listed: Listed, served: ResourceType) -> bytes:
     """Return a list as YAML, its items one by one: that takes a millisecond for each."""
-    encoding = json_of(served)
+    encoding = json_items_of(served)
     pieces = ["apiVersion: ", served.resource.api_version, "\nitems:"]
     for entry in listed.items:
         pieces.append("\n- " + _yaml(orjson.loads(encoding.of(entry))).replace("\n", "\n  "))
@@ -290,7 +292,9 @@ def response(raw: bytes, form: Form, status: int = 200) -> Response:
 
 def refusal(error: ApiError, form: Form) -> Response:
     """Return the Status that says what is wrong."""
-    return response(orjson.dumps(error.to_status()), form, error.http_code)
+    return response(
+        orjson.dumps(error.to_status(), option=orjson.OPT_APPEND_NEWLINE), form, error.http_code
+    )
 
 
 def _is_status(raw: bytes) -> bool:

@@ -1,9 +1,10 @@
 """Parses the options of a request that are not in its body."""
 
-from pybernetes.machinery.errors import BadRequest
-from pybernetes.machinery.resource import Json
+from pybernetes.machinery import errors
+from pybernetes.machinery.resource import Json, Resource
 from pybernetes.transport.http.query import Query
 
+from ..core.rules import checks
 from ..core.watching.unreadable import OPTION
 from ..operations import Selectors
 from ..wire.decode import field_validation
@@ -12,6 +13,18 @@ from ..writing.patches import PatchType
 from ..writing.registry import Options
 from .messages import Request
 from .negotiate import body_type
+
+_OPTIONS = {
+    method: Resource("meta.k8s.io", "v1", f"{verb}Options", f"{verb.lower()}options", False)
+    for method, verb in (
+        ("POST", "Create"),
+        ("PUT", "Update"),
+        ("PATCH", "Patch"),
+        ("DELETE", "Delete"),
+    )
+}
+"""The kind that an error about a request's options names."""
+_VALIDATIONS = ("", "Ignore", "Strict", "Warn")
 
 
 def selectors(query: Query) -> Selectors:
@@ -24,25 +37,29 @@ def options(request: Request) -> Options:
     query = request.query
     manager = query.text("fieldManager")
     if manager:
-        check_manager(manager)
+        check_manager(manager, _OPTIONS[request.method])
     elif request.header("content-type").startswith(PatchType.APPLY.value):
         manager = ""
     else:
         manager = request.header("user-agent").partition("/")[0][:NAME_CHARS_MAX] or UNKNOWN
+    validation = query.text("fieldValidation")
+    if validation not in _VALIDATIONS:
+        cause = checks.not_supported("fieldValidation", validation, _VALIDATIONS)
+        raise errors.invalid(_OPTIONS[request.method], "", [cause])
     return Options(
-        is_dry(query),
-        field_validation(query.text("fieldValidation")),
+        is_dry(request),
+        field_validation(validation),
         manager=manager,
         force=query.flag("force"),
     )
 
 
-def is_dry(query: Query) -> bool:
-    """Return whether nothing is to be stored. Raises BadRequest."""
-    given = [value for value in query.all("dryRun") if value]
-    for value in given:
-        if value != "All":
-            raise BadRequest(f'dryRun: Unsupported value: "{value}": supported values: "All"')
+def is_dry(request: Request) -> bool:
+    """Return whether nothing is to be stored. Raises Invalid."""
+    given = [value for value in request.query.all("dryRun") if value]
+    if any(value != "All" for value in given):
+        cause = checks.not_supported("dryRun", given, ("All",))
+        raise errors.invalid(_OPTIONS[request.method], "", [cause])
     return bool(given)
 
 

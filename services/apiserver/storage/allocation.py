@@ -94,6 +94,9 @@ class Allocation:
         if new is None:
             transaction.deletes.extend(sorted(held))
             return
+        families = {"IPv6" if ":" in cidr else "IPv4" for cidr in self._cidrs()}
+        if causes := list(service_rules.validate_families(new, old, families)):
+            raise errors.invalid(resource, trees.name_of(new), causes)
         self._settle_address(new, held, resource, claims)
         self._settle_ports(new, held, resource, claims)
         self._settle_health_port(new, held, resource, claims)

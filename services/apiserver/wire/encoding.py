@@ -9,6 +9,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.schema import wire
 from pybernetes.schema.scheme import ResourceType
 
+from ..core.custom.kind import CustomResource
 from ..core.watching.entry import Encoding, Entry
 from ..core.writing import versions
 
@@ -45,6 +46,30 @@ STORED_JSON: Final = StoredJson()
 def json_of(served: ResourceType) -> Encoding:
     """Return JSON as a resource serves it."""
     return STORED_JSON if versions.is_as_stored(served) else ServedJson(served)
+
+
+class JsonItems:
+    """JSON of a built-in resource in REST lists, whose items have no kind and apiVersion."""
+
+    separator = b","
+
+    def __init__(self, served: ResourceType) -> None:
+        resource = served.resource
+        self._whole = json_of(served).of
+        self._head = f'{{"kind":"{resource.kind}","apiVersion":"{resource.api_version}",'.encode()
+
+    def of(self, entry: Entry) -> bytes:
+        """Return an object without the two fields that `value_of` puts first; it is not kept."""
+        raw = self._whole(entry)
+        return raw.replace(self._head, b"{", 1) if raw.startswith(self._head) else raw
+
+
+_built_in_items = cache(JsonItems)
+
+
+def json_items_of(served: ResourceType) -> Encoding:
+    """Return JSON as the items of a REST list have it."""
+    return json_of(served) if isinstance(served, CustomResource) else _built_in_items(served)
 
 
 class Protobuf:

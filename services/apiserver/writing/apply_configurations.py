@@ -64,11 +64,7 @@ def check_made(served: ResourceType, new: Json, name: str) -> None:
     if uid := metadata.get("uid"):
         why = f"the provided object specified uid {uid}, and no existing object was found"
         raise errors.conflict(served.resource, name, f"uid mismatch: {why}")
-    if not metadata.get("name"):
-        raise BadRequest(
-            f"the name of the object ({name} based on URL) was undeterminable: "
-            "name must be provided"
-        )
+    meta.check_has_name(new, name)
     meta.agree_on_name(metadata, name)
 
 

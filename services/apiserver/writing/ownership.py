@@ -137,7 +137,7 @@ class Ownership:
         return timestamps.format(self._clock.now())
 
 
-def check_manager(manager: str) -> None:
+def check_manager(manager: str, options: Resource = _PATCH_OPTIONS) -> None:
     """Raise Invalid for a name that no field manager can have."""
     causes = []
     if len(manager.encode()) > NAME_CHARS_MAX:
@@ -148,7 +148,7 @@ def check_manager(manager: str) -> None:
             causes.append(checks.invalid("fieldManager", manager, detail))
             break
     if causes:
-        raise errors.invalid(_PATCH_OPTIONS, "", causes)
+        raise errors.invalid(options, "", causes)
 
 
 def apply_needs_manager() -> Exception:

@@ -14,7 +14,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import AlreadyExists, BadRequest, NotFound
+from pybernetes.machinery.errors import AlreadyExists, NotFound
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 
@@ -142,8 +142,7 @@ class Registry:
 
         try:
             await stages.validate(asked)
-            if version:
-                raise BadRequest(meta.VERSION_OF_NEW)
+            meta.check_version_of_new(version or "")
             stored = await run_decision(partial(versions.to_storage, new, served))
             return await self._transactor.write(
                 versions.stored_as(served),

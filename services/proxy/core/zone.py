@@ -199,7 +199,8 @@ def _names_of(service: Service, slices: tuple[EndpointSlice, ...], domain: str) 
         _pointer(made, address, own)
         for port in service.spec.ports:
             if port.name:
-                _srv(made, port.name, port.protocol, own, [(own, port.port, address)])
+                _srv(made, _port_name(port.name, port.protocol, own), [(own, port.port, address)])
+        _srv(made, own, [(own, port.port, address) for port in service.spec.ports])
     for name in [name for name, _ in made.answers] + [*made.aliases]:
         if name.endswith(apex):
             made.names |= set(_with_parents(name, apex))
@@ -231,7 +232,7 @@ def _headless(made: _Names, service: Service, slices: tuple[EndpointSlice, ...],
     """A headless service is its endpoints: each an address of the service, and a name below it."""
     is_anybody = service.spec.publish_not_ready_addresses
     by_host: dict[str, list[str]] = {}
-    by_port: dict[tuple[str, str], list[tuple[str, int, str]]] = {}
+    by_name: dict[str, list[tuple[str, int, str]]] = {}
     for part, endpoint in _endpoints(slices):
         if not (is_ready(endpoint.conditions) or is_anybody):
             continue
@@ -239,9 +240,11 @@ def _headless(made: _Names, service: Service, slices: tuple[EndpointSlice, ...],
         host = f"{endpoint.hostname or address.replace('.', '-')}.{own}"
         by_host.setdefault(host, []).append(address)
         for port in part.ports:
-            if port.name and port.port:
-                targets = by_port.setdefault((port.name, port.protocol or "TCP"), [])
-                targets.append((host, port.port, address))
+            if port.port:
+                target = host, port.port, address
+                by_name.setdefault(own, []).append(target)
+                if port.name:
+                    by_name.setdefault(_port_name(port.name, port.protocol, own), []).append(target)
         if endpoint.hostname:
             _pointer(made, address, host)
         else:
@@ -252,8 +255,8 @@ def _headless(made: _Names, service: Service, slices: tuple[EndpointSlice, ...],
     made.answers[wire.encode_name(own), wire.A] = _addresses(everybody)
     for host, addresses in by_host.items():
         made.answers[wire.encode_name(host), wire.A] = _addresses(addresses)
-    for (port_name, protocol), targets in by_port.items():
-        _srv(made, port_name, protocol, own, targets)
+    for name, targets in by_name.items():
+        _srv(made, name, targets)
 
 
 def _endpoints(slices: tuple[EndpointSlice, ...]) -> Iterator[tuple[EndpointSlice, Endpoint]]:
@@ -269,10 +272,15 @@ def _addresses(addresses: Iterable[str]) -> Answer:
     return Answer(len(packed), b"".join(wire.record(wire.A, TTL_S, one) for one in packed))
 
 
-def _srv(
-    made: _Names, port: str, protocol: str, own: str, targets: list[tuple[str, int, str]]
-) -> None:
-    """Add `_port._protocol.<service>`; the targets' addresses come along."""
+def _port_name(port: str, protocol: str | None, own: str) -> str:
+    return f"_{port}._{(protocol or 'TCP').lower()}.{own}"
+
+
+def _srv(made: _Names, owner: str, targets: list[tuple[str, int, str]]) -> None:
+    """Add the SRV records of a name, with the targets' addresses as additional records."""
+    targets = list(dict.fromkeys(targets))  # one port number may serve TCP and UDP
+    if not targets:
+        return
     weight = max(1, 100 // len(targets))
     records, extra = [], {}
     for host, number, address in targets:
@@ -280,8 +288,7 @@ def _srv(
         records.append(wire.record(wire.SRV, TTL_S, struct.pack(">HHH", 0, weight, number) + name))
         packed = ipaddress.IPv4Address(address).packed
         extra[name, packed] = wire.record(wire.A, TTL_S, packed, name)
-    owner = wire.encode_name(f"_{port}._{(protocol or 'TCP').lower()}.{own}")
-    made.answers[owner, wire.SRV] = Answer(
+    made.answers[wire.encode_name(owner), wire.SRV] = Answer(
         len(records), b"".join(records), len(extra), b"".join(extra.values())
     )
 

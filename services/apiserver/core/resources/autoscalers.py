@@ -79,10 +79,28 @@ class HorizontalPodAutoscalers(Strategy):
             if (found := trees.at(spec, f"behavior.{key}")) is not None:
                 yield from _validate_scaling(found, f"spec.behavior.{key}")
 
+    def validate_create(self, obj: Json) -> Causes:
+        """The target names its API group."""
+        yield from _validate_target_group(obj)
+
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
-        """Numbers of a report are not negative."""
+        """A new kind of target names its API group; replica counts are not negative."""
+        if _target_type(new) != _target_type(old):
+            yield from _validate_target_group(new)
         for key in ("currentReplicas", "desiredReplicas") if subresource == "status" else ():
             yield from checks.at_least(f"status.{key}", trees.at(new, f"status.{key}"), 0)
+
+
+def _target_type(autoscaler: Json) -> tuple[str, str]:
+    target = trees.members(autoscaler, "spec.scaleTargetRef")
+    return trees.text(target, "apiVersion"), trees.text(target, "kind")
+
+
+def _validate_target_group(autoscaler: Json) -> Causes:
+    version, kind = _target_type(autoscaler)
+    if not version.rpartition("/")[0] and kind != "ReplicationController":
+        text = "apiVersion must specify API group"
+        yield checks.invalid("spec.scaleTargetRef.apiVersion", version, text)
 
 
 def _validate_reference(reference: Json, field: str) -> Causes:

@@ -188,12 +188,11 @@ def _domain(field: str, name: str) -> Causes:
 
 
 def _endpoints(endpoints: Json) -> str:
-    shown = []
+    shown: list[str] = []
     for subset in trees.items(endpoints, "subsets"):
-        for address in subset.get("addresses") or ():
-            ip = address.get("ip") or ""
-            ports = [str(port.get("port")) for port in subset.get("ports") or ()]
-            shown += [f"{ip}:{port}" for port in ports] or [ip]
+        hosts = [address.get("ip") or "" for address in subset.get("addresses") or ()]
+        ports = [port.get("port") for port in subset.get("ports") or ()]
+        shown += [f"{host}:{port}" for port in ports for host in hosts] or hosts
     return cols.first_few(shown, cols.NONE)
 
 

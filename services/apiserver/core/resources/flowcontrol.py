@@ -43,12 +43,13 @@ class FlowSchemas(Strategy):
     says_all = True
     has_status = True
     has_generation = True
+    sort_column = 2
     columns = (
         cols.NAME,
         cols.at("PriorityLevel", "spec.priorityLevelConfiguration.name", cols.NONE),
         cols.made(
             "MatchingPrecedence",
-            lambda obj: str(trees.count(obj, "spec.matchingPrecedence")),
+            lambda obj: trees.count(obj, "spec.matchingPrecedence"),
             "Among matching FlowSchemas, the lowest value wins.",
         ),
         cols.at("DistinguisherMethod", "spec.distinguisherMethod.type", cols.NONE),

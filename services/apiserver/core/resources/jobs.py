@@ -104,8 +104,11 @@ class Jobs(Strategy):
             return
         metadata = trees.ensure(trees.ensure(spec, "template"), "metadata")
         found = trees.ensure(metadata, "labels")
+        inherits = trees.labels_of(obj) == found  # Differs: also if the caller repeated them
         for key, value in _own_labels(obj).items():
             found.setdefault(key, value)
+        if inherits:
+            obj["metadata"]["labels"] = dict(found)
         selector = trees.ensure(trees.ensure(spec, "selector"), "matchLabels")
         selector.setdefault(UID_LABEL, trees.text(obj, "metadata.uid"))
 

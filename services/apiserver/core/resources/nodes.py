@@ -155,7 +155,7 @@ def _validate_resources(node: Json) -> Causes:
 def _mirror_ranges(spec: Json) -> None:
     """Make podCIDR and podCIDRs say the same."""
     ranges = trees.items(spec, "podCIDRs")
-    if ranges:
+    if spec.get("podCIDR") and ranges[:1] != [spec["podCIDR"]]:
+        spec["podCIDRs"] = [spec["podCIDR"]]  # older clients know only podCIDR, so it wins
+    elif ranges:
         spec["podCIDR"] = ranges[0]
-    elif spec.get("podCIDR"):
-        spec["podCIDRs"] = [spec["podCIDR"]]

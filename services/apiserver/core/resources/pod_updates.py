@@ -59,6 +59,9 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
     nominated = status.get("nominatedNodeName")
     if nominated and nominated != before.get("nominatedNodeName"):
         yield from checks.named("status.nominatedNodeName", nominated, names.dns1123_subdomain)
+        if trees.text(old, "spec.nodeName"):
+            text = "may not be set on pods that are already bound to a node"
+            yield checks.forbidden("status.nominatedNodeName", text)
     yield from checks.immutable("status.qosClass", status.get("qosClass"), before.get("qosClass"))
     spec = trees.members(old, "spec")
     for statuses, listed in (

@@ -12,7 +12,7 @@ from ..rules import checks
 from ..rules.checks import Causes
 from . import pod_columns, scheduling
 from .containers import validate_images
-from .pod_annotations import MIRROR, validate_agreement, validate_annotations
+from .pod_annotations import validate_agreement, validate_annotations
 from .pod_subresources import (
     keep_all_but_ephemeral,
     keep_all_but_resources,
@@ -21,6 +21,7 @@ from .pod_subresources import (
 )
 from .pod_updates import validate_pod_status, validate_pod_update
 from .podspec import containers, default_pod_spec, validate_pod_spec
+from .requirements import missing_pod_requests
 from .volumes import validate_made_claims
 
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
@@ -78,15 +79,14 @@ class Pods(Strategy):
         _mirror_ips(trees.members(obj, "status"))
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
-        """Start as Pending, under an account; but a mirror pod has none."""
+        """Start as Pending, with a QoS class."""
         trees.ensure(obj, "metadata")["generation"] = 1
-        obj["status"] = {"phase": "Pending", "qosClass": qos_class(obj)}
         spec = trees.ensure(obj, "spec")
+        _complete_spec(spec, {})
+        obj["status"] = {"phase": "Pending", "qosClass": qos_class(obj)}
         if spec.get("schedulingGates"):
             obj["status"]["conditions"] = [dict(_GATED)]
         scheduling.pin_label_keys(spec, trees.labels_of(obj))
-        if not spec.get("serviceAccountName") and MIRROR not in trees.annotations_of(obj):
-            spec["serviceAccountName"] = spec["serviceAccount"] = "default"
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Keep what this endpoint may not change; settle the rest again as admission would."""
@@ -96,6 +96,8 @@ class Pods(Strategy):
             keep_all_but_ephemeral(new, old)
         elif not ctx.subresource:
             _keep_priority(trees.ensure(new, "spec"), trees.members(old, "spec"))
+        if ctx.subresource in ("", "resize"):
+            _complete_spec(new["spec"], trees.members(old, "spec"))
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource == "status":
             status = new["status"]
@@ -205,7 +207,9 @@ def qos_class(pod: Json) -> str:
     """Return Guaranteed, Burstable or BestEffort."""
     requests: dict[str, set[str]] = {}
     limited = True
-    for container in containers(pod.get("spec"), "initContainers", "containers"):
+    spec = trees.members(pod, "spec")
+    is_pod_level = trees.at(spec, "resources.requests") or trees.at(spec, "resources.limits")
+    for container in [spec] if is_pod_level else containers(spec, "initContainers", "containers"):
         limits = trees.members(container, "resources.limits")
         asked = trees.members(container, "resources.requests")
         for name in _QOS_RESOURCES:
@@ -217,6 +221,29 @@ def qos_class(pod: Json) -> str:
     if not requests:
         return "BestEffort"
     return "Guaranteed" if limited else "Burstable"
+
+
+def _complete_spec(spec: Json, before: Json) -> None:
+    """Default pod-level requests and drop gated volume sources, unless `before` lacks that.
+
+    `before` is the stored spec: one from an earlier release must still equal itself.
+    """
+    if (missing := missing_pod_requests(spec)) and not missing_pod_requests(before):
+        trees.ensure(spec["resources"], "requests").update(missing)
+    if (gated := _gated_sources(spec)) and not _gated_sources(before):
+        for source, key in gated:
+            del source[key]
+
+
+def _gated_sources(spec: Json) -> list[tuple[Json, str]]:
+    """Return the projections that Kubernetes has off by default and no node agent can fill."""
+    return [
+        (source, key)
+        for volume in trees.items(spec, "volumes")
+        for source in trees.items(volume, "projected.sources")
+        for key in ("clusterTrustBundle", "podCertificate")
+        if key in source and not source[key].get("optional")
+    ]
 
 
 def _keep_priority(spec: Json, before: Json) -> None:

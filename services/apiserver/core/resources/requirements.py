@@ -45,6 +45,20 @@ def validate_resources(resources: Any, field: str, claims: Collection[str]) -> C
         yield from _validate_claims(resources, f"{field}.claims", claims)
 
 
+def missing_pod_requests(spec: Json) -> dict[str, str]:
+    """Return the default pod-level requests: the containers' total, else the pod's limit."""
+    limits = trees.members(spec, "resources.limits")
+    if not limits:
+        return {}
+    found = {name: most for name, most in limits.items() if name in _COMPUTE or _is_huge(name)}
+    for name, amount in _total(spec, "requests").items():
+        if name in _COMPUTE:
+            every = (*trees.items(spec, "containers"), *trees.items(spec, "initContainers"))
+            stated = (trees.members(each, "resources.requests").get(name) for each in every)
+            found[name] = quantity.spelled_like(amount, next(filter(None, stated), "0"))
+    return trees.without(found, *trees.members(spec, "resources.requests"))
+
+
 def validate_pod_resources(spec: Json, field: str) -> Causes:
     """Yield what is wrong with the resources of a pod spec as a whole."""
     resources, field = spec.get("resources"), f"{field}.resources"

@@ -4,7 +4,7 @@ Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateService,
 ValidateServiceClusterIPsRelatedFields, ValidateServiceUpdate).
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any
 
 from pybernetes.machinery import names
@@ -107,6 +107,23 @@ def validate_service_update(new: Json, old: Json) -> Causes:
         now, then = (trees.count(each, "spec.healthCheckNodePort") for each in (new, old))
         if now != then:
             yield checks.forbidden("spec.healthCheckNodePort", checks.IMMUTABLE)
+
+
+def validate_families(new: Json, old: Json | None, configured: Collection[str]) -> Causes:
+    """Yield the IP families that a Service asks for and the cluster's ServiceCIDRs lack.
+
+    An update that leaves the families as they are passes: earlier releases stored such Services.
+    """
+    spec, before = trees.members(new, "spec"), trees.members(old, "spec")
+    is_unchanged = all(spec.get(key) == before.get(key) for key in ("ipFamilies", "ipFamilyPolicy"))
+    if is_unchanged or (is_headless(new) and not spec.get("selector")):
+        return
+    if spec.get("ipFamilyPolicy") == "RequireDualStack" and len(configured) < len(_FAMILIES):
+        text = "this cluster is not configured for dual-stack services"
+        yield checks.invalid("spec.ipFamilyPolicy", "RequireDualStack", text)
+    for path, family in trees.indexed(spec, "ipFamilies", "spec."):
+        if family == "IPv6" and family not in configured:  # IPv4 is every Service's default
+            yield checks.invalid(path, family, "not configured on this cluster")
 
 
 def validate_balancer_status(service: Json) -> Causes:

@@ -66,7 +66,6 @@ class StatefulSets(Strategy):
             trees.ensure(strategy, "rollingUpdate")
         if strategy["type"] == "RollingUpdate" and "rollingUpdate" in strategy:
             strategy["rollingUpdate"].setdefault("partition", 0)
-            strategy["rollingUpdate"].setdefault("maxUnavailable", 1)
         for claim in trees.items(spec, "volumeClaimTemplates"):
             claim |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
         retention = trees.ensure(spec, "persistentVolumeClaimRetentionPolicy")

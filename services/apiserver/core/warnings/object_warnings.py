@@ -4,6 +4,7 @@ Source: Kubernetes WarningsOnCreate and WarningsOnUpdate of the strategies, pkg/
 pkg/api/persistentvolume.
 """
 
+import base64
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
@@ -11,12 +12,14 @@ from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import trees
+from ..custom import formats
 from ..resources import ingresses, volume_columns
 from ..resources.service_rules import HINTS, OLD_HINTS
 from ..rules import ips
 from . import pod_warnings
 
 _MOUNT_OPTIONS: Final = "volume.beta.kubernetes.io/mount-options"
+_MOUNTABLE_SECRETS: Final = "kubernetes.io/enforce-mountable-secrets"
 _SURPRISING: Final = "which can result in surprising behavior; a DNS label is recommended"
 _MANY_COMPLETIONS: Final = 100_000
 _MUCH_AT_ONCE: Final = 10_000
@@ -174,6 +177,51 @@ def _service(obj: Json) -> Warnings:
                 yield f"spec.{key} is ignored for headless services"
         if spec.get("sessionAffinity") not in (None, "", "None"):
             yield "spec.SessionAffinity is ignored for headless services"
+    elif kind != "ExternalName" and spec.get("externalIPs"):
+        yield "spec.externalIPs is deprecated and may no longer be implemented in some clusters"
+    if spec.get("trafficDistribution") == "PreferClose":
+        yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'
+
+
+def _secret(obj: Json) -> Warnings:
+    """Differs: only the presence of PEM is checked, not whether the key fits the certificate."""
+    if obj.get("type") != "kubernetes.io/tls":
+        return
+    for key, what in (("tls.crt", "certificate"), ("tls.key", "key")):
+        if b"-----BEGIN " not in base64.b64decode(trees.members(obj, "data").get(key) or ""):
+            yield f"tls: failed to find any PEM data in {what} input"
+            return
+
+
+def _service_account(obj: Json) -> Warnings:
+    if _MOUNTABLE_SECRETS in trees.annotations_of(obj):
+        yield (
+            f"metadata.annotations[{_MOUNTABLE_SECRETS}]: deprecated in v1.32+; "
+            "prefer separate namespaces to isolate access to mounted secrets"
+        )
+
+
+def _topologies(obj: Json) -> Warnings:
+    for field, term in trees.indexed(obj, "allowedTopologies"):
+        for path, expression in trees.indexed(term, "matchLabelExpressions", f"{field}."):
+            if text := pod_warnings.NODE_LABELS.get(expression.get("key")):
+                yield f"{path}.key: {text}"
+
+
+def _crd(obj: Json) -> Warnings:
+    versions = trees.items(obj, "spec.versions")
+    schemas = [trees.at(version, "schema.openAPIV3Schema") for version in versions]
+    unknown: set[str] = set()
+    while schemas:
+        schema = schemas.pop()
+        if not isinstance(schema, dict):
+            continue
+        if schema.get("type") == "string" and schema.get("format") and not formats.of(schema):
+            unknown.add(schema["format"])
+        schemas += trees.members(schema, "properties").values()
+        schemas += [schema.get("items"), schema.get("additionalProperties")]
+    for name in sorted(unknown):
+        yield f'unrecognized format "{name}"'
 
 
 _TEMPLATE: Final = _template_at("spec.template")
@@ -184,7 +232,10 @@ _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("", "pods"): _pod,
     ("", "podtemplates"): _template_at("template"),
     ("", "replicationcontrollers"): _TEMPLATE,
+    ("", "secrets"): _secret,
+    ("", "serviceaccounts"): _service_account,
     ("", "services"): _service,
+    ("apiextensions.k8s.io", "customresourcedefinitions"): _crd,
     ("apps", "daemonsets"): _TEMPLATE,
     ("apps", "deployments"): _TEMPLATE,
     ("apps", "replicasets"): _TEMPLATE,
@@ -192,8 +243,14 @@ _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("batch", "cronjobs"): _job_at("spec.jobTemplate.spec"),
     ("batch", "jobs"): _job_at("spec"),
     ("networking.k8s.io", "ingresses"): _ingress,
+    ("storage.k8s.io", "storageclasses"): _topologies,
 }
-_ON_CREATION: Final = (("", "pods"), ("networking.k8s.io", "ingresses"))
+_ON_CREATION: Final = (
+    ("", "pods"),
+    ("", "serviceaccounts"),
+    ("apiextensions.k8s.io", "customresourcedefinitions"),
+    ("networking.k8s.io", "ingresses"),
+)
 """Whoever changes these is not warned."""
 _GENERATIONS: Final = tuple(
     (group, plural)

@@ -22,7 +22,7 @@ from .path_warnings import of_paths
 
 Warnings = Iterator[str]
 
-_NODE_LABELS: Final = {
+NODE_LABELS: Final = {
     "beta.kubernetes.io/arch": 'deprecated since v1.14; use "kubernetes.io/arch" instead',
     "beta.kubernetes.io/os": 'deprecated since v1.14; use "kubernetes.io/os" instead',
     "failure-domain.beta.kubernetes.io/region": (
@@ -120,8 +120,8 @@ def of_node_term(term: Json, field: str, *, looks_at_values: bool = False) -> Wa
     """Yield the warnings about one term of a selector for nodes."""
     for path, expression in trees.indexed(term, "matchExpressions", f"{field}."):
         key = expression.get("key") or ""
-        if key in _NODE_LABELS:
-            yield f"{path}.key: {key} is {_NODE_LABELS[key]}"
+        if key in NODE_LABELS:
+            yield f"{path}.key: {key} is {NODE_LABELS[key]}"
         for place, value in trees.indexed(expression, "values", f"{path}."):
             for message in names.label_value(value) if looks_at_values else ():
                 yield f"{place}: {value} is invalid, {message}"
@@ -145,8 +145,8 @@ def fractions(resources: Json, field: str, *keys: str) -> Warnings:
 
 def _places(spec: Json, path: str) -> Warnings:
     for label in sorted(trees.members(spec, "nodeSelector")):
-        if label in _NODE_LABELS:
-            yield f"{path}.nodeSelector[{label}]: {_NODE_LABELS[label]}"
+        if label in NODE_LABELS:
+            yield f"{path}.nodeSelector[{label}]: {NODE_LABELS[label]}"
     if to_nodes := trees.members(spec, "affinity.nodeAffinity"):
         field = f"{path}.affinity.nodeAffinity."
         for place, term in trees.indexed(to_nodes, f"{REQUIRED}.nodeSelectorTerms", field):
@@ -156,8 +156,8 @@ def _places(spec: Json, path: str) -> Warnings:
             yield from of_node_term(preference, f"{place}.preference", looks_at_values=True)
     for place, constraint in trees.indexed(spec, "topologySpreadConstraints", f"{path}."):
         key = constraint.get("topologyKey") or ""
-        if key in _NODE_LABELS:
-            yield f"{place}.topologyKey: {key} is {_NODE_LABELS[key]}"
+        if key in NODE_LABELS:
+            yield f"{place}.topologyKey: {key} is {NODE_LABELS[key]}"
         if constraint.get("labelSelector") is None:
             yield f"{place}.labelSelector: {_MATCHES_NONE}"
 

@@ -3,8 +3,8 @@
 Events are stored as v1 and served as events.k8s.io/v1 too; HorizontalPodAutoscalers are stored as
 autoscaling/v2 and served as v1 too. All other kinds are stored as they are served.
 
-What autoscaling/v1 cannot say travels in annotations, as in Kubernetes. Differs: the annotations
-hold v2's form. Source: Kubernetes pkg/apis/events/v1/conversion.go, pkg/apis/autoscaling/v1.
+What autoscaling/v1 cannot say travels in annotations, as in Kubernetes. Differs: `behavior`
+has v2's form. Source: Kubernetes pkg/apis/events/v1/conversion.go, pkg/apis/autoscaling/v1.
 """
 
 import json
@@ -17,6 +17,7 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 
 from .. import trees
+from . import hpa_metrics
 
 _Converter = Callable[[Json], Json]
 
@@ -112,7 +113,7 @@ def _event_from_storage(event: Json) -> Json:
 def _autoscaler_to_storage(autoscaler: Json) -> Json:
     spec, status = dict(trees.members(autoscaler, "spec")), trees.members(autoscaler, "status")
     annotations = dict(trees.annotations_of(autoscaler))
-    metrics = _taken(annotations, _USAGES) or []
+    metrics = hpa_metrics.to_v2(_taken(annotations, _USAGES), "target")
     utilization = spec.pop("targetCPUUtilizationPercentage", None)
     if utilization is not None:
         metrics.append(_cpu_metric("target", utilization))
@@ -120,7 +121,7 @@ def _autoscaler_to_storage(autoscaler: Json) -> Json:
     if behavior := _taken(annotations, _BEHAVIOR):
         spec["behavior"] = behavior
     status = dict(status)
-    current = _taken(annotations, _CURRENT_METRICS) or []
+    current = hpa_metrics.to_v2(_taken(annotations, _CURRENT_METRICS), "current")
     found = status.pop("currentCPUUtilizationPercentage", None)
     if found is not None:
         current.append(_cpu_metric("current", found))
@@ -144,9 +145,9 @@ def _autoscaler_from_storage(autoscaler: Json) -> Json:
     status.setdefault("currentReplicas", 0)
     status.setdefault("desiredReplicas", 0)
     for key, value in (
-        (_USAGES, metrics),
+        (_USAGES, hpa_metrics.to_v1(metrics, "target")),
         (_BEHAVIOR, spec.pop("behavior", None)),
-        (_CURRENT_METRICS, current),
+        (_CURRENT_METRICS, hpa_metrics.to_v1(current, "current")),
         (_CONDITIONS, status.pop("conditions", None)),
     ):
         if value:

@@ -49,8 +49,7 @@ def prepare_metadata_for_create(
     `namespace` is the request's. Raises BadRequest if the object names another one.
     """
     metadata = trees.ensure(obj, "metadata")
-    if named_version(metadata):
-        raise BadRequest(VERSION_OF_NEW)
+    check_version_of_new(trees.text(metadata, "resourceVersion"))
     agree_on_namespace(metadata, resource, namespace)
     for key in (*_DROPPED, *_SERVER_ONLY, "generation"):
         metadata.pop(key, None)
@@ -86,6 +85,21 @@ def prepare_metadata_for_update(
         else:
             metadata.pop(key, None)
     metadata["resourceVersion"] = kept.get("resourceVersion", "")
+
+
+def check_version_of_new(version: str) -> None:
+    """Raise BadRequest if a new object's resourceVersion is a number other than zero."""
+    if version.isascii() and version.isdigit() and version.strip("0"):
+        raise BadRequest(VERSION_OF_NEW)
+
+
+def check_has_name(obj: Json, name: str) -> None:
+    """Raise BadRequest if an object lacks a name; `name` is the one in the URL."""
+    if not trees.name_of(obj):
+        raise BadRequest(
+            f"the name of the object ({name} based on URL) was undeterminable: "
+            "name must be provided"
+        )
 
 
 def check_version_is_named(new: Json, resource: Resource, strategy: Strategy, name: str) -> None:

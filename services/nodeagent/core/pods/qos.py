@@ -11,10 +11,14 @@ COUNTED = ("cpu", "memory")
 
 def qos_class(pod: Pod) -> str:
     """Return Guaranteed, Burstable or BestEffort."""
-    containers = (*pod.spec.init_containers, *pod.spec.containers)
+    if pod.status.qos_class:  # immutable, so a running pod keeps its cgroup across an upgrade
+        return pod.status.qos_class
+    counted = [each.resources for each in (*pod.spec.init_containers, *pod.spec.containers)]
+    if (pod_level := pod.spec.resources) and (pod_level.requests or pod_level.limits):
+        counted = [pod_level]
     guaranteed, any_set = True, False
-    for container in containers:
-        requests, limits = container.resources.requests, container.resources.limits
+    for resources in counted:
+        requests, limits = resources.requests, resources.limits
         for name in COUNTED:
             request = quantity.parse(requests[name]) if name in requests else None
             limit = quantity.parse(limits[name]) if name in limits else None

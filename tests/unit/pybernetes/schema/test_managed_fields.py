@@ -299,12 +299,12 @@ def test_fields_are_told_in_the_order_of_their_values() -> None:
 
 def test_what_is_equal_is_not_looked_into() -> None:
     shape = of_type(DEPLOYMENT)
-    nameless: Tree = {"conditions": [{"status": "True"}]}  # what they are told apart by is missing
+    nameless: Tree = {"conditions": [None]}  # it has no key
     old: Tree = {"status": {**nameless, "replicas": 1}}
     found = apply.compare(shape, old, {"status": {**nameless, "replicas": 2}})
     assert (found.changed, found.removed) == ({"f:status": {"f:replicas": {}}}, {})
-    with pytest.raises(ValueError, match="omits all key fields"):
-        apply.compare(shape, old, {"status": {"conditions": [{"status": "False"}]}})
+    with pytest.raises(ValueError, match="may not have a null element"):
+        apply.compare(shape, old, {"status": {"conditions": [{"type": "A"}]}})
 
 
 @pytest.mark.parametrize(

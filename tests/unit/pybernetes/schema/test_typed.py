@@ -26,11 +26,8 @@ NO_ITEM = ".spec.containers: element 0: associative list with keys may not have"
         ({"priority": "high"}, [".spec.priority: expected numeric (int or float), got string"]),
         ({"affinity": "none"}, [".spec.affinity: expected map, got &{none}"]),
         (
-            {"containers": [{"image": "a"}]},
-            [
-                ".spec.containers: element 0: associative list with keys has an element that omits "
-                'all key fields ["name"] (and doesn\'t have default values for any key fields)'
-            ],
+            {"containers": [{"image": "a"}, {"image": "b"}]},
+            ['.spec.containers: duplicate entries for key [name=""]'],
         ),
         (
             {"containers": [{"name": "a"}, {"name": "b"}, {"name": "a", "tty": 1}]},

@@ -7,13 +7,14 @@ import orjson
 import pytest
 import yaml
 
-from pybernetes.machinery.errors import Gone
+from pybernetes.machinery.errors import Gone, not_found
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme, wire
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.services.apiserver.core.watching.entry import Entry
 from pybernetes.services.apiserver.core.watching.segments import cut
 from pybernetes.services.apiserver.core.watching.watch_cache import Delivery
+from pybernetes.services.apiserver.http.body import ListBody
 from pybernetes.services.apiserver.http.negotiate import (
     PARTIAL,
     PARTIAL_LIST,
@@ -176,7 +177,8 @@ async def test_yaml_says_the_same() -> None:
     many = await renderer(form).many(Listed(tuple(cut([one, entry("b")])), 9))
     assert isinstance(many.body, bytes)
     tree = yaml.safe_load(many.body)
-    assert tree["items"] == [one.tree(), entry("b").tree()]
+    typed = [{"kind": "ConfigMap", "apiVersion": "v1"} | item for item in tree["items"]]
+    assert typed == [one.tree(), entry("b").tree()]
     assert (tree["kind"], tree["metadata"]) == ("ConfigMapList", {"resourceVersion": "9"})
     empty = await renderer(form).many(Listed((), 9))
     assert isinstance(empty.body, bytes)
@@ -207,3 +209,37 @@ def test_refusals_come_in_the_form_asked_for() -> None:
     as_yaml = refusal(Gone("too old"), Form("application/yaml")).body
     assert isinstance(as_yaml, bytes)
     assert yaml.safe_load(as_yaml)["reason"] == "Expired"
+
+
+async def test_list_items_have_no_kind_and_api_version() -> None:
+    answer = await renderer().many(listed(2))
+    assert isinstance(answer.body, ListBody)
+    body = answer.body.whole()
+    assert [list(item) for item in orjson.loads(body)["items"]] == [["metadata", "data"]] * 2
+    assert answer.body.size == len(body)
+
+
+async def test_a_table_of_flow_schemas_is_sorted_by_precedence() -> None:
+    entries = [
+        Entry(
+            name,
+            "",
+            orjson.dumps({"metadata": {"name": name}, "spec": {"matchingPrecedence": rank}}),
+            1,
+            lambda _: {},
+        )
+        for name, rank in (("a", 1000), ("b", 900), ("c", 1))
+    ]
+    schemas = served("flowschemas", "flowcontrol.apiserver.k8s.io")
+    tables = Renderer(schemas, Form(JSON.media_type, "Table", "v1"), "", lambda: datetime.now(UTC))
+    answer = await tables.many(Listed(tuple(cut(entries)), 1))
+    assert isinstance(answer.body, bytes)
+    assert [row["cells"][2] for row in orjson.loads(answer.body)["rows"]] == [1, 900, 1000]
+
+
+def test_an_error_has_the_bytes_that_kubernetes_sends() -> None:
+    assert refusal(not_found(served().resource, "a"), JSON).body == (
+        b'{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure",'
+        b'"message":"configmaps \\"a\\" not found","reason":"NotFound",'
+        b'"details":{"name":"a","kind":"configmaps"},"code":404}\n'
+    )

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import Pod, PodStatus
 from pybernetes.services.nodeagent.cgroups.hierarchy import V1, V2, Mount, Unavailable, find
 from pybernetes.services.nodeagent.core.pods.observed import Limits
 from pybernetes.services.nodeagent.core.resources.files import (
@@ -46,6 +46,13 @@ def test_pods_are_laid_out_by_class() -> None:
     assert pod_path(pod(same("1", "1Gi"))) == "kubepods/podu"
     assert pod_path(pod({"requests": {"cpu": "1"}})) == "kubepods/burstable/podu"
     assert pod_path(pod({})) == "kubepods/besteffort/podu"
+
+
+def test_pod_level_resources_decide_the_class_unless_the_status_has_one() -> None:
+    guaranteed = pod({}, resources=same("1", "1Gi"))
+    assert pod_path(guaranteed) == f"kubepods/pod{guaranteed.metadata.uid}"
+    running = msgspec.structs.replace(guaranteed, status=PodStatus(qos_class="BestEffort"))
+    assert pod_path(running) == f"kubepods/besteffort/pod{guaranteed.metadata.uid}"
 
 
 def test_a_pod_has_the_sum_of_its_containers() -> None:

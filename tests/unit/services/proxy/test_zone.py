@@ -102,6 +102,17 @@ def test_a_named_port_has_an_srv_record_with_its_address() -> None:
     assert answers(DATABASE, "_dns._udp.web.shop.svc.cluster.local", "SRV")
 
 
+def test_the_name_of_a_service_has_an_srv_record_for_each_port() -> None:
+    assert sorted(answers(DATABASE, "web.shop.svc.cluster.local", "SRV")) == [
+        "0 50 53 web.shop.svc.cluster.local.",
+        "0 50 80 web.shop.svc.cluster.local.",
+    ]
+    assert sorted(answers(DATABASE, "db.shop.svc.cluster.local", "SRV")) == [
+        "0 50 8080 db-0.db.shop.svc.cluster.local.",
+        "0 50 8080 db-1.db.shop.svc.cluster.local.",
+    ]
+
+
 def test_a_headless_service_is_its_ready_pods() -> None:
     assert answers(DATABASE, "db.shop.svc.cluster.local") == ["10.244.1.5", "10.244.1.6"]
     assert answers(DATABASE, "db-1.db.shop.svc.cluster.local") == ["10.244.1.6"]
@@ -139,7 +150,6 @@ def test_addresses_rotate() -> None:
     ("name", "qtype"),
     [
         ("web.shop.svc.cluster.local", "AAAA"),
-        ("web.shop.svc.cluster.local", "SRV"),
         ("shop.svc.cluster.local", "A"),
         ("svc.cluster.local", "A"),
         ("cluster.local", "A"),

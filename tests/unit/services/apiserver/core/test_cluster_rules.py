@@ -29,7 +29,7 @@ def test_a_nodes_ranges_and_provider_stay_once_they_are_known() -> None:
     node = create("Node", spec={"podCIDR": "10.0.0.0/24"})
     assert node["spec"]["podCIDRs"] == ["10.0.0.0/24"]
     known = update(node, changed(providerID="a://b"))
-    assert refused_update(known, changed(providerID="a://c", podCIDRs=["10.0.1.0/24"])) == [
+    assert refused_update(known, changed(providerID="a://c", podCIDR="10.0.1.0/24")) == [
         'spec.podCIDRs: Forbidden: node updates may not change podCIDR except from "" to valid',
         'spec.providerID: Forbidden: node updates may not change providerID except from "" to '
         "valid",

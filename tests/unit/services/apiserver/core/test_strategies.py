@@ -108,10 +108,10 @@ def test_a_selector_never_changes() -> None:
     assert causes(caught)["spec.selector"].endswith(": field is immutable")
 
 
-def test_a_new_pod_is_pending_under_an_account() -> None:
+def test_a_new_pod_is_pending() -> None:
     obj = pod()
     spec = obj["spec"]
-    assert spec["serviceAccountName"] == spec["serviceAccount"] == "default"
+    assert "serviceAccountName" not in spec  # the ServiceAccount admission plugin sets it
     assert spec["enableServiceLinks"] is True
     assert obj["status"] == {"phase": "Pending", "qosClass": "BestEffort"}
 
@@ -466,7 +466,7 @@ def test_an_autoscaler_of_the_old_version_stays_of_the_old_version() -> None:
     obj = create(
         "HorizontalPodAutoscaler",
         "autoscaling/v1",
-        spec={"maxReplicas": 3, "scaleTargetRef": {"kind": "Deployment", "name": "web"}},
+        spec={"maxReplicas": 3, "scaleTargetRef": {"kind": "ReplicationController", "name": "web"}},
     )
     assert obj["spec"]["minReplicas"] == 1
     assert "metrics" not in obj["spec"]

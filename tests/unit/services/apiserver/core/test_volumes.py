@@ -205,7 +205,9 @@ def test_a_projected_token_lives_ten_minutes_at_least() -> None:
 )  # fmt: skip
 def test_a_trust_bundle_is_named_in_one_way(bundle: dict[str, Any], said: list[str]) -> None:
     path = f"{V}.projected.sources[0].clusterTrustBundle"
-    assert projected({"clusterTrustBundle": bundle}) == [f"{path}{each}" for each in said]
+    assert projected({"clusterTrustBundle": {**bundle, "optional": True}}) == [
+        f"{path}{each}" for each in said
+    ]
 
 
 def test_a_claim_made_for_a_pod_bears_its_name_and_is_nobody_elses() -> None:

@@ -137,7 +137,7 @@ def test_a_stateful_set_replaces_its_pods_one_by_one() -> None:
     made = create("StatefulSet", "apps/v1", spec=parts("StatefulSet"))
     assert made["spec"]["updateStrategy"] == {
         "type": "RollingUpdate",
-        "rollingUpdate": {"partition": 0, "maxUnavailable": 1},
+        "rollingUpdate": {"partition": 0},
     }
     said = {"type": "RollingUpdate"}
     made = create("StatefulSet", "apps/v1", spec=parts("StatefulSet", updateStrategy=said))

@@ -163,7 +163,7 @@ def test_names_that_make_odd_hostnames_are_discouraged() -> None:
     [found] = about("Pod", name="a.b", spec=pod_template()["spec"])
     assert found.startswith(
         "metadata.name: this is used in the Pod's hostname, which can result in surprising "
-        "behavior; a DNS label is recommended: [a lowercase RFC 1123 label must consist of"
+        "behavior; a DNS label is recommended: [must not contain dots]"
     )
 
 

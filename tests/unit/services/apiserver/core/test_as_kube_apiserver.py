@@ -1,0 +1,201 @@
+"""Answers that kube-apiserver gave to the same requests, and objects from earlier releases."""
+
+import json
+from typing import Any
+
+import pytest
+
+from pybernetes.component.ids import SequentialIds
+from pybernetes.machinery.errors import BadRequest
+from pybernetes.machinery.resource import Json, Resource
+from pybernetes.services.apiserver.core.resources import endpointslices, pods, service_rules
+from pybernetes.services.apiserver.core.warnings import object_warnings
+from pybernetes.services.apiserver.core.writing import convert, meta
+from pybernetes.testing.writes import (
+    CONTAINER,
+    NOW,
+    create,
+    pod_template,
+    refused,
+    refused_update,
+    said,
+    update,
+)
+
+HPA = "HorizontalPodAutoscaler"
+METRICS = "autoscaling.alpha.kubernetes.io/metrics"
+LIMITS = {"cpu": "1", "memory": "1Gi"}
+
+
+def labelled(obj: Json) -> None:
+    obj["metadata"]["labels"] = {"a": "b"}
+
+
+def pod(**spec: Any) -> Json:
+    return create("Pod", spec=pod_template(**spec)["spec"])
+
+
+@pytest.mark.parametrize(
+    ("spec", "causes"),
+    [
+        (
+            {"ipFamilies": ["IPv6"]},
+            ['spec.ipFamilies[0]: Invalid value: "IPv6": not configured on this cluster'],
+        ),
+        (
+            {"ipFamilyPolicy": "RequireDualStack"},
+            [
+                'spec.ipFamilyPolicy: Invalid value: "RequireDualStack": '
+                "this cluster is not configured for dual-stack services"
+            ],
+        ),
+        ({"ipFamilyPolicy": "PreferDualStack"}, []),
+        ({"clusterIP": "None"}, []),
+    ],
+)
+def test_a_new_service_needs_its_ip_families_configured(spec: Json, causes: list[str]) -> None:
+    service = create("Service", spec={"ports": [{"port": 80}], **spec})
+    assert said(service_rules.validate_families(service, None, {"IPv4"})) == causes
+    assert said(service_rules.validate_families(service, service, {"IPv4"})) == []
+
+
+def test_a_new_hpa_target_names_its_api_group() -> None:
+    spec: Json = {"maxReplicas": 2, "scaleTargetRef": {"kind": "Deployment", "name": "web"}}
+    cause = 'spec.scaleTargetRef.apiVersion: Invalid value: "{}": apiVersion must specify API group'
+    assert refused(HPA, "autoscaling/v2", spec=spec) == [cause.format("")]
+    spec["scaleTargetRef"]["apiVersion"] = "apps/v1"
+    stored = create(HPA, "autoscaling/v2", spec=spec)
+
+    def without_group(obj: Json) -> None:
+        obj["spec"]["scaleTargetRef"]["apiVersion"] = "v1"
+
+    assert refused_update(stored, without_group) == [cause.format("v1")]
+    without_group(stored)
+    assert refused_update(stored, labelled) == []
+
+
+AVERAGE = {"type": "AverageValue", "averageValue": "2"}
+SERVICE = {"kind": "Service", "name": "s"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "v1", "v2"),
+    [
+        (
+            "pods",
+            {"metricName": "m", "targetAverageValue": "2"},
+            {"metric": {"name": "m"}, "target": AVERAGE},
+        ),
+        (
+            "object",
+            {"target": SERVICE, "metricName": "m", "targetValue": "0", "averageValue": "2"},
+            {"describedObject": SERVICE, "metric": {"name": "m"}, "target": AVERAGE},
+        ),
+        (
+            "external",
+            {"metricName": "m", "metricSelector": {}, "targetValue": "2"},
+            {"metric": {"name": "m", "selector": {}}, "target": {"type": "Value", "value": "2"}},
+        ),
+        (
+            "resource",
+            {"name": "memory", "targetAverageUtilization": 5},
+            {"name": "memory", "target": {"type": "Utilization", "averageUtilization": 5}},
+        ),
+    ],
+)
+def test_metrics_in_the_annotation_of_an_hpa_have_v1s_form(kind: str, v1: Json, v2: Json) -> None:
+    for given in (v1, v2):  # earlier releases served v2's form
+        hpa = {"metadata": {"annotations": {METRICS: json.dumps([{kind: given}])}}}
+        stored = convert.to_storage(hpa, convert.OLD_AUTOSCALERS)
+        assert stored["spec"]["metrics"] == [{kind: v2}]
+        served = convert.from_storage(stored, convert.OLD_AUTOSCALERS)
+        assert json.loads(served["metadata"]["annotations"][METRICS]) == [{kind: v1}]
+
+
+def test_a_new_job_without_labels_gets_those_of_its_pods() -> None:
+    spec = {"template": pod_template(restartPolicy="Never")}
+    labels = create("Job", "batch/v1", spec=spec)["metadata"]["labels"]
+    assert (labels["app"], labels["job-name"]) == ("web", "web")
+    own = create("Job", "batch/v1", spec=spec, metadata={"labels": {"a": "b"}})
+    assert own["metadata"]["labels"] == {"a": "b"}
+
+
+def test_a_bound_pod_is_not_nominated() -> None:
+    def nominated(obj: Json) -> None:
+        obj["status"]["nominatedNodeName"] = "other"
+
+    assert refused_update(pod(), nominated, subresource="status") == []
+    assert refused_update(pod(nodeName="node"), nominated, subresource="status") == [
+        "status.nominatedNodeName: Forbidden: may not be set on pods that are already bound "
+        "to a node"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("requests", "cpu", "qos"), [({}, "1", "Guaranteed"), ({"cpu": "100m"}, "100m", "Burstable")]
+)
+def test_pod_level_limits_decide_requests_and_qos(requests: Json, cpu: str, qos: str) -> None:
+    containers = [{**CONTAINER, "resources": {"requests": requests}}]
+    made = pod(containers=containers, resources={"limits": LIMITS})
+    assert made["spec"]["resources"]["requests"] == {"cpu": cpu, "memory": "1Gi"}
+    assert made["status"]["qosClass"] == qos
+    assert update(made, lambda obj: obj["spec"]["resources"].pop("requests")) == made
+    del made["spec"]["resources"]["requests"]  # as earlier releases stored it
+    assert update(made, labelled)["spec"] == made["spec"]
+
+
+def test_volume_sources_that_kubernetes_has_off_are_dropped_from_new_pods() -> None:
+    sources = [{"clusterTrustBundle": {"name": "a", "path": "p"}}]
+    made = pod(volumes=[{"name": "v", "projected": {"sources": sources}}])
+    assert made["spec"]["volumes"][0]["projected"]["sources"] == [{}]
+    assert object_warnings.of_new(pods.PODS, made) == [
+        'volume "v" (Projected) has no sources provided'
+    ]
+    made["spec"]["volumes"][0]["projected"]["sources"] = sources  # as earlier releases stored it
+    assert update(made, labelled)["spec"] == made["spec"]
+
+
+def test_a_new_object_may_have_a_resource_version_that_is_no_number() -> None:
+    obj = {"metadata": {"name": "a", "resourceVersion": "v1"}}
+    meta.prepare_metadata_for_create(obj, pods.PODS, "default", NOW, SequentialIds())
+    assert "resourceVersion" not in obj["metadata"]
+    with pytest.raises(BadRequest, match="should not be set"):
+        meta.check_version_of_new("10")
+
+
+def test_endpoints_are_listed_port_by_port() -> None:
+    subset = {"addresses": [{"ip": "a"}, {"ip": "b"}], "ports": [{"port": 80}, {"port": 81}]}
+    cell = endpointslices.Endpoints.columns[1].value({"subsets": [subset]}, NOW)
+    assert cell == "a:80,b:80,a:81 + 1 more..."
+
+
+FORMATS = {
+    "properties": {name: {"type": "string", "format": name} for name in ("foo", "date-time")}
+}
+
+
+@pytest.mark.parametrize(
+    ("name", "obj", "warning"),
+    [
+        ("secrets", {"type": "kubernetes.io/tls", "data": {"tls.crt": "YQ=="}},
+         "tls: failed to find any PEM data in certificate input"),
+        ("services", {"spec": {"trafficDistribution": "PreferClose"}},
+         'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'),
+        ("services", {"spec": {"externalIPs": ["1.2.3.4"]}},
+         "spec.externalIPs is deprecated and may no longer be implemented in some clusters"),
+        ("serviceaccounts",
+         {"metadata": {"annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}},
+         "metadata.annotations[kubernetes.io/enforce-mountable-secrets]: deprecated in v1.32+; "
+         "prefer separate namespaces to isolate access to mounted secrets"),
+        ("storageclasses.storage.k8s.io",
+         {"allowedTopologies": [{"matchLabelExpressions": [{"key": "beta.kubernetes.io/arch"}]}]},
+         "allowedTopologies[0].matchLabelExpressions[0].key: deprecated since v1.14; "
+         'use "kubernetes.io/arch" instead'),
+        ("customresourcedefinitions.apiextensions.k8s.io",
+         {"spec": {"versions": [{"schema": {"openAPIV3Schema": FORMATS}}]}},
+         'unrecognized format "foo"'),
+    ],
+)  # fmt: skip
+def test_deprecated_and_unusable_values_get_a_warning(name: str, obj: Json, warning: str) -> None:
+    plural, _, group = name.partition(".")
+    assert object_warnings.of_new(Resource(group, "v1", "", plural, False), obj) == [warning]
