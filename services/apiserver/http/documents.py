@@ -93,6 +93,8 @@ class Documents:
                 return self._plain("/version", lambda: VERSION, request)
             case ["metrics"]:
                 return Response(200, self._metrics(), METRICS_TYPE, (NO_CACHE,))
+            case ["metrics", "slis"]:
+                return Response(200, await self.health.slis(), METRICS_TYPE, (NO_CACHE,))
             case ["livez" | "readyz" | "healthz", *_]:
                 return await self.health.answer(request.path, request)
             case ["api" | "apis" as top]:

@@ -4,9 +4,11 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/server/healthz/healthz.go.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 
 from pybernetes.component.logs import get_logger
+from pybernetes.component.metrics import exposition, labelled
 from pybernetes.machinery.errors import ApiError, Timeout
 from pybernetes.machinery.healthz import told, told_of_one
 
@@ -35,6 +37,7 @@ class Health:
         """Take what returns once the caches have all that the store had when it was called."""
         self._fresh = fresh
         self._is_stopping = False
+        self._results: Counter[tuple[str, str, str]] = Counter()
 
     @classmethod
     def of(cls, caches: Caches) -> "Health":
@@ -57,6 +60,26 @@ class Health:
             log.warning("health check failed", endpoint=name, **problems)
         checks = {one: problems.get(one, "") for one in known}
         return _text(*told(name, checks, excluded, verbose="verbose" in request.query))
+
+    async def slis(self) -> bytes:
+        """Return `/metrics/slis`. Differs: a scrape runs the checks, and only those are counted."""
+        problems = await self._problems(list(CHECKS["readyz"]))
+        states = [
+            ((one, type_), int(one not in problems)) for type_ in CHECKS for one in CHECKS[type_]
+        ]
+        self._results.update((*labels, "success" if is_up else "error") for labels, is_up in states)
+        labels, results = ("name", "type"), self._results.items()
+        return exposition(
+            [
+                labelled("kubernetes_healthcheck", "1 if a check passes.", labels, states),
+                labelled(
+                    "kubernetes_healthchecks_total",
+                    "Results of checks.",
+                    (*labels, "status"),
+                    results,
+                ),
+            ]
+        )
 
     async def _single(self, check: str) -> Response:
         problems = await self._problems([check])

@@ -76,3 +76,10 @@ async def test_only_a_single_check_says_why_it_fails() -> None:
 async def test_what_does_not_ask_the_store_does_not_wait_for_it() -> None:
     health = Health(unreachable)
     assert (await answer(health, "/livez", ("exclude", "etcd"))).status == 200
+
+
+async def test_checks_are_also_metrics() -> None:
+    lines = (await Health(unreachable).slis()).decode().splitlines()
+    assert 'kubernetes_healthcheck{name="ping",type="livez"} 1.0' in lines
+    assert 'kubernetes_healthcheck{name="etcd",type="readyz"} 0.0' in lines
+    assert 'kubernetes_healthchecks_total{name="etcd",status="error",type="livez"} 1.0' in lines
