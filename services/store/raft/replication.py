@@ -12,7 +12,8 @@ def without_known_entries(append: Append, journal: Journal, commit_index: int) -
     previous, entries = append.previous_index, append.entries
     if previous < commit_index:
         known = commit_index
-        for _, index, term in entries[: known - previous]:
+        claimed = [(b"", previous, append.previous_term)] if previous else []
+        for _, index, term in (*claimed, *entries[: known - previous]):
             assert journal.term_at(index) in (None, term), f"committed entry {index} differs"
     elif journal.term_at(previous) == append.previous_term:
         known = previous
