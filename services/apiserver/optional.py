@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
+from pybernetes.component.logs import get_logger
 
 from .config import Config
 from .core.flow_control.defaults import plain
@@ -44,6 +45,8 @@ def auditor(
 ) -> "Auditor | None":
     """Return who writes the audit log, if anybody. Raises ValueError."""
     if config.audit_policy_file is None:
+        if config.audit_log_path or config.audit_webhook_config_file:
+            get_logger("audit").warning("no events are recorded without --audit-policy-file")
         return None
     from .audit import settings
 
