@@ -163,7 +163,7 @@ class Peers:
             if asyncio.get_running_loop().time() - self._led_s < ASK_S:
                 continue
             for writer in self._writers.values():
-                writer.write(messages.encode(self._hello))  # or we never see that a peer is gone
+                _write(writer, self._hello)  # or we never see that a peer is gone
             for at in dict.fromkeys(map(address, self._known.values())):
                 answer = await ask_members((at,), self._tls)
                 if answer is not None and self._learn(answer):
@@ -178,7 +178,7 @@ class Peers:
             log.warning("peer takes nothing in; cutting it off", peer=peer)
             writer.transport.abort()
             return False
-        writer.write(messages.encode(message))
+        _write(writer, message)
         return True
 
     def is_connected(self, peer: str) -> bool:
@@ -204,7 +204,7 @@ class Peers:
     ) -> None:
         peer = None
         try:
-            writer.write(messages.encode(self._hello))
+            _write(writer, self._hello)
             frames = Frames()
             async with asyncio.timeout(CONNECT_S):
                 first, *early = await _some(reader, frames) or (None,)
@@ -243,7 +243,7 @@ class Peers:
         """
         if (first.protocol, first.cluster) != (self._hello.protocol, self._hello.cluster):
             return
-        writer.write(messages.encode(AskMembers(messages.PROTOCOL)))
+        _write(writer, AskMembers(messages.PROTOCOL))
         async with asyncio.timeout(CONNECT_S):
             while found := await _some(reader, frames):
                 for answer in found:
@@ -319,7 +319,7 @@ class Peers:
         if isinstance(message, Removed):
             self._listener.on_removed()
         elif isinstance(message, AskMembers):
-            writer.write(messages.encode(self._members_are()))
+            _write(writer, self._members_are())
         elif self._writers.get(peer) is writer:  # a superseded connection has nothing to say
             if isinstance(message, Append | Heard) or (
                 isinstance(message, Ack) and message.is_success
@@ -337,9 +337,15 @@ class _Stranger(Exception):
     """Whoever is connected is not a member of ours."""
 
 
+def _write(writer: asyncio.StreamWriter, message: Message) -> None:
+    """Send unless the connection has closed: uvloop would raise. Its reader sees the end."""
+    if not writer.is_closing():
+        writer.write(messages.encode(message))
+
+
 async def _send_last(writer: asyncio.StreamWriter, message: Message) -> None:
     """Send a message, and end the connection when it has gone out."""
-    writer.write(messages.encode(message))
+    _write(writer, message)
     with suppress(OSError, ssl.SSLError):
         async with asyncio.timeout(CONNECT_S):
             await writer.drain()
@@ -385,7 +391,7 @@ async def ask_members(addresses: Iterable[str], tls: TlsFiles | None) -> Members
                     host.strip("[]"), int(port), ssl=client_tls
                 )
                 try:
-                    writer.write(messages.encode(AskMembers(messages.PROTOCOL)))
+                    _write(writer, AskMembers(messages.PROTOCOL))
                     for answer in await _all(reader):
                         if isinstance(answer, MembersAre):
                             return answer

@@ -1,12 +1,15 @@
 """Who talks to whom, when members do not know the same of each other."""
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
+import uvloop
+
 from pybernetes.services.store.core.members import Member
-from pybernetes.services.store.raft.messages import Message
-from pybernetes.services.store.raft.peers import Peers
+from pybernetes.services.store.raft.messages import Message, Removed, encode
+from pybernetes.services.store.raft.peers import Peers, _write
 from pybernetes.testing.ports import free_port
 
 CLUSTER = 7
@@ -106,3 +109,17 @@ async def test_a_caller_of_another_cluster_teaches_nothing() -> None:
         await late.until(lambda: late.connected == {"4"})
         assert not late.is_removed
         assert not caller.connected
+
+
+def test_a_message_for_a_connection_that_has_just_closed_is_dropped() -> None:
+    async def main() -> bytes:
+        ours, theirs = socket.socketpair()
+        with theirs:
+            _, writer = await asyncio.open_connection(sock=ours)
+            _write(writer, Removed())
+            writer.close()
+            await writer.wait_closed()
+            _write(writer, Removed())
+            return theirs.recv(1_024)
+
+    assert uvloop.run(main()) == encode(Removed())
