@@ -8,7 +8,7 @@ import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import ApiError, MethodNotAllowed
+from pybernetes.machinery.errors import ApiError, Invalid, MethodNotAllowed
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
@@ -201,7 +201,11 @@ class Operations:
             if written is not None:
                 return written
         decoded = complete(sent, served.type, options.validation)
-        written = await self._registry.create(served, namespace, decoded.tree, options)
+        try:
+            written = await self._registry.create(served, namespace, decoded.tree, options)
+        except Invalid:
+            self._templates.forget(sent)
+            raise
         if decoded.warnings:
             written = replace(written, warnings=[*decoded.warnings, *written.warnings])
         if key is not None:

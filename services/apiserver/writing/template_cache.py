@@ -80,6 +80,11 @@ class TemplateCache:
             return None
         return Written(outcome.raw, is_new=True, warnings=list(template.warnings))
 
+    def forget(self, sent: RequestBody) -> None:
+        """Treat the next object like this invalid one as a first, so that it is audited alike."""
+        if text := object_templates.without_name(sent.text, trees.name_of(sent.tree)):
+            self._templates.forget(text)
+
     def keep(self, key: object_templates.Key, made: Written) -> None:
         """Let others be made like this one."""
         self._templates.add(key, orjson.loads(made.raw), made.warnings)

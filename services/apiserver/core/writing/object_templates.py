@@ -80,6 +80,10 @@ class ObjectTemplates:
         self._seen[digest] = None
         return False
 
+    def forget(self, sent: bytes) -> None:
+        """Undo the note of `is_repeated`."""
+        self._seen.pop(hash(sent), None)
+
     def get(self, key: Key) -> ObjectTemplate | None:
         """Return the template of an object to be; None: there was none like it."""
         return self._known.get(key)
