@@ -69,7 +69,7 @@ from .servicers.routing import TypedServices, reflected_files
 from .storage import paths
 from .storage.allocation import Allocation
 from .storage.cache import Caches
-from .storage.compaction import compact_regularly
+from .storage.compaction import compact_regularly, compacting_if_full
 from .storage.etcd import Etcd
 from .storage.etcd_timings import Timings
 from .storage.expiry import Leases
@@ -105,10 +105,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     resources.push_async_callback(webhooks.close)
     served.custom.asker = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted)
 
-    allocation = Allocation(
-        lambda: cidrs_in_force(caches), NodePorts(*config.node_ports), clock=clock, ids=ids, rng=rng
-    )
-    transactor = Transactor(etcd, caches, allocation, Leases(etcd, clock))
+    transactor = _transactor(config, etcd, caches, clock, ids, rng)
     asking = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _judges(config, caches, asking, lambda: registry, resources)
     registry, own = Registry(transactor, clock, ids, admission), Registry(transactor, clock, ids)
@@ -120,10 +117,12 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     operations = _operations(
         served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
-    await settle_addresses(served, own, caches, clock, config.service_cidr)
     roles = DefaultRoles(served, own, transactor, caches, clock, ids)
     bootstrap = _bootstrap(config, served, own, caches, clock)
-    await _fill(roles, bootstrap, served, caches, tasks)
+    addresses = partial(settle_addresses, served, own, caches, clock, config.service_cidr)
+    fill = partial(_fill, addresses, roles, bootstrap, served, caches, tasks)
+    may_compact = bool(config.compaction_interval_s)
+    await (compacting_if_full(etcd, reader.forget, fill) if may_compact else fill())
 
     streams = Streams(operations, nodes, rng, tls)
     auditor = optional.auditor(config, clock, tasks, resources)
@@ -163,6 +162,15 @@ async def _load(caches: Caches, tasks: asyncio.TaskGroup) -> None:
     for run in (caches.follow, caches.answer, caches.press, caches.decrypt_again):
         tasks.create_task(run(), name=f"cache-{run.__name__}")
     await caches.reached(caches.newest, timeout_s=None)
+
+
+def _transactor(
+    config: Config, etcd: Etcd, caches: Caches, clock: Clock, ids: Ids, rng: random.Random
+) -> Transactor:
+    allocation = Allocation(
+        lambda: cidrs_in_force(caches), NodePorts(*config.node_ports), clock=clock, ids=ids, rng=rng
+    )
+    return Transactor(etcd, caches, allocation, Leases(etcd, clock))
 
 
 def _housekeep(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
@@ -279,13 +287,15 @@ def _bootstrap(
 
 
 async def _fill(
+    addresses: Callable[[], Awaitable[None]],
     roles: DefaultRoles,
     others: Bootstrap,
     served: ServedResources,
     caches: Caches,
     tasks: asyncio.TaskGroup,
 ) -> None:
-    """Make what every cluster has; what of it is old is put right while we serve."""
+    """Create the objects that every cluster has; outdated ones are updated in the background."""
+    await addresses()
     async with asyncio.TaskGroup() as making:
         making.create_task(roles.make())
         making.create_task(others.run())

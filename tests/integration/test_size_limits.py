@@ -137,7 +137,12 @@ def test_nesting_and_patch_operations_at_and_beyond_their_limits(kube: ApiServer
     ] == [200, 413]
 
 
-def test_writes_resume_after_the_history_exceeded_the_quota(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "flag",
+    ["--compaction-interval-s=1", "--advertise-address=127.0.0.2"],
+    ids=["periodic compaction", "startup has to write"],
+)
+def test_writes_resume_after_the_history_exceeded_the_quota(tmp_path: Path, flag: str) -> None:
     server = ApiServerProcess(tmp_path, "pybernetes")
     server.store_flags = (f"--quota-backend-bytes={4 * MIB}",)
     try:
@@ -151,7 +156,7 @@ def test_writes_resume_after_the_history_exceeded_the_quota(tmp_path: Path) -> N
         assert (answers[0][0], answers[-1][0]) == (200, 503)
         assert "database space exceeded" in answers[-1][1]["message"]
         server.kill("apiserver")
-        server.flags = ("--compaction-interval-s=1",)
+        server.flags = (flag,)
         server.start_apiserver()
         deadline = time.monotonic() + 60
         while server.request("POST", PATH, secret("next", 1))[0] != 201:

@@ -4,14 +4,34 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/etcd3/compact.go.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.errors import ApiError, Unavailable
 
 from .etcd import Etcd
 
 log = get_logger("compaction")
+
+
+async def compacting_if_full(
+    etcd: Etcd, forget: Callable[[int], None], write: Callable[[], Awaitable[None]]
+) -> None:
+    """Run the writes that startup needs; if the store is full, compact it and run them again.
+
+    Otherwise a server that cannot start would never run the compaction that frees the space.
+    """
+    try:
+        await write()
+    except* Unavailable as group:
+        if group.subgroup(lambda error: "database space exceeded" in str(error)) is None:
+            raise
+        revision = await etcd.current_revision()
+        await etcd.compact(revision)
+        forget(revision)
+        await etcd.disarm_no_space()
+        log.warning("compacted the full store in order to start", revision=revision)
+        await write()
 
 
 async def compact_regularly(etcd: Etcd, interval_s: float, forget: Callable[[int], None]) -> None:
