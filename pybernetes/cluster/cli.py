@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from pybernetes import __version__
+import pybernetes
 from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 from pybernetes.machinery.errors import ApiError
 
@@ -71,12 +71,20 @@ def _open_standard_streams() -> None:
             setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), "w", closefd=False))
 
 
+class _Version(argparse._VersionAction):
+    """Looks the version up only when it is asked for."""
+
+    def __call__(self, *arguments: Any, **options: Any) -> None:
+        self.version = f"pybernetes {pybernetes.__version__}"
+        super().__call__(*arguments, **options)
+
+
 def build_parser() -> argparse.ArgumentParser:
     """Return the parser of all subcommands; docs/cli.md is generated from it."""
     parser = argparse.ArgumentParser(
         prog="pybernetes", description="Run Kubernetes clusters on this machine."
     )
-    parser.add_argument("--version", action="version", version=f"pybernetes {__version__}")
+    parser.add_argument("--version", action=_Version)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
 
     def command(name: str, run: Callable[[argparse.Namespace], int], help: str) -> Any:

@@ -1,6 +1,8 @@
 """What others install: a wheel, and one built from a source archive."""
 
 import os
+import runpy
+import shutil
 import subprocess
 import sys
 import zipfile
@@ -19,6 +21,10 @@ def said(*command: str | Path, cwd: Path | None = None, env: dict[str, str] | No
     done = subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
+
+
+def version_of(tree: Path) -> str:
+    return runpy.run_path(str(tree / "tools/version.py"))["version"]()
 
 
 def protos_in(directory: Path) -> dict[Path, bytes]:
@@ -75,5 +81,32 @@ def test_a_cluster_comes_up_beside_somebody_elses_services(
     )
     status = said(*run, "status", cwd=folder, env=installed)
     assert [line.split()[1] for line in status.splitlines()[1:8]] == ["ready"] * 6 + ["valid"]
+    assert said(*run, "--version", cwd=folder, env=installed).split()[1] == version_of(ROOT)
     said(*run, "protos", "out", cwd=folder, env=installed)
     assert protos_in(folder / "out") == protos_in(ROOT / "protos")
+
+
+def test_the_version_grows_with_each_commit_however_the_source_was_copied(tmp_path: Path) -> None:
+    full = tmp_path / "full"
+    (full / "tools").mkdir(parents=True)
+    for name in ("tools/version.py", ".gitattributes"):
+        shutil.copy(ROOT / name, full / name)
+    git = ("git", "-C", full, "-c", "user.name=a", "-c", "user.email=a@example.com")
+    env = {"PATH": os.environ["PATH"]}
+    said(*git, "init", env=env)
+    said(*git, "add", ".", env=env)
+    versions = []
+    for second in (5, 5, 4, 6):  # the third comes from a clock that lags
+        date = {"GIT_COMMITTER_DATE": f"2027-01-02T03:04:0{second}Z"}
+        said(*git, "commit", "--allow-empty", "--message=a", env=env | date)
+        versions.append(version_of(full).removeprefix("0.1.202701020304"))
+    assert versions == ["05.1", "05.2", "05.3", "06.4"]
+    said(*git, "clone", "--depth=1", full.as_uri(), "shallow", env=env)
+    said(*git, "archive", "--prefix=archived/", "--output=a.tar", "HEAD", env=env)
+    said("tar", "-xf", "a.tar", cwd=full)
+    shutil.copytree(full / "tools", full / "copied/tools")
+    assert [version_of(full / name) for name in ("shallow", "archived", "copied")] == [
+        "0.1.20270102030406.1",
+        "0.1.20270102030406.1",
+        "0.1.1",
+    ]

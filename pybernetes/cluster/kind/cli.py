@@ -10,7 +10,6 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
-from pybernetes import __version__
 from pybernetes.component.rpc_pair import VARIABLE, Pair
 from pybernetes.machinery import durations
 
@@ -295,6 +294,7 @@ def _version(arguments: Arguments) -> None:
 
 
 def _version_line() -> str:
+    from pybernetes import __version__
     from pybernetes.services.nodeagent.core.node.registration import go_architecture
 
     return (
