@@ -106,6 +106,7 @@ REQUIREMENTS = {
     "setpriv": Requirement("util-linux"),
     "victoria-metrics": Requirement("victoria-metrics"),
     # Debian does not package these, so a CI machine may have no way to get them.
+    "actionlint": Requirement(advice="install actionlint", required_in_ci=False),
     "grpcurl": Requirement(advice="install grpcurl", required_in_ci=False),
     "kube-scheduler": Requirement(
         advice="set KUBE_SCHEDULER to a kube-scheduler binary",

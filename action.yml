@@ -1,0 +1,60 @@
+name: Pybernetes
+description: Install Pybernetes and start a Kubernetes cluster, in place of kind.
+branding:
+  icon: server
+  color: blue
+
+inputs:
+  cluster_name:
+    description: Name of the cluster. Its kubeconfig context is kind-NAME.
+    default: kind
+  config:
+    description: Path of a kind config file.
+    default: ""
+  kubeconfig:
+    description: Kubeconfig to add the cluster to (default $KUBECONFIG or ~/.kube/config).
+    default: ""
+  runtime:
+    description: Container runtime (auto, process, docker or cri).
+    default: auto
+  install_only:
+    description: If true, only put pybernetes and kind on the PATH.
+    default: "false"
+  python:
+    description: Python 3.11 or newer, for the virtualenv that Pybernetes is installed in.
+    default: python3
+
+runs:
+  using: composite
+  steps:
+    - name: Install Pybernetes
+      shell: bash
+      env:
+        INPUT_PYTHON: ${{ inputs.python }}
+      run: |
+        home="$RUNNER_TEMP/pybernetes"
+        "$INPUT_PYTHON" -m venv "$home/venv"
+        "$home/venv/bin/pip" install --quiet --disable-pip-version-check "$GITHUB_ACTION_PATH"
+        mkdir -p "$home/bin"
+        ln -sf "$home/venv/bin/pybernetes" "$home/bin/pybernetes"
+        ln -sf "$home/venv/bin/pybernetes" "$home/bin/kind"
+        echo "$home/bin" >>"$GITHUB_PATH"
+    - name: Create the cluster
+      shell: bash
+      env:
+        INPUT_CLUSTER_NAME: ${{ inputs.cluster_name }}
+        INPUT_CONFIG: ${{ inputs.config }}
+        INPUT_KUBECONFIG: ${{ inputs.kubeconfig }}
+        INPUT_INSTALL_ONLY: ${{ inputs.install_only }}
+        PYBERNETES_KIND_RUNTIME: ${{ inputs.runtime }}
+      run: |
+        case "$INPUT_INSTALL_ONLY" in
+          true) exit 0 ;;
+          false) ;;
+          *) echo "install_only must be true or false" >&2; exit 1 ;;
+        esac
+        kind create cluster --name="$INPUT_CLUSTER_NAME" --config="$INPUT_CONFIG" \
+          --kubeconfig="$INPUT_KUBECONFIG"
+        if [ -n "$INPUT_KUBECONFIG" ]; then
+          echo "KUBECONFIG=$(realpath -- "$INPUT_KUBECONFIG")" >>"$GITHUB_ENV"
+        fi
