@@ -8,7 +8,7 @@ from functools import partial
 from ipaddress import ip_network
 
 from pybernetes.component.clock import Clock, SystemClock
-from pybernetes.component.ids import SystemIds
+from pybernetes.component.ids import Ids, SystemIds
 from pybernetes.component.metrics import Metrics
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.component.run import Service
