@@ -7,10 +7,9 @@ from datetime import timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import yaml
-
 from pybernetes.client.kubeconfig import NODE_SETTINGS, PROXY, KubeconfigError, replace_certificate
 from pybernetes.component.files import replace_file
+from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json
 from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
 
@@ -23,7 +22,7 @@ ADMIN = "kubernetes-admin"
 
 def render(spec: ClusterSpec) -> str:
     """Return the administrator's kubeconfig, certificates inside."""
-    return yaml.safe_dump(admin_tree(spec), sort_keys=False)
+    return yaml_values.dump(admin_tree(spec))
 
 
 def admin_tree(spec: ClusterSpec) -> Json:
@@ -56,7 +55,7 @@ def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
     proxy = {"name": PROXY, "user": _proxy_certificate(spec, token.partition(".")[0])}
     tree["users"].append(proxy)
     tree["contexts"].append({"name": PROXY, "context": {"cluster": spec.context, "user": PROXY}})
-    return yaml.safe_dump(tree, sort_keys=False)
+    return yaml_values.dump(tree)
 
 
 def _proxy_certificate(spec: ClusterSpec, token_id: str) -> dict[str, str]:

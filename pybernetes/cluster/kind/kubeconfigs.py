@@ -1,18 +1,16 @@
 """Adds a cluster to the user's kubeconfig and removes it again; other entries stay."""
 
 import os
-import re
 import stat
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import yaml
-
 from pybernetes.client.kubeconfig import DEFAULT_PATH, VARIABLE
 from pybernetes.component import yaml_text
 from pybernetes.component.files import replace_file
+from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json
 
 from ..spec import ClusterError
@@ -97,17 +95,8 @@ def _write(path: Path, tree: Json) -> None:
             os.chown(real, before.st_uid, before.st_gid)
 
 
-class _Dumper(yaml.SafeDumper):
-    """Also quotes strings that only Go's reader takes for a number or a boolean: 1e3, y."""
-
-
-_Dumper.add_implicit_resolver(
-    "tag:yaml.org,2002:float", re.compile(r"[-+.0-9]|[yYnN]$"), list("-+.0123456789yYnN")
-)
-
-
 def _encode(tree: Json) -> bytes:
-    return yaml.dump(tree, Dumper=_Dumper, sort_keys=False).encode()
+    return yaml_values.dump(tree).encode()
 
 
 @contextmanager
