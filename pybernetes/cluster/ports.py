@@ -6,6 +6,7 @@ lie below that range.
 """
 
 import math
+import os
 import random
 import socket
 from collections.abc import Collection, Iterator
@@ -24,6 +25,8 @@ IP_FREEBIND = 15
 """Linux's socket option for addresses that the machine does not have; Python has no name for it."""
 OUR_PORTS = range(10_000, 30_000)
 """Above the well-known ones, below those of Services of type NodePort."""
+XDIST_SHARES = 8
+"""Workers beyond this number share their ports with earlier ones."""
 
 
 def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]:
@@ -104,6 +107,10 @@ def _way_through_ours() -> Iterator[int]:
     lent_from = int(LENT_PORTS.read_text().split()[0])
     # Where the kernel lends nearly all ports, any is as good as another.
     ours = range(OUR_PORTS.start, min(OUR_PORTS.stop, lent_from)) or OUR_PORTS
+    # A port is unprotected until its service listens, so pytest-xdist workers get disjoint shares.
+    worker = os.environ.get("PYTEST_XDIST_WORKER", "").removeprefix("gw")
+    if worker.isdecimal():
+        ours = ours[int(worker) % XDIST_SHARES :: XDIST_SHARES] or ours
     rng = random.SystemRandom()
     step = next(it for it in count(rng.randrange(len(ours))) if math.gcd(it, len(ours)) == 1)
     return (ours[index % len(ours)] for index in count(rng.randrange(len(ours)), step))

@@ -17,6 +17,7 @@ from kubernetes_asyncio import config as aconfig
 from kubernetes_asyncio.stream import WsApiClient
 
 from pybernetes.testing.local_cluster import LocalCluster
+from pybernetes.testing.ports import free_port
 
 pytestmark = [
     pytest.mark.needs("root"),
@@ -130,7 +131,7 @@ async def test_kr8s_execs_reads_logs_and_forwards(pod: Pod) -> None:
         assert large.stdout == bytes(1 << 20)  # kr8s refuses messages above 64 KiB
         assert (await pod.exec(FAILING, check=False)).returncode == 7
         assert "ready" in [line async for line in pod.logs()]
-        async with pod.portforward(remote_port=8000, local_port="auto") as port:
+        async with pod.portforward(remote_port=8000, local_port=free_port()) as port:
             found = await asyncio.to_thread(urlopen, f"http://127.0.0.1:{port}/", timeout=WITHIN_S)
             with found:
                 assert found.status == 200
