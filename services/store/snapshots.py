@@ -19,7 +19,10 @@ from .limits import LOG_LIMITS, LogLimits
 
 SUFFIX = ".snap"
 IDLE_SHARE = 4
-"""For each moment that a snapshot takes of the loop or the disk, so many go to everybody else."""
+"""After each piece of a snapshot, pause this many times as long as the piece took."""
+
+PAUSE_MAX_S = 0.25
+"""A stalled disk or a frozen process must not be followed by a still longer pause."""
 
 log = get_logger("snapshots")
 
@@ -98,7 +101,8 @@ class SnapshotFiles:
                     await disk.run(_write, path, file, b"".join(buffer), is_sync)
                     buffer, size = [], 0
                     unsynced = 0 if is_sync else unsynced
-                await asyncio.sleep(0 if is_urgent() else (loop.time() - began_s) * IDLE_SHARE)
+                pause_s = min((loop.time() - began_s) * IDLE_SHARE, PAUSE_MAX_S)
+                await asyncio.sleep(0 if is_urgent() else pause_s)
                 began_s = loop.time()
             await disk.run(_write, path, file, b"".join(buffer), True)
         finally:

@@ -200,10 +200,13 @@ class Transfers:
             term = self._journal.term_at(index)
             assert term is not None
             urgent_bytes = covered_bytes + self._enough_bytes()  # the log outgrows the snapshots
+
+            def is_urgent() -> bool:
+                # We apply nothing until the leader's snapshot is installed, which waits for ours.
+                return self._applied_bytes >= urgent_bytes or self._arrived is not None
+
             try:
-                await self._files.write(
-                    self._machine.state, index, term, lambda: self._applied_bytes >= urgent_bytes
-                )
+                await self._files.write(self._machine.state, index, term, is_urgent)
             except DiskFailed as error:
                 if not error.is_full:
                     raise
