@@ -17,7 +17,7 @@ from pybernetes.services.store.machine import Machine
 from pybernetes.services.store.raft.messages import Message, SnapshotChunk, SnapshotWanted
 from pybernetes.services.store.raft.transfer import AGAIN_S, Transfers
 from pybernetes.services.store.snapshots import SnapshotFiles
-from pybernetes.testing.disk import Medium
+from pybernetes.testing.disk import DELAY_MAX_S, Medium
 from pybernetes.testing.loop import simulate
 
 LIMITS = LogLimits(snapshot_entries=50, snapshot_bytes=1_000, snapshot_share=2.0, keep_entries=5)
@@ -160,3 +160,17 @@ def test_a_member_that_is_being_helped_is_not_offered_the_beginning_again() -> N
         assert (len(world.sent), chunk.offset) == (4, 0)
 
     run(body)
+
+
+def test_a_stalled_disk_delays_a_snapshot_by_little_more_than_the_stall() -> None:
+    async def main(rng: random.Random) -> float:
+        machine, medium = Machine(State()), Medium(rng, slowness=1e9)
+        machine.state.apply(Put(b"key", bytes(1_000)), 0)
+        files = SnapshotFiles(medium.mount(), Path("/data"), LogLimits(write_bytes=1))
+        loop = asyncio.get_running_loop()
+        began_s = loop.time()
+        loop.call_later(DELAY_MAX_S / 2, setattr, medium, "slowness", 1.0)
+        await files.write(machine.state, 2, 1)
+        return loop.time() - began_s
+
+    assert DELAY_MAX_S < simulate(main, seed=1) < DELAY_MAX_S + 1  # virtual time
