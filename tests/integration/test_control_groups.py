@@ -16,7 +16,7 @@ from pybernetes.services.nodeagent.cgroups.hierarchy import (
     Unavailable,
     find,
 )
-from pybernetes.services.nodeagent.core.resources.groups import Values
+from pybernetes.services.nodeagent.core.resources.groups import PODS, Values
 
 MOUNTS = Path("/proc/self/mountinfo")
 FORKS = "while :; do sh -c 'while :; do :; done' & sleep 0.01; done"
@@ -86,3 +86,25 @@ def test_groups_of_an_agent_that_never_came_back_go_unless_something_runs_there(
     os.close(held.pop("lives"))
     leftovers.clear(groups)
     assert not [root for root in agents.values() if groups.directory(root).exists()]
+
+
+def test_an_agent_keeps_its_cgroups_when_another_clears_while_it_creates_them() -> None:
+    root = f"/pybernetes-together-{uuid.uuid4().hex[:10]}"
+    try:
+        groups = find(MOUNTS.read_text())
+        os.close(leftovers.hold(groups, root))
+    except (Unavailable, OSError) as error:
+        pytest.skip(f"no control groups to be had: {error}")
+
+    class Interrupted:
+        directory = groups.directory
+
+        def make(self, group: str, values: Values) -> None:
+            groups.make(group, Values())
+            leftovers.clear(groups)
+            groups.change(group, values)
+
+    held = leftovers.hold(Interrupted(), root)
+    assert groups.below(root) == {PODS}
+    groups.remove(root)
+    os.close(held)

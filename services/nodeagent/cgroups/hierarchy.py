@@ -187,7 +187,8 @@ class V1:
 
     def remove(self, group: str) -> None:
         """Remove a group and all below it, and end what still runs there."""
-        _remove([_at(mount, group) for mount in self._distinct()])
+        # `directory` goes after those of the other controllers: its lock protects them all.
+        _remove(sorted((_at(mount, group) for mount in self._distinct()), reverse=True))
 
     def below(self, group: str) -> set[str]:
         """Return the names of the groups in a group; none if it does not exist."""

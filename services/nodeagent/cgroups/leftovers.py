@@ -6,6 +6,7 @@ containers outlive it: where one still runs, all stays.
 
 import os
 import re
+from contextlib import suppress
 from typing import Final
 
 from pybernetes.component.logs import get_logger
@@ -22,12 +23,21 @@ log = get_logger("cgroups")
 
 
 def hold(hierarchy: Hierarchy, root: str) -> int:
-    """Make a node's root; nobody clears it away before the returned descriptor is closed."""
-    while True:
+    """Create a node's root cgroup; `clear` spares it until the returned descriptor is closed.
+
+    The lock comes first: agents start together, and one may be clearing while we create.
+    """
+    directory, held = hierarchy.directory(root), None
+    while held is None:
+        with suppress(FileExistsError):  # exist_ok raises if it is removed at that moment
+            directory.mkdir(parents=True)
+        held = lock(directory, SHARED, wait=True)
+    try:
         hierarchy.make(f"{root}/{PODS}", Values())
-        held = lock(hierarchy.directory(root), SHARED, wait=True)
-        if held is not None:  # nobody was just removing it
-            return held
+    except OSError:
+        os.close(held)
+        raise
+    return held
 
 
 def clear(hierarchy: Hierarchy) -> None:
