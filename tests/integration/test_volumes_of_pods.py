@@ -1,6 +1,7 @@
 """Volumes in a whole cluster, on each runtime, as Kubernetes' conformance suite looks at them."""
 
 import json
+import select
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -82,6 +83,13 @@ def finished(cluster: LocalCluster, name: str) -> str:
     """Wait until a pod is done; return what it said."""
     reaches(cluster, name, "jsonpath={.status.phase}=Succeeded")
     return cluster.kubectl("logs", name)
+
+
+def wait_unmounted(directory: Path) -> None:
+    """Wait until nothing below a directory is mounted. A pod's phase is reported before that."""
+    with open("/proc/self/mountinfo") as changes:
+        while str(directory) in Path("/proc/self/mountinfo").read_text():
+            assert any(select.select([], [], [changes], 60)), f"{directory} stays mounted"
 
 
 def config(kind: str, name: str, **texts: str) -> dict[str, Any]:
@@ -248,5 +256,5 @@ def test_a_drivers_volumes_are_mounted_and_taken_away(cluster: LocalCluster, dis
     assert (disks / "disk" / "file").read_text() == "kept"
     assert str(disks) not in Path("/proc/self/mountinfo").read_text()
     apply(cluster, pod("ends", "", {"inline": volumes["inline"]}, nodeName="node-1"))
-    finished(cluster, "ends")  # another pod may want the volume before this one is deleted
-    assert str(disks) not in Path("/proc/self/mountinfo").read_text()
+    finished(cluster, "ends")
+    wait_unmounted(disks)  # another pod may want the volume before this one is deleted
