@@ -1,9 +1,12 @@
 """How pods live, on every runtime: what they find, how they end, and what is told of them."""
 
+import os
+import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import aiodocker
 import pytest
 import pytest_asyncio
 import yaml
@@ -119,6 +122,32 @@ async def test_a_container_that_never_blocks_becomes_ready(node: PodBench) -> No
     await node.until(lambda: any(each.ready for each in node.pod("busy").status.container_statuses))
     node.delete("busy")
     await node.gone("busy")
+
+
+async def test_a_log_collector_finds_the_logs_of_its_node(node: PodBench) -> None:
+    paths = {"logs": "/var/log"}
+    if node.config.runtime == "docker":
+        paths["docker"] = str(await docker_root() / "containers")
+    volumes = [{"name": name, "hostPath": {"path": path}} for name, path in paths.items()]
+    mounts = [{"name": name, "mountPath": path, "readOnly": True} for name, path in paths.items()]
+    script = (
+        "echo hello; cd /var/log; until grep -qs hello containers/collector_*; do sleep 0.05; done;"
+        f" (grep -l hello containers/collector_* pods/*_collector_*/*/*; ls) > {MESSAGE}"
+    )
+    main = container("main", script, volumeMounts=mounts, terminationMessagePath=MESSAGE)
+    node.run("collector", containers=[main], volumes=volumes)
+    listed, linked, *others = (await node.ended("collector")).message.splitlines()
+    assert re.fullmatch(r"containers/collector_default_main-[0-9a-f]{64}\.log", listed)
+    assert linked == f"pods/default_collector_{node.pod('collector').metadata.uid}/main/0.log"
+    assert ("apt" in others) == os.path.isdir("/var/log/apt")  # of the host
+    node.delete("collector")
+    await node.gone("collector")
+    assert list((node.config.data_dir / "log").glob("*/*collector_*")) == []
+
+
+async def docker_root() -> Path:
+    async with aiodocker.Docker() as engine:
+        return Path((await engine.system.info())["DockerRootDir"])
 
 
 def seen(path: Path) -> Any:

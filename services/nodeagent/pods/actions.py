@@ -11,6 +11,7 @@ from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
 from pybernetes.machinery.dataclass import dataclass
 
+from .. import log_links
 from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.images.pull_credentials import logins_of
@@ -192,6 +193,7 @@ class PodActions:
             security=security_of(pod, container, seccomp_default=self.seccomp_default),
             stop_signal=(container.lifecycle.stop_signal or "") if container.lifecycle else "",
             logins=logins_of(self._pull_secrets(pod, references)),
+            log_link=log_links.link_of(self.config.data_dir, pod.metadata, container.name, attempt),
         )
 
     def _pull_secrets(self, pod: Pod, references: env.References) -> list[dict[str, bytes]]:
@@ -281,6 +283,7 @@ class PodActions:
     async def remove(self, pod: Pod) -> None:
         """Remove all of a pod from this node; whatever there is of it, and if there is nothing."""
         await self.runtime.remove_sandbox(pod.metadata.uid)
+        await in_thread(log_links.remove, self.config.data_dir, pod.metadata.uid)
         await in_thread(self.groups.remove, pod.metadata.uid)
         await self.volumes.remove(pod.metadata.uid)
         try:

@@ -7,6 +7,7 @@ from typing import Final
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 
+from .. import log_links
 from ..cgroups.pods import PodGroups, open_groups
 from ..config import Config
 from ..core.node.settings import Settings
@@ -70,6 +71,7 @@ async def cleanup(config: Config, clock: Clock) -> None:
         await cri.cleanup(config, clock)
     await in_thread(open_groups(config, read(config.config)).remove_all)
     await in_thread(volumes.remove_all, config.data_dir)
+    await in_thread(log_links.remove_all, config.data_dir)
 
 
 async def _docker_answers() -> bool:

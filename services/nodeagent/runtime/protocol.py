@@ -125,6 +125,8 @@ class ContainerConfig:
     """Paths in the container, and what they are on the node."""
     cdi_devices: Sequence[str] = ()
     """Further devices, as `vendor.com/class=name`: for runtimes that read CDI's files."""
+    log_link: Path | None = None
+    """Where the runtime links the log for log collectors; see `log_links`."""
 
 
 @dataclass(frozen=True, slots=True)

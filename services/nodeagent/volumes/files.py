@@ -13,6 +13,7 @@ import shutil
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from .. import log_links
 from ..core.pods.environment import ConfigError
 from ..core.volumes.claimed import failed
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
@@ -61,7 +62,7 @@ def _prepare(directory: Path, content: Content, group: int | None, policy: str) 
             directory.mkdir(parents=True, exist_ok=True)
             atomic.write(directory, files, group)
         case Host():
-            return paths.host(content)
+            return paths.host(content, directory.parents[2])
         case Local():
             return _local(content, group, policy)
         case _:
@@ -73,13 +74,22 @@ def bind(
     root: Path, container: str, mounts: Iterable[Mount], places: Mapping[str, Path]
 ) -> list[BoundMount]:
     """Return the paths of the node that a container sees, and where. Raises ConfigError."""
-    found = []
+    found, nested = [], []
     for number, mount in enumerate(mounts):
         if mount.volume not in places:
             text = f'cannot find volume "{mount.volume}" to mount into container "{container}"'
             raise ConfigError(text)
         source = places[mount.volume]
         place = root / MOUNTS / container / str(number)
+        if source == log_links.root_of(root.parents[1]):
+            of_host = {each.name: each for each in paths.host_logs(source)}
+            if mount.sub_path.partition("/")[0] in of_host:
+                source = paths.LOGS
+            elif not mount.sub_path:
+                nested += [
+                    BoundMount(str(path), f"{mount.target}/{name}", mount.read_only)
+                    for name, path in of_host.items()
+                ]
         if mount.propagation:
             _share(source, within=root)
         if mount.sub_path:
@@ -95,7 +105,8 @@ def bind(
                 propagation=mount.propagation,
             )
         )
-    return found
+    targets = {each.target for each in found}
+    return found + [each for each in nested if each.target not in targets]
 
 
 def root_of(data_dir: Path, uid: str) -> Path:

@@ -4,15 +4,21 @@ Source: Kubernetes pkg/volume/hostpath/host_path.go, pkg/volume/local/local.go.
 """
 
 import os
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
+from .. import log_links
 from ..core.pods.environment import ConfigError
 from ..core.volumes.kinds import Host, Local
 
 FILE_MODE, DIRECTORY_MODE = 0o644, 0o755
+LOGS: Final = Path("/var/log")
+DEVICE_PLUGINS: Final = Path("/var/lib/kubelet/device-plugins")
+OWN_LOGS: Final = (log_links.PODS, log_links.CONTAINERS)
 
 
-def host(content: Host) -> Path:
+def host(content: Host, data_dir: Path) -> Path:
     """Return a path of the node that is what it should be. Raises OSError, or ConfigError.
 
     One of which nothing is said is made as a directory if need be, as runtimes of containers do.
@@ -20,6 +26,7 @@ def host(content: Host) -> Path:
     path = Path(content.path)
     if ".." in path.parts:
         raise ConfigError(f"invalid HostPath `{path}`: must not contain '..'")
+    path = _of_node(path, data_dir)
     if content.type in ("", "DirectoryOrCreate") and not path.exists():
         path.mkdir(parents=True, exist_ok=True, mode=DIRECTORY_MODE)
     elif content.type == "FileOrCreate" and not path.exists():
@@ -40,6 +47,29 @@ def host(content: Host) -> Path:
     if not check():
         raise ConfigError(f"hostPath type check failed: {content.path} is not a {what}")
     return path
+
+
+def _of_node(path: Path, data_dir: Path) -> Path:
+    """Return where a path is. Differs: nodes share a host, so some are in the data directory."""
+    if path.is_relative_to(DEVICE_PLUGINS):
+        return data_dir / path.relative_to(DEVICE_PLUGINS.parent)
+    if path == LOGS or any(path.is_relative_to(LOGS / name) for name in OWN_LOGS):
+        for name in OWN_LOGS:
+            (log_links.root_of(data_dir) / name).mkdir(parents=True, exist_ok=True)
+        return log_links.root_of(data_dir) / path.relative_to(LOGS)
+    return path
+
+
+def host_logs(own: Path) -> Iterator[Path]:
+    """Yield the host's entries of /var/log, and give each a mount point in the node's `own`."""
+    for entry in sorted(LOGS.iterdir()) if os.access(LOGS, os.R_OK) else ():
+        point = own / entry.name
+        if entry.name in OWN_LOGS or entry.is_symlink() or point.is_symlink():
+            continue
+        if not point.exists():
+            point.mkdir(exist_ok=True) if entry.is_dir() else point.touch()
+        if point.is_dir() == entry.is_dir():
+            yield entry
 
 
 def local(content: Local) -> Path:

@@ -12,6 +12,7 @@ from shutil import rmtree
 
 from pybernetes.rpc.cri import v1_pb2 as pb
 
+from ... import log_links
 from ...core.node.settings import Settings
 from ...core.resources.storage import Storage
 from ...node.disks import kept_in
@@ -78,6 +79,9 @@ class Logs:
             move(path, self._settings.container_log_max_files)
             request = pb.ReopenContainerLogRequest(container_id=run.id)
             await self._client.stub.ReopenContainerLog(request, timeout=CALL_TIMEOUT_S)
+            named = run.labels[POD], run.metadata.name, run.metadata.attempt
+            for link in log_links.find(self.root.parent, *named):
+                log_links.renew(link, path)
 
     def make_room(self, uid: str, path: str) -> None:
         """Make the folder of a log."""

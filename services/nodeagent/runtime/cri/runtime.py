@@ -19,6 +19,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.pids import gone
 from pybernetes.rpc.cri import v1_pb2 as pb
 
+from ... import log_links
 from ...config import Config
 from ...core.node.settings import Settings
 from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
@@ -156,9 +157,9 @@ class CriRuntime(ContainerRuntime):
             config=described,
             sandbox_config=self._sandboxes.describe(pod, sandbox.metadata.attempt),
         )
-        await finish(self._create(request))
+        await finish(self._create(request, config.log_link))
 
-    async def _create(self, request: pb.CreateContainerRequest) -> None:
+    async def _create(self, request: pb.CreateContainerRequest, log_link: Path | None) -> None:
         stub = self._client.stub
         made = stub.CreateContainer(request, timeout=CALL_TIMEOUT_S)
         id = (await asked("CreateContainerError", made)).container_id
@@ -171,6 +172,11 @@ class CriRuntime(ContainerRuntime):
             if found.status.state == pb.CONTAINER_CREATED:  # the runtime recorded no run
                 await self._remove(id)
             raise
+        if log_link:
+            log_links.add(log_link, id)
+            log_links.renew(
+                log_link, Path(request.sandbox_config.log_directory, request.config.log_path)
+            )
 
     async def _forget_runs(self, uid: str, config: ContainerConfig) -> None:
         """Remove runs older than the one before the run that begins, and what was begun of it."""

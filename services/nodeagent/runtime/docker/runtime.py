@@ -18,6 +18,7 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 
+from ... import log_links
 from ...config import Config
 from ...core.node.settings import Settings
 from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed, Sandbox
@@ -203,9 +204,16 @@ class DockerRuntime(ContainerRuntime):
             if config.target:
                 target = await self._containers.running(uid, config.target)
                 tree["HostConfig"]["PidMode"] = f"container:{target}"
-            await finish(self._containers.create(tree, name))
+            await finish(self._create(tree, name, config.log_link))
         except DockerError as error:  # a container that failed to start stays, with the error
             raise StartError("RunContainerError", error.message) from error
+
+    async def _create(self, tree: Mapping[str, Any], name: str, log_link: Path | None) -> None:
+        id = await self._containers.create(tree, name)
+        if log_link and self.folder:  # a symlink, as with cri-dockerd: the file is the engine's
+            log_links.add(log_link, id)
+            file = self.folder / "containers" / id / f"{id}-json.log"
+            log_links.renew(log_link, file, symbolic=True)
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
         """Its stop signal, SIGKILL after `grace_s` seconds; returns when it has ended."""

@@ -13,11 +13,13 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import asdict
 from functools import partial
+from hashlib import sha256
 from pathlib import Path
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.pids import end, pidfd_open
 
+from ... import log_links
 from ...cgroups.pods import PodGroups
 from ...config import Config
 from ...core.images.sources import NEVER
@@ -201,6 +203,9 @@ class ProcessRuntime(ContainerRuntime):
                 number_of(str(spec["stop_signal"]))
             except ValueError as error:
                 raise StartError("CreateContainerError", str(error)) from error
+            if config.log_link:  # collectors expect an id of 64 hex digits
+                digest = sha256(f"{uid}/{config.name}/{config.attempt}".encode()).hexdigest()
+                log_links.add(config.log_link, digest)
             await finish(self._start(uid, files.new_run(config.name, config.attempt, spec)))
         if "cgroups" not in spec and (config.limits.cpu_milli or config.limits.memory_bytes):
             why = self._groups.why_not or "the pod has no cgroup"

@@ -67,6 +67,7 @@ def spec_of(
         "pidns": f"/proc/{pause['first']}/ns/pid" if (pause := sandbox.get("pause")) else None,
         "log_bytes_max": settings.container_log_max_size,
         "log_files_max": settings.container_log_max_files,
+        "log_link": str(config.log_link or ""),
         "stop_signal": config.stop_signal,
         "oom_score": config.oom_score,
         "devices": dict(config.devices),

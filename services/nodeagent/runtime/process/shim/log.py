@@ -12,11 +12,13 @@ LINE_BYTES_MAX = 16 << 10
 class Log:
     """Writes `path`; when that has `bytes_max` it becomes `path.1`, that one `path.2` and so on."""
 
-    def __init__(self, path: str, bytes_max: int, files_max: int) -> None:
+    def __init__(self, path: str, bytes_max: int, files_max: int, link: str = "") -> None:
+        """`link` is kept as a hard link to the current file."""
         self.path = path
+        self.link = link
         self.bytes_max = bytes_max
         self.files_max = files_max
-        self.file = open(path, "ab", buffering=0)  # noqa: SIM115 (open as long as we live)
+        self.begin_file()
         self.partial = {"stdout": b"", "stderr": b""}
 
     def feed(self, stream: str, data: bytes) -> None:
@@ -48,7 +50,16 @@ class Log:
             with suppress(FileNotFoundError):
                 older = f".{number - 1}" if number > 1 else ""
                 os.rename(self.path + older, f"{self.path}.{number}")
-        self.file = open(self.path, "ab", buffering=0)  # noqa: SIM115
+        self.begin_file()
+
+    def begin_file(self) -> None:
+        """Open the current file, and link it for log collectors."""
+        self.file = open(self.path, "ab", buffering=0)  # noqa: SIM115 (open until it is full)
+        if self.link:
+            with suppress(OSError):  # a pod may have removed the directory; the log must go on
+                if os.path.lexists(self.link):
+                    os.unlink(self.link)
+                os.link(self.path, self.link)
 
 
 def parts(head: bytes, line: bytes) -> Iterator[bytes]:

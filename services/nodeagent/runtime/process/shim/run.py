@@ -65,6 +65,7 @@ def run(directory: str, asker: socket.socket) -> int:
         f"{directory}/log",
         spec.get("log_bytes_max", LOG_BYTES_MAX),
         spec.get("log_files_max", LOG_FILES_MAX),
+        spec.get("log_link", ""),
     )
     console = Console(log, outputs, stdin, listener, spec, terminal)
     del theirs, ours, its

@@ -1,0 +1,105 @@
+"""The node's /var/log/pods and /var/log/containers, where log collectors read container logs.
+
+DATA_DIR/log/pods/NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log    a link to the runtime's current file
+DATA_DIR/log/containers/POD_NAMESPACE_CONTAINER-ID.log       a symlink to that link
+
+Pods do not see the runtime's directories, so the first is a hard link, renewed at each rotation.
+Source: kubelet, pkg/kubelet/kuberuntime (helpers.go, legacy.go).
+"""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+from shutil import rmtree
+from typing import Final
+
+from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.component.logs import get_logger
+
+PODS, CONTAINERS = "pods", "containers"
+NAME_BYTES_MAX: Final = 255
+SUFFIX: Final = ".log"
+
+log = get_logger("log-links")
+
+
+def root_of(data_dir: Path) -> Path:
+    """Return the node's own /var/log."""
+    return data_dir.absolute() / "log"
+
+
+def link_of(data_dir: Path, pod: ObjectMeta, container: str, attempt: int) -> Path:
+    """Return where collectors find the log of one run of a container."""
+    name = pod.name[: NAME_BYTES_MAX - len(f"{pod.namespace}__{pod.uid}")]
+    folder = root_of(data_dir) / PODS / f"{pod.namespace}_{name}_{pod.uid}"
+    return folder / container / f"{attempt}{SUFFIX}"
+
+
+def add(link: Path, container_id: str) -> None:
+    """Make room for a run's `link`, list it in `containers`, and drop all but the previous run."""
+    try:
+        _add(link, container_id)
+    except OSError as error:  # pods can write here; that must not keep others from starting
+        log.warning("cannot link a container's log", path=str(link), why=str(error))
+
+
+def _add(link: Path, container_id: str) -> None:
+    root, folder = link.parents[3], link.parent
+    namespace, pod, _ = folder.parent.name.split("_", 2)
+    folder.mkdir(parents=True, exist_ok=True)
+    (root / CONTAINERS).mkdir(exist_ok=True)
+    for old in folder.glob(f"*{SUFFIX}"):
+        if old.stem != str(int(link.stem) - 1):
+            _unlist(root, old)
+            old.unlink()
+    end = f"_{namespace}_{folder.name}-{container_id}{SUFFIX}"
+    listed = root / CONTAINERS / f"{pod[: NAME_BYTES_MAX - len(end)]}{end}"
+    with suppress(FileExistsError):  # from an attempt to start that failed
+        listed.symlink_to(".." / link.relative_to(root))
+
+
+def renew(link: Path, file: Path, *, symbolic: bool = False) -> None:
+    """Point a run's link at the file that the runtime writes now."""
+    try:
+        link.unlink(missing_ok=True)
+        (os.symlink if symbolic else os.link)(file, link)
+    except OSError as error:
+        log.warning("cannot link a container's log", path=str(link), why=str(error))
+
+
+def find(data_dir: Path, uid: str, container: str, attempt: int) -> list[Path]:
+    """Return the link of a run, if it has one."""
+    return list((root_of(data_dir) / PODS).glob(f"*_{uid}/{container}/{attempt}{SUFFIX}"))
+
+
+def remove(data_dir: Path, uid: str) -> None:
+    """Remove the links of a pod."""
+    root = root_of(data_dir)
+    for name in _names(root / PODS):
+        if name.endswith(f"_{uid}"):
+            _unlist(root, root / PODS / name)
+            rmtree(root / PODS / name, ignore_errors=True)
+
+
+def remove_all(data_dir: Path) -> None:
+    """Remove the links of all pods. Other files, which pods wrote, stay as in any hostPath."""
+    for name in (CONTAINERS, PODS):
+        rmtree(root_of(data_dir) / name, ignore_errors=True)
+
+
+def _unlist(root: Path, path: Path) -> None:
+    """Remove the symlinks in `containers` that lead to a file, or into a directory."""
+    target = f"../{path.relative_to(root)}/"
+    pod = path.relative_to(root / PODS).parts[0].split("_")[1]
+    for name in _names(root / CONTAINERS):
+        if pod.startswith(name.partition("_")[0]):  # a long name is cut
+            with suppress(OSError):  # another pod's, just removed; or a pod's own file
+                if f"{os.readlink(f'{root}/{CONTAINERS}/{name}')}/".startswith(target):
+                    (root / CONTAINERS / name).unlink()
+
+
+def _names(folder: Path) -> list[str]:
+    try:
+        return os.listdir(folder)
+    except (FileNotFoundError, NotADirectoryError):
+        return []
