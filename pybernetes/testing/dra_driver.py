@@ -13,15 +13,18 @@ import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from typing import Any
 
-from pybernetes.rpc.dra import v1_pb2, v1_pb2_grpc
+from pybernetes.rpc.dra import health_pb2, health_pb2_grpc, v1_pb2, v1_pb2_grpc
 
 from .node_plugin import Context, NodePlugin, listening
 
 CDI = Path("/var/run/cdi")
 
 
-class NameDriver(v1_pb2_grpc.DRAPluginServicer, NodePlugin):
+class NameDriver(
+    v1_pb2_grpc.DRAPluginServicer, health_pb2_grpc.DRAResourceHealthServicer, NodePlugin
+):
     """Describes a device of CDI for each claim, for as long as it is prepared."""
 
     type = "DRAPlugin"
@@ -31,6 +34,15 @@ class NameDriver(v1_pb2_grpc.DRAPluginServicer, NodePlugin):
         super().__init__(name)
         self._folder = folder
         self.prepared: dict[str, v1_pb2.Claim] = {}
+        self.health: asyncio.Queue[health_pb2.DeviceHealth] = asyncio.Queue(maxsize=100)
+        """What is put here is reported to the node."""
+
+    async def NodeWatchResources(
+        self, request: health_pb2.NodeWatchResourcesRequest, context: Context
+    ) -> AsyncIterator[health_pb2.NodeWatchResourcesResponse]:
+        """Report the health of devices."""
+        while True:
+            yield health_pb2.NodeWatchResourcesResponse(devices=[await self.health.get()])
 
     async def NodePrepareResources(
         self, request: v1_pb2.NodePrepareResourcesRequest, context: Context
@@ -70,11 +82,16 @@ class NameDriver(v1_pb2_grpc.DRAPluginServicer, NodePlugin):
         return self._folder / f"{self.name}-{claim.uid}.json"
 
 
+def _add_services(driver: NameDriver, server: Any) -> None:
+    v1_pb2_grpc.add_DRAPluginServicer_to_server(driver, server)
+    health_pb2_grpc.add_DRAResourceHealthServicer_to_server(driver, server)
+
+
 @asynccontextmanager
 async def running(driver: NameDriver, socket: Path) -> AsyncIterator[None]:
     """Let a driver listen at a socket for as long as the context lasts."""
     try:
-        async with listening(driver, socket, v1_pb2_grpc.add_DRAPluginServicer_to_server):
+        async with listening(driver, socket, _add_services):
             yield
     finally:
         driver.forget()

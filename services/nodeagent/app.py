@@ -112,12 +112,17 @@ async def start(
         host_ports.fixed = extension.host_ports
         tasks.create_task(extension.run(pods, MirrorReporter(actions, client)), name="extension")
     heartbeat = Heartbeat(client, config, settings, runtime, clock, recorder, host_ports, evictions)
-    heartbeat.on_known = manager.tell_of_static
+    _connect(heartbeat, manager, devices)
     tasks.create_task(evictions.run(), name="evictions")
     tasks.create_task(groups.run(manager.pods), name="cgroups")
     tasks.create_task(heartbeat.run(), name="heartbeat")
     tasks.create_task(renewing(credentials, config, client, channel, clock), name="certificates")
     return _running(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
+
+
+def _connect(heartbeat: Heartbeat, manager: PodManager, devices: PodDevices) -> None:
+    heartbeat.on_known = manager.tell_of_static
+    heartbeat.devices, devices.plugins.on_capacity = devices.plugins.counts, heartbeat.poke
 
 
 def _running(shutdown: Shutdown, stop_serving: Drain) -> Running:

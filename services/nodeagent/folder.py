@@ -3,6 +3,8 @@
 import asyncio
 import ctypes
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -41,3 +43,14 @@ class Folder:
     def _read(self) -> None:
         os.read(self._descriptor, EVENTS_BYTES)
         self._changed.set()
+
+
+@contextmanager
+def short_path(folder: Path) -> Iterator[str]:
+    """Create a directory, and yield a name for it that fits the 108 bytes of a socket's path."""
+    folder.mkdir(parents=True, exist_ok=True)
+    descriptor = os.open(folder, os.O_PATH | os.O_CLOEXEC)
+    try:
+        yield f"/proc/self/fd/{descriptor}"
+    finally:
+        os.close(descriptor)

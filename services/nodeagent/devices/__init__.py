@@ -1,1 +1,1 @@
-"""Dynamic Resource Allocation (DRA) on the node: drivers, and preparing devices for pods."""
+"""Devices on the node: Dynamic Resource Allocation (DRA) drivers, and device plugins."""

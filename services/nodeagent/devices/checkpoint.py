@@ -6,6 +6,8 @@ import msgspec
 
 from pybernetes.component.files import replace_file
 
+from ..core.devices.health import PreparedDevice
+
 
 class Prepared(msgspec.Struct, frozen=True, kw_only=True):
     """A claim whose drivers were asked to prepare its devices."""
@@ -16,6 +18,7 @@ class Prepared(msgspec.Struct, frozen=True, kw_only=True):
     drivers: tuple[str, ...]
     pods: tuple[str, ...]
     """Uids of those that use it on this node."""
+    devices: tuple[PreparedDevice, ...] = ()
 
 
 def read(folder: Path) -> dict[str, Prepared]:

@@ -30,11 +30,11 @@ class Driver:
     def __init__(self, name: str, endpoint: str, package: str) -> None:
         self.name = name
         self._package = package
-        self._channel = dial(f"unix:{endpoint}", None)
+        self.channel = dial(f"unix:{endpoint}", None)
 
     async def close(self) -> None:
         """Close the connection."""
-        await self._channel.close()
+        await self.channel.close()
 
     async def prepare(self, claim: pb.Claim) -> Sequence[pb.Device]:
         """Make a claim's devices ready for containers."""
@@ -52,7 +52,7 @@ class Driver:
         self._check(name, claim, answer.claims)
 
     async def _call(self, name: str, request: Message, kind: type[Answer]) -> Answer:
-        call: Any = self._channel.unary_unary(
+        call: Any = self.channel.unary_unary(
             f"/{self._package}.DRAPlugin/{name}",
             request_serializer=type(request).SerializeToString,
             response_deserializer=kind.FromString,
@@ -78,7 +78,7 @@ class Drivers:
 
     def __init__(self) -> None:
         self.on_driver: Callable[[str], None] = lambda _name: None
-        """Told the name of each driver that comes."""
+        """Told the name of each driver that comes, goes or is replaced."""
         self.left = asyncio.Event()
         """Set when a driver goes."""
         self._drivers: Sequence[Driver] = ()
@@ -88,8 +88,8 @@ class Drivers:
         return {each.name for each in self._drivers}
 
     def get(self, name: str) -> Driver:
-        """Return a driver by its name. Raises ConfigError while it is not there."""
-        found = next((each for each in self._drivers if each.name == name), None)
+        """Return a driver by its name; during an update, the newest. Raises ConfigError if none."""
+        found = next((each for each in reversed(self._drivers) if each.name == name), None)
         if found is None:
             raise ConfigError(f"DRA driver {name} is not registered")
         return found
@@ -105,9 +105,11 @@ class Drivers:
 
     async def changed(self, plugins: Sequence[Driver]) -> None:
         """Take the drivers that are there now."""
-        new = [each for each in plugins if each not in self._drivers]
-        if any(each not in plugins for each in self._drivers):
+        before = {each.name: each for each in self._drivers}
+        after = {each.name: each for each in plugins}
+        if before.keys() - after.keys():
             self.left.set()
         self._drivers = plugins
-        for driver in new:
-            self.on_driver(driver.name)
+        for name in sorted(before | after):
+            if before.get(name) is not after.get(name):
+                self.on_driver(name)

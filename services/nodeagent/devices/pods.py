@@ -1,4 +1,4 @@
-"""The DRA devices of this node's pods: prepared, exposed to containers, and unprepared.
+"""The devices of this node's pods: prepared, exposed to containers, and unprepared.
 
 Source: kubelet, pkg/kubelet/cm/dra/manager.go.
 """
@@ -11,7 +11,7 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from pybernetes.api.core_v1 import Container, Pod
+from pybernetes.api.core_v1 import Container, Pod, ResourceStatus
 from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import yaml_text
@@ -21,12 +21,14 @@ from pybernetes.rpc.dra import v1_pb2 as pb
 
 from ..config import Config
 from ..core.devices import cdi
+from ..core.devices.health import UNKNOWN, DeviceKey, Health, PreparedDevice, statuses
 from ..core.devices.requests import requests
 from ..core.pods.environment import ConfigError
 from ..uninterrupted import in_thread
 from . import checkpoint
 from .checkpoint import Prepared
 from .drivers import Drivers
+from .plugin_socket import PluginSocket
 from .slices import PublishedSlices
 
 CDI: Final = (Path("/etc/cdi"), Path("/var/run/cdi"))
@@ -34,7 +36,7 @@ CDI: Final = (Path("/etc/cdi"), Path("/var/run/cdi"))
 
 
 class PodDevices:
-    """Has claims prepared, once for all pods that use them."""
+    """Has claims prepared, once for all pods that use them; and asks device plugins."""
 
     def __init__(self, client: ObjectsClient, config: Config) -> None:
         self._client = client
@@ -43,23 +45,46 @@ class PodDevices:
         self._is_needed = config.runtime != "fake"  # its containers would find nothing
         self._reads_cdi = config.runtime == "cri"
         self.drivers = Drivers()
-        self.drivers.on_driver = self._driver_came
+        self.drivers.on_driver = self._driver_changed
         self.on_change: Callable[[str], None] = lambda _uid: None
         """Told the uid of a pod whose devices can be had now."""
         self._waiting: dict[str, set[str]] = {}
-        """Pods that want a driver which is not there, by its name."""
+        """Pods that want a driver which is not there, by its name; or for a claim to go, by uid."""
+        self.plugins = PluginSocket(config.data_dir, self._pod_changed)
+        self._health: dict[DeviceKey, Health] = {}
+        self._watches: dict[str, asyncio.Task[None]] = {}
+        """By driver, what follows the health of its devices."""
+        self._tasks: asyncio.TaskGroup | None = None
         self._notes = checkpoint.read(self._folder)
         self._devices: dict[str, Sequence[pb.Device]] = {}
         """By uid of the claim, what drivers said of it since we began."""
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def run(self) -> None:
-        """See to it that nobody is given devices whose drivers are gone, for ever."""
-        await PublishedSlices(self._client, self._config, self.drivers).run()
+        """Follow device plugins and device health, and delete the slices of departed drivers."""
+        async with asyncio.TaskGroup() as self._tasks:
+            if self._is_needed:
+                self._tasks.create_task(self.plugins.run(), name="device-plugins")
+            await PublishedSlices(self._client, self._config, self.drivers).run()
 
     def pods(self) -> set[str]:
         """Return the uids of all pods that have devices here."""
-        return {uid for note in self._notes.values() for uid in note.pods}
+        allocated = self.plugins.devices.pods() if self.plugins.devices else set()
+        return allocated | {uid for note in self._notes.values() for uid in note.pods}
+
+    def health(self, pod: Pod) -> list[tuple[str, ResourceStatus]]:
+        """Return the health of a pod's devices, with the names of their containers."""
+        uid = pod.metadata.uid
+        found = [*self.plugins.devices.health(uid)] if self.plugins.devices else []
+        if pod.spec.resource_claims:
+            claims = {each.name: each.devices for each in self._notes.values() if uid in each.pods}
+            found += statuses(pod, claims, self._health)
+        return found
+
+    async def allocate(self, pod: Pod) -> None:
+        """Give a pod the devices of device plugins. Raises Rejected, or StartError."""
+        if self.plugins.devices:
+            await self.plugins.devices.allocate(pod)
 
     async def prepare(self, pod: Pod) -> dict[str, Sequence[pb.Device]]:
         """Have all devices of a pod ready; return them by name of the claim.
@@ -73,6 +98,7 @@ class PodDevices:
         for claim in claims:
             for driver in _drivers_of(claim):
                 self._expect(driver, pod)
+            self._refuse_successor(claim, pod)
         found = {}
         for claim in claims:
             async with self._turn(claim.metadata.uid):
@@ -93,15 +119,20 @@ class PodDevices:
             if not request or not device.request_names or request in device.request_names
             for name in device.cdi_device_ids
         ]
-        if not names or self._reads_cdi:
-            return names, cdi.Edits()
-        return [], cdi.edits(names, await in_thread(lambda: [*_files()]))
+        edits = cdi.Edits(names=names)
+        if self.plugins.devices:
+            await self.plugins.devices.edits(pod.metadata.uid, container.name, edits)
+        if not edits.names or self._reads_cdi:
+            return [*dict.fromkeys(edits.names)], edits
+        return [], cdi.edits(edits.names, await in_thread(lambda: [*_files()]), edits)
 
     async def release(self, uid: str) -> None:
         """Give back the devices of a pod whose containers are all done for good.
 
         Raises ConfigError while a driver cannot do its part.
         """
+        if self.plugins.devices:
+            await self.plugins.devices.release(uid)
         for claim_uid in [each.uid for each in self._notes.values() if uid in each.pods]:
             async with self._turn(claim_uid):
                 note = self._notes[claim_uid]
@@ -144,11 +175,14 @@ class PodDevices:
             await self._note(msgspec.structs.replace(note, pods=(*note.pods, uid)))
         if meta.uid not in self._devices:
             asked = pb.Claim(namespace=meta.namespace, uid=meta.uid, name=meta.name)
-            self._devices[meta.uid] = [
-                device
+            found = [
+                (driver, device)
                 for driver in note.drivers
                 for device in await self.drivers.get(driver).prepare(asked)
             ]
+            devices = tuple(_noted(driver, device) for driver, device in found)
+            await self._note(msgspec.structs.replace(self._notes[meta.uid], devices=devices))
+            self._devices[meta.uid] = [device for _, device in found]
         return self._devices[meta.uid]
 
     async def _note(self, note: Prepared) -> None:
@@ -156,6 +190,17 @@ class PodDevices:
         self._notes[note.uid] = note
         if not note.pods:
             del self._notes[note.uid]
+            self._wake(note.uid)
+
+    def _refuse_successor(self, claim: ResourceClaim, pod: Pod) -> None:
+        """A force-deleted claim may still be prepared, and hold the same devices as the new one."""
+        meta = claim.metadata
+        for old in self._notes.values():
+            if (old.namespace, old.name) == (meta.namespace, meta.name) and old.uid != meta.uid:
+                self._waiting.setdefault(old.uid, set()).add(pod.metadata.uid)
+                which = f"same name {old.name} and different UID {old.uid}"
+                why = "previous pod force-deleted?"
+                raise ConfigError(f"old ResourceClaim with {which} still exists ({why})")
 
     def _expect(self, driver: str, pod: Pod) -> None:
         try:
@@ -164,9 +209,38 @@ class PodDevices:
             self._waiting.setdefault(driver, set()).add(pod.metadata.uid)
             raise
 
-    def _driver_came(self, name: str) -> None:
-        for uid in sorted(self._waiting.pop(name, ())):
+    def _driver_changed(self, name: str) -> None:
+        if name in self._watches:
+            self._watches.pop(name).cancel()
+        if name not in self.drivers.names():
+            return
+        self._wake(name)
+        if self._tasks is not None:
+            from .health import follow
+
+            following = follow(self.drivers.get(name), self._health_changed)
+            self._watches[name] = self._tasks.create_task(following, name=f"health-{name}")
+
+    def _health_changed(self, key: DeviceKey, now: Health) -> None:
+        if self._health.get(key, UNKNOWN) == now:
+            return
+        self._health[key] = now
+        for note in self._notes.values():
+            if any(each.key == key for each in note.devices):
+                for uid in note.pods:
+                    self.on_change(uid)
+
+    def _wake(self, awaited: str) -> None:
+        for uid in sorted(self._waiting.pop(awaited, ())):
             self.on_change(uid)
+
+    def _pod_changed(self, uid: str) -> None:
+        self.on_change(uid)
+
+
+def _noted(driver: str, device: pb.Device) -> PreparedDevice:
+    key = (driver, device.pool_name, device.device_name)
+    return PreparedDevice(key, (*device.request_names,), "".join(device.cdi_device_ids[:1]))
 
 
 def _drivers_of(claim: ResourceClaim) -> Iterator[str]:

@@ -7,7 +7,7 @@ Source: kubelet, pkg/kubelet/kubelet_node_status.go.
 
 import asyncio
 import platform
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import Final
@@ -94,6 +94,8 @@ class Heartbeat:
         self._is_known = False
         self.on_known: Callable[[], None] = lambda: None
         """Called when the API server knows of the node, at first and after it was away."""
+        self.devices: Callable[[], Mapping[str, tuple[int, int]]] = dict
+        """Returns capacity and allocatable of the resources of device plugins."""
         self._poked = asyncio.Event()
         self._news = 0
         client.progress.add(self)
@@ -179,9 +181,10 @@ class Heartbeat:
 
     async def _status(self, machine: Machine, node: Node) -> Json:
         config, runtime = self._config, self._runtime
+        room = report.with_devices(report.room_of(machine, self._settings), self.devices())
         said = report.status(
             machine,
-            report.with_extended(report.room_of(machine, self._settings), node),
+            report.with_extended(room, node),
             node_name=config.node_name,
             node_ip=config.node_ip,
             external_ip=config.external_ip,

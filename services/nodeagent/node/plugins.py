@@ -21,13 +21,13 @@ from pybernetes.rpc.csi import registration_pb2_grpc as pb_grpc
 
 from ..config import Config
 from ..core.pods.environment import ConfigError
-from ..folder import Folder
+from ..folder import Folder, short_path
 
 TIMEOUT_S: Final = 10.0
 RETRY_S, RETRY_MAX_S = 0.5, 60.0
 """A socket may be there before anybody answers, and when nobody does any more."""
-Socket = tuple[Path, int]
-"""Its path, and its inode: one that was made anew is another one."""
+Socket = tuple[int, Path, int]
+"""When it was made, its path, and its inode, which a successor may get again."""
 
 log = get_logger("plugins")
 
@@ -67,9 +67,15 @@ class Plugins:
         self._config = config
         self._kinds = kinds
         self._known: dict[Socket, tuple[str, Plugin] | None] = {}
+        self._near = ""
+        """A short name of the folder."""
 
     async def run(self) -> None:
         """Follow the folder, for ever."""
+        with short_path(folder_of(self._config)) as self._near:
+            await self._follow()
+
+    async def _follow(self) -> None:
         folder = Folder(folder_of(self._config))
         here: set[Path] = set()
         failures = 0
@@ -98,9 +104,9 @@ class Plugins:
         has_failed = False
         for socket in sorted(here - self._known.keys()):
             try:
-                self._known[socket] = await self._register(socket[0])
+                self._known[socket] = await self._register(socket[1])
             except grpc.aio.AioRpcError as error:
-                log.warning("plugin not registered", socket=str(socket[0]), why=error.details())
+                log.warning("plugin not registered", socket=str(socket[1]), why=error.details())
                 has_failed = True
         for type_, kind in self._kinds.items():
             try:
@@ -114,7 +120,8 @@ class Plugins:
 
     async def _register(self, path: Path) -> tuple[str, Plugin] | None:
         """Ask a plugin what it is, and tell it whether it is of use."""
-        async with dial(f"unix:{path}", None) as channel:
+        near = f"{self._near}/{path.name}"
+        async with dial(f"unix:{near}", None) as channel:
             stub = pb_grpc.RegistrationStub(channel)
             about = await stub.GetInfo(pb.InfoRequest(), timeout=TIMEOUT_S)
             found, why = None, ""
@@ -122,7 +129,7 @@ class Plugins:
                 why = f"no handler registered for plugin type: {about.type} at socket {path}"
             else:
                 try:
-                    found = about.type, await kind.connect(about, about.endpoint or str(path))
+                    found = about.type, await kind.connect(about, about.endpoint or near)
                 except ConfigError as error:
                     why = str(error)
             status = pb.RegistrationStatus(plugin_registered=not why, error=why)
@@ -142,4 +149,4 @@ def _sockets(paths: Iterable[Path]) -> Iterator[Socket]:
         with suppress(FileNotFoundError):
             found = path.stat()
             if stat.S_ISSOCK(found.st_mode):
-                yield path, found.st_ino
+                yield found.st_mtime_ns, path, found.st_ino

@@ -66,9 +66,10 @@ class PodActions:
     seccomp_default: bool = False
 
     async def create_sandbox(self, pod: Pod) -> None:
-        """Make the pod's network. Raises StartError when no address is left."""
+        """Make the pod's network. Raises StartError when no address is left, or Rejected."""
         uid = pod.metadata.uid
         spec = pod.spec
+        await self.devices.allocate(pod)
         try:
             await self.devices.prepare(pod)
         except env.ConfigError as error:
@@ -175,11 +176,12 @@ class PodActions:
             pull_policy=container.image_pull_policy,
             command=command,
             args=arguments,
-            env={**variables, **edits.env},
+            env={**edits.default_env, **variables, **edits.env},
             working_dir=container.working_dir,
             mounts=[*bound.mounts, *own, *given],
             devices={**bound.devices, **edits.devices},
             cdi_devices=names,
+            annotations=edits.annotations,
             user=identity.user,
             group=identity.group,
             groups=[*identity.groups, *edits.groups],

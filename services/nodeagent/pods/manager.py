@@ -58,6 +58,7 @@ class PodManager:
         """Set once the API server has told which pods there are."""
         self._progress = client.progress
         self._progress.add(self)
+        actions.devices.plugins.is_leaving = self._is_leaving
 
     name = "pods"
 
@@ -218,6 +219,11 @@ class PodManager:
         except RuntimeError:  # the agent ends: the next one begins with the pod
             work.close()
             del self._workers[uid]
+
+    def _is_leaving(self, uid: str) -> bool:
+        worker = self._workers.get(uid)
+        pod = worker.pod if worker else None
+        return pod is None or pod.metadata.deletion_timestamp is not None or admission.is_over(pod)
 
     def _lack(self, pod: Pod) -> str:
         """Say what there is too little of for the resources that a running pod wants now."""

@@ -46,6 +46,7 @@ class Reporter:
                 resize(pod, seen.observed, seen.lack),
                 self._messages,
                 self._users,
+                self._actions.devices.health(pod),
             )
         )
         for type_, reason, message in news(pod, wanted):

@@ -39,7 +39,7 @@ from ..core.pods.plan import (
 from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, failed
 from ..core.pods.stop_order import own_grace_s
 from ..core.volumes.ephemeral import every
-from ..runtime.protocol import StartError
+from ..runtime.protocol import Rejected, StartError
 from .actions import PodActions
 from .probes import PodProbes
 from .reporter import MirrorReporter, Reporter
@@ -343,6 +343,8 @@ class PodWorker:
                     self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
                 try:
                     await self._actions.create_sandbox(self._pod)
+                except Rejected as error:
+                    self.refusal = Refusal("UnexpectedAdmissionError", str(error))
                 except StartError as error:
                     self._note("", error)
                 else:

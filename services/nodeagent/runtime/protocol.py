@@ -41,6 +41,10 @@ class StartError(Exception):
         """The reason of the event that tells of it."""
 
 
+class Rejected(Exception):
+    """A pod cannot have its devices, and fails before it starts."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SandboxConfig:
     """What the containers of one pod share."""
@@ -125,6 +129,8 @@ class ContainerConfig:
     """Paths in the container, and what they are on the node."""
     cdi_devices: Sequence[str] = ()
     """Further devices, as `vendor.com/class=name`: for runtimes that read CDI's files."""
+    annotations: Mapping[str, str] = field(default_factory=dict)
+    """From device plugins, for a CRI runtime."""
     log_link: Path | None = None
     """Where the runtime links the log for log collectors; see `log_links`."""
 

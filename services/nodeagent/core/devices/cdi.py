@@ -34,19 +34,25 @@ class Edits:
     devices: dict[str, str] = field(default_factory=dict)
     """Paths in the container, and what they are on the node."""
     groups: list[int] = field(default_factory=list)
+    default_env: dict[str, str] = field(default_factory=dict)
+    """Variables that the container's own override."""
+    annotations: dict[str, str] = field(default_factory=dict)
+    """For a CRI runtime."""
+    names: list[str] = field(default_factory=list)
+    """CDI devices that are still to be resolved."""
 
 
-def edits(names: Iterable[str], files: Iterable[Json]) -> Edits:
+def edits(names: Iterable[str], files: Iterable[Json], found: Edits | None = None) -> Edits:
     """Return what devices of such names mean, as `vendor.com/class=name`. Raises ConfigError.
 
-    Of two files that have the same device the later one counts.
+    It is added to `found`. Of two files that have the same device the later one counts.
     """
     known = {
         f"{file.get('kind')}={device.get('name')}": (file, device)
         for file in files
         for device in file.get("devices") or ()
     }
-    found = Edits()
+    found = found or Edits()
     done: list[Json] = []
     for name in dict.fromkeys(names):
         if name not in known:

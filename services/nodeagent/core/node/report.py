@@ -94,6 +94,14 @@ def health_of(under: Container[str], faults: Iterable[str] = ()) -> Health:
     )
 
 
+def with_devices(room: NodeCapacity, counts: Mapping[str, tuple[int, int]]) -> NodeCapacity:
+    """Add the resources of device plugins: how many devices there are, and how many are usable."""
+    return NodeCapacity(
+        {**room.capacity, **{name: str(each[0]) for name, each in counts.items()}},
+        {**room.allocatable, **{name: str(each[1]) for name, each in counts.items()}},
+    )
+
+
 def with_extended(room: NodeCapacity, node: Node) -> NodeCapacity:
     """Add what others have said that the node has: pods may take all of that."""
     others = {

@@ -3,7 +3,7 @@
 Source: kubelet, pkg/kubelet/kubelet_pods.go (convertToAPIContainerStatuses).
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
 
 import msgspec
@@ -17,6 +17,7 @@ from pybernetes.api.core_v1 import (
     ContainerStatus,
     ContainerUser,
     Pod,
+    ResourceStatus,
     VolumeMountStatus,
 )
 from pybernetes.machinery.dataclass import dataclass
@@ -43,6 +44,8 @@ class Report:
     """What containers said last, by the ids of their runs."""
     users: Mapping[str, ContainerUser] = field(default_factory=dict)
     """Who their programs are, by the same."""
+    devices: Sequence[tuple[str, ResourceStatus]] = ()
+    """The health of devices, with the names of their containers."""
 
 
 def container_status(report: Report, container: Container, *, init: bool) -> ContainerStatus:
@@ -55,6 +58,9 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
         image=container.image,
         started=False,
         volume_mounts=tuple(_mounts(container)),
+        allocated_resources_status=tuple(
+            each for name, each in report.devices if name == container.name
+        ),
     )
     if newest is None and (last_reported := _final_status(report.seen.pod, container.name)):
         return last_reported

@@ -97,6 +97,7 @@ def container_config(
         ],
         CDI_devices=[pb.CDIDevice(name=each) for each in config.cdi_devices],
         labels=labels,
+        annotations=config.annotations,
         log_path=f"{config.name}/{config.attempt}/{LOG}",
         stdin=config.stdin,
         stdin_once=config.stdin and config.stdin_once,

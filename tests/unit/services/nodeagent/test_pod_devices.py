@@ -2,24 +2,29 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceSlice
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc_channel import dial
+from pybernetes.rpc.dra.health_pb2 import UNHEALTHY, DeviceHealth
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.devices import cdi
 from pybernetes.services.nodeagent.core.pods.environment import ConfigError
 from pybernetes.services.nodeagent.devices.drivers import TYPE, Drivers
 from pybernetes.services.nodeagent.devices.pods import PodDevices
 from pybernetes.services.nodeagent.devices.slices import PublishedSlices
+from pybernetes.services.nodeagent.folder import short_path
 from pybernetes.services.nodeagent.node.plugins import Plugins, folder_of
 from pybernetes.testing import builders, dra_driver
 from pybernetes.testing.dra_driver import NameDriver
+from pybernetes.testing.object_store import Where
 from pybernetes.testing.objects import FakeObjects
 
 NAME = "names.example.com"
@@ -32,7 +37,8 @@ class _End(Exception):
 class Bench:
     """The devices of a node; a new agent begins with what the one before has left."""
 
-    def __init__(self, client: ObjectsClient, folder: Path) -> None:
+    def __init__(self, api: FakeObjects, client: ObjectsClient, folder: Path) -> None:
+        self.api = api
         self.config = Config(node_name="n", data_dir=folder, runtime="cri")
         self.driver = NameDriver(NAME, folder / "cdi")
         self.socket = folder_of(self.config) / "names.sock"
@@ -59,7 +65,7 @@ async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
         meta = {"name": "shared", "namespace": "default", "uid": "c"}
         fake.put(ResourceClaim, {"metadata": meta, "status": status})
         channel = dial(fake.target, None)
-        yield Bench(ObjectsClient(channel, field_manager="test"), tmp_path)
+        yield Bench(fake, ObjectsClient(channel, field_manager="test"), tmp_path)
         await channel.close()
 
 
@@ -102,6 +108,67 @@ async def test_pods_share_what_is_prepared_and_the_last_gives_it_back(bench: Ben
             raise _End
     except* _End:
         pass
+
+
+@asynccontextmanager
+async def following(bench: Bench) -> AsyncIterator[None]:
+    """Run the node's devices and the driver, once pod `web` waits for it."""
+    with pytest.raises(ConfigError, match="is not registered"):
+        await bench.names(pod("web"))
+    plugins = Plugins(bench.config, {TYPE: bench.devices.drivers})
+    async with asyncio.TaskGroup() as tasks, dra_driver.running(bench.driver, bench.socket):
+        running = [tasks.create_task(each) for each in (bench.devices.run(), plugins.run())]
+        assert await bench.came.get() == "web"
+        yield
+        for task in running:
+            task.cancel()
+
+
+async def test_a_container_shows_the_health_of_its_devices_until_it_expires(bench: Bench) -> None:
+    def shown() -> list[tuple[str, str, str, str | None]]:
+        [(container, status)] = bench.devices.health(pod("web"))
+        return [(container, status.name, each.health, each.message) for each in status.resources]
+
+    async with following(bench):
+        await bench.names(pod("web"))
+        assert shown() == [("main", "claim:gpu", "Unknown", None)]
+        report = DeviceHealth(health=UNHEALTHY, message="é" * 600, health_check_timeout_seconds=1)
+        report.device.pool_name, report.device.device_name = "names", "shared"
+        bench.driver.health.put_nowait(report)
+        assert await bench.came.get() == "web"
+        assert shown() == [("main", "claim:gpu", "Unhealthy", "é" * 510 + "...")]
+        assert await bench.came.get() == "web"
+        assert shown() == [("main", "claim:gpu", "Unknown", None)]
+    bench.begin()
+    assert shown() == [("main", "claim:gpu", "Unknown", None)]
+
+
+async def test_a_recreated_claim_waits_until_the_old_one_is_unprepared(bench: Bench) -> None:
+    async with following(bench):
+        await bench.names(pod("web"))
+        tree = msgspec.to_builtins(bench.api.get(ResourceClaim, "shared", "default"))
+        bench.api.store.delete(Where("resource.k8s.io", "resourceclaims", "default", "shared"), {})
+        tree["metadata"] = {"name": "shared", "namespace": "default", "uid": "new"}
+        bench.api.put(ResourceClaim, tree)
+        with pytest.raises(ConfigError, match="same name shared and different UID c still exists"):
+            await bench.names(pod("db"))
+        await bench.devices.release("web")
+        assert await bench.came.get() == "db"
+        assert await bench.names(pod("db")) == [f"{NAME}/claim=new"]
+
+
+async def test_the_newer_instance_of_a_driver_is_used_while_it_runs(bench: Bench) -> None:
+    newer, changed = NameDriver(NAME, bench.config.data_dir / "newer"), asyncio.Queue[str]()
+    async with following(bench):
+        bench.devices.drivers.on_driver = changed.put_nowait
+        with short_path(bench.socket.parent) as near:  # the whole path is too long for a socket
+            async with dra_driver.running(newer, Path(near, "a" * 80)):
+                await changed.get()
+                await bench.names(pod("web"))
+                assert ([*newer.prepared], bench.driver.prepared) == (["c"], {})
+        await changed.get()
+        await bench.devices.release("web")
+        assert bench.devices.pods() == set()
 
 
 async def test_nobody_gets_devices_whose_driver_is_gone(tmp_path: Path) -> None:

@@ -1,0 +1,107 @@
+"""Chooses the devices of device plugins for a pod's containers. Pure.
+
+Source: kubelet, pkg/kubelet/cm/devicemanager/manager.go.
+"""
+
+import re
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping
+from typing import Final
+
+from pybernetes.api.core_v1 import Pod, ResourceHealth, ResourceStatus
+from pybernetes.machinery import quantity
+from pybernetes.machinery.dataclass import dataclass
+
+from ..pods.stop_order import is_sidecar
+
+HEALTHY, UNHEALTHY = "Healthy", "Unhealthy"
+CDI_ANNOTATION: Final = "cdi.k8s.io/"
+_DOMAIN: Final = re.compile(r"[a-z0-9]([-a-z0-9.]{0,242}[a-z0-9])?")
+_NAME: Final = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?")
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """How many devices of one resource a container needs."""
+
+    container: str
+    resource: str
+    count: int
+    is_temporary: bool = False
+    """Of an init container: later containers can use the same devices."""
+
+
+@dataclass(frozen=True, slots=True)
+class Allocation:
+    """The devices of one resource that a container has."""
+
+    container: str
+    resource: str
+    ids: tuple[str, ...]
+    response: bytes = b""
+    """The plugin's ContainerAllocateResponse."""
+    needs_pre_start: bool = False
+
+
+def requests(pod: Pod, resources: Container[str]) -> Iterator[Request]:
+    """Yield what a pod needs of these resources, in start order, unless DRA provides it."""
+    by_dra = pod.status.extended_resource_claim_status
+    mappings = by_dra.request_mappings if by_dra else ()
+    served = {(each.container_name, each.resource_name) for each in mappings}
+    for container in (*pod.spec.init_containers, *pod.spec.containers):
+        for name, amount in sorted(container.resources.limits.items()):
+            if name not in resources or (container.name, name) in served:
+                continue
+            if count := int(quantity.parse(amount)):
+                is_init = container in pod.spec.init_containers and not is_sidecar(container)
+                yield Request(container.name, name, count, is_init)
+
+
+def shortage(wanted: Iterable[Request], free: Mapping[str, Collection[str]]) -> str:
+    """Return why the free, healthy devices are too few for a pod; empty if they are enough."""
+    kept: dict[str, int] = {}
+    for each in wanted:
+        left = len(free[each.resource]) - kept.get(each.resource, 0)
+        if each.count > left:
+            numbers = f"Requested: {each.count}, Available: {left}"
+            return f"requested number of devices unavailable for {each.resource}. {numbers}"
+        if not each.is_temporary:
+            kept[each.resource] = kept.get(each.resource, 0) + each.count
+    return ""
+
+
+def choose(
+    count: int, reusable: Iterable[str], preferred: Iterable[str], free: Collection[str]
+) -> tuple[str, ...]:
+    """Return `count` devices: the pod's own first, then free ones that the plugin prefers."""
+    ranked = (*sorted(reusable), *(each for each in preferred if each in free), *sorted(free))
+    return tuple(dict.fromkeys(ranked))[:count]
+
+
+def health(allocation: Allocation, healthy: Container[str]) -> ResourceStatus:
+    """Return the entry of a container's `allocatedResourcesStatus`."""
+    found = (
+        ResourceHealth(resource_id=each, health=HEALTHY if each in healthy else UNHEALTHY)
+        for each in sorted(allocation.ids)
+    )
+    return ResourceStatus(name=allocation.resource, resources=tuple(found))
+
+
+def cdi_names(annotations: Mapping[str, str]) -> Iterator[str]:
+    """Yield the CDI devices that a plugin requests by annotation."""
+    for key, value in sorted(annotations.items()):
+        if key.startswith(CDI_ANNOTATION):
+            yield from value.split(",")
+
+
+def objection(version: str, resource: str, endpoint: str) -> str:
+    """Return why a plugin cannot register; empty if it can."""
+    if version != "v1beta1":
+        text = f'requested API version "{version}" is not supported by kubelet.'
+        return f'{text} Supported version is ["v1beta1"]'
+    domain, _, name = resource.partition("/")
+    is_native = domain.endswith("kubernetes.io") or domain.startswith("requests.")
+    if is_native or not (_DOMAIN.fullmatch(domain) and _NAME.fullmatch(name)):
+        return f'the ResourceName "{resource}" is invalid'
+    if not endpoint or ".." in endpoint.split("/"):
+        return f'the Endpoint "{endpoint}" must be a socket in the directory of kubelet.sock'
+    return ""

@@ -1,0 +1,46 @@
+"""The health of a container's DRA devices, as its status shows it. Pure.
+
+Source: kubelet, pkg/kubelet/cm/dra/manager.go (UpdateAllocatedResourcesStatus).
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from pybernetes.api.core_v1 import Pod, ResourceHealth, ResourceStatus
+from pybernetes.machinery import device_claims
+from pybernetes.machinery.dataclass import dataclass
+
+DeviceKey = tuple[str, str, str]
+"""Driver, pool and name."""
+Health = tuple[str, str]
+"""Healthy, Unhealthy or Unknown, and a message."""
+UNKNOWN: Final[Health] = ("Unknown", "")
+
+
+@dataclass(frozen=True, slots=True)
+class PreparedDevice:
+    """A device of a prepared ResourceClaim."""
+
+    key: DeviceKey
+    requests: tuple[str, ...] = ()
+    """Empty: it serves all."""
+    cdi_name: str = ""
+
+
+def statuses(
+    pod: Pod, claims: Mapping[str, Sequence[PreparedDevice]], known: Mapping[DeviceKey, Health]
+) -> Iterator[tuple[str, ResourceStatus]]:
+    """Yield container names with their `allocatedResourcesStatus`; `claims` are by name."""
+    names = {each.name: device_claims.claim_name(pod, each) for each in pod.spec.resource_claims}
+    for container in pod.spec.containers:
+        for wanted in container.resources.claims:
+            found: dict[str, ResourceHealth] = {}
+            for device in claims.get(names.get(wanted.name) or "", ()):
+                if not wanted.request or not device.requests or wanted.request in device.requests:
+                    id = device.cdi_name or "/".join(device.key)
+                    health, message = known.get(device.key, UNKNOWN)
+                    entry = ResourceHealth(resource_id=id, health=health, message=message or None)
+                    found.setdefault(id, entry)
+            if found:
+                name = f"claim:{wanted.name}/{wanted.request}".rstrip("/")
+                yield container.name, ResourceStatus(name=name, resources=tuple(found.values()))

@@ -1,0 +1,59 @@
+"""Follows the device health that a DRA driver reports.
+
+Source: kubelet, pkg/kubelet/cm/dra/healthinfo.go.
+"""
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+import grpc
+
+from pybernetes.component.logs import get_logger
+from pybernetes.rpc.dra import health_pb2 as pb
+from pybernetes.rpc.dra import health_pb2_grpc as pb_grpc
+
+from ..core.devices.health import UNKNOWN, DeviceKey, Health
+from .drivers import Driver
+
+VALID_S: Final = 30
+"""How long a report counts, unless the driver says otherwise."""
+RETRY_S: Final = 5.0
+MESSAGE_BYTES_MAX: Final = 1024
+NAMES: Final = {pb.HEALTHY: "Healthy", pb.UNHEALTHY: "Unhealthy"}
+
+log = get_logger("devices")
+
+
+async def follow(driver: Driver, report: Callable[[DeviceKey, Health], None]) -> None:
+    """Pass on a driver's reports, and their expiry; return if it has no health service."""
+    stub = pb_grpc.DRAResourceHealthStub(driver.channel)
+    loop = asyncio.get_running_loop()
+    expiries: dict[DeviceKey, asyncio.TimerHandle] = {}
+    while True:
+        try:
+            async for listed in stub.NodeWatchResources(pb.NodeWatchResourcesRequest()):
+                for each in listed.devices:
+                    key = (driver.name, each.device.pool_name, each.device.device_name)
+                    if key in expiries:
+                        expiries[key].cancel()
+                    valid_s = max(each.health_check_timeout_seconds, 0) or VALID_S
+                    expiries[key] = loop.call_later(valid_s, report, key, UNKNOWN)
+                    report(key, (NAMES.get(each.health, UNKNOWN[0]), _cut(each.message)))
+        except grpc.aio.AioRpcError as error:
+            if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                return
+            log.debug("DRA health stream ended", driver=driver.name, why=error.details())
+        finally:
+            while expiries:
+                key, expiry = expiries.popitem()
+                expiry.cancel()
+                report(key, UNKNOWN)
+        await asyncio.sleep(RETRY_S)
+
+
+def _cut(message: str) -> str:
+    data = message.encode()
+    if len(data) <= MESSAGE_BYTES_MAX:
+        return message
+    return data[: MESSAGE_BYTES_MAX - len("...")].decode(errors="ignore") + "..."

@@ -1,0 +1,238 @@
+"""The device manager: the devices of device plugins, and the containers that have them.
+
+Differs: a pod whose plugin is disconnected waits for it; the kubelet rejects such a pod.
+Source: kubelet, pkg/kubelet/cm/devicemanager.
+"""
+
+import asyncio
+import socket
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import field
+from pathlib import Path
+from typing import Final, Protocol
+
+import msgspec
+
+from pybernetes.api.core_v1 import Pod, ResourceStatus
+from pybernetes.component.files import replace_file
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
+
+from ..core.devices import allocation, cdi
+from ..core.devices.allocation import Allocation, Request
+from ..core.pods.environment import ConfigError
+from ..runtime.protocol import Rejected, StartError
+from ..uninterrupted import in_thread
+from .plugin_rpc import Plugin, PluginError, Registration
+
+GONE_S: Final = 300.0
+"""How long a disconnected plugin's devices count as capacity. Source: endpointStopGracePeriod."""
+
+
+class Node(Protocol):
+    """What the rest of the agent wants to hear, and knows."""
+
+    on_pod: Callable[[str], None]
+    on_capacity: Callable[[], None]
+    is_leaving: Callable[[str], bool]
+
+
+@dataclass(slots=True)
+class _Resource:
+    """One extended resource."""
+
+    plugin: Plugin | None = None
+    """Set from its first list of devices until it disconnects."""
+    devices: dict[str, bool] = field(default_factory=dict)
+    """Whether each was healthy in the last list; empty before the first."""
+    task: asyncio.Task[None] | None = None
+
+    def healthy(self) -> set[str]:
+        return {id for id, is_healthy in self.devices.items() if is_healthy}
+
+
+class _Checkpoint(msgspec.Struct, frozen=True):
+    resources: tuple[str, ...] = ()
+    pods: dict[str, tuple[Allocation, ...]] = {}
+
+
+class PluginDevices:
+    """Allocates each device to one pod, and remembers that across restarts."""
+
+    _tasks: asyncio.TaskGroup
+
+    def __init__(self, checkpoint: Path, node: Node) -> None:
+        self._path = checkpoint
+        self._node = node
+        saved = _Checkpoint()
+        if checkpoint.exists():
+            saved = msgspec.json.decode(checkpoint.read_bytes(), type=_Checkpoint)
+        self._resources = {name: _Resource() for name in saved.resources}
+        self._pods = dict(saved.pods)
+        self._waiting: set[str] = set()
+        self._allocating, self._saving = asyncio.Lock(), asyncio.Lock()
+
+    async def serve(
+        self, folder: str, listener: socket.socket, first: socket.socket | None
+    ) -> None:
+        """Accept plugins and follow their devices, for ever."""
+        async with asyncio.TaskGroup() as self._tasks:
+            await Registration(folder, self._registered).serve(listener, first)
+
+    def counts(self) -> dict[str, tuple[int, int]]:
+        """Return capacity and allocatable of each resource."""
+        return {
+            name: (len(each.devices), len(each.healthy()) if each.plugin else 0)
+            for name, each in self._resources.items()
+        }
+
+    def pods(self) -> set[str]:
+        """Return the uids of all pods that have devices."""
+        return set(self._pods)
+
+    def health(self, uid: str) -> Iterator[tuple[str, ResourceStatus]]:
+        """Yield the health of a pod's devices by container; as last listed, else healthy."""
+        for each in self._pods.get(uid, ()):
+            known = self._resources[each.resource]
+            is_listed = known.plugin is not None or bool(known.devices)
+            yield (
+                each.container,
+                allocation.health(each, known.healthy() if is_listed else each.ids),
+            )
+
+    async def allocate(self, pod: Pod) -> None:
+        """Give all containers of a pod their devices, or none. Raises Rejected, or StartError."""
+        uid, wanted = pod.metadata.uid, [*allocation.requests(pod, self._resources)]
+        if not wanted:
+            return
+        async with self._allocating:
+            try:
+                plugins = {each.resource: self._plugin(each.resource) for each in wanted}
+                if uid not in self._pods:
+                    self._pods[uid] = await self._allocated(wanted, plugins)
+            except PluginError as error:
+                if not error.is_temporary:
+                    raise Rejected(_rejection(str(error))) from error
+                self._waiting.add(uid)
+                raise StartError("FailedCreatePodSandBox", str(error)) from error
+        await self._save()
+
+    async def edits(self, uid: str, container: str, found: cdi.Edits) -> None:
+        """Prepare a container's devices for its start, and add them. Raises ConfigError."""
+        for each in self._pods.get(uid, ()):
+            if each.container != container:
+                continue
+            try:
+                if each.needs_pre_start:
+                    await self._plugin(each.resource).pre_start(each.ids)
+            except PluginError as error:
+                self._waiting.add(uid)
+                text = f"device plugin PreStartContainer rpc failed with err: {error}"
+                raise ConfigError(text) from error
+            _add(found, pb.ContainerAllocateResponse.FromString(each.response))
+
+    async def release(self, uid: str) -> None:
+        """Free the devices of a pod whose containers have all ended for good."""
+        self._waiting.discard(uid)
+        if self._pods.pop(uid, None) is not None:
+            await self._save()
+            self._wake()
+
+    def _plugin(self, resource: str) -> Plugin:
+        known = self._resources[resource]
+        if known.plugin is None:
+            text = f"the device plugin of {resource} is not registered"
+            raise PluginError(text, is_temporary=True)
+        return known.plugin
+
+    async def _allocated(
+        self, wanted: Sequence[Request], plugins: dict[str, Plugin]
+    ) -> tuple[Allocation, ...]:
+        free = self._free(wanted, lambda _uid: False)
+        if why := allocation.shortage(wanted, free):
+            # The scheduler does not count a pod that was force-deleted, but it may still run.
+            is_soon_over = not allocation.shortage(
+                wanted, self._free(wanted, self._node.is_leaving)
+            )
+            raise PluginError(why, is_temporary=is_soon_over)
+        reusable: dict[str, set[str]] = {name: set() for name in free}
+        found = []
+        for each in wanted:
+            plugin, own, others = (
+                plugins[each.resource],
+                reusable[each.resource],
+                free[each.resource],
+            )
+            best = await plugin.preferred(each.count, own, others) if len(own) < each.count else ()
+            ids = allocation.choose(each.count, own, best, others)
+            others.difference_update(ids)
+            (own.update if each.is_temporary else own.difference_update)(ids)
+            response, pre_start = await plugin.allocate(ids), plugin.options.pre_start_required
+            found.append(Allocation(each.container, each.resource, ids, response, pre_start))
+        return tuple(found)
+
+    def _free(
+        self, wanted: Sequence[Request], is_ignored: Callable[[str], bool]
+    ) -> dict[str, set[str]]:
+        free = {each.resource: self._resources[each.resource].healthy() for each in wanted}
+        for uid, held in self._pods.items():
+            for each in () if is_ignored(uid) else held:
+                free.get(each.resource, set()).difference_update(each.ids)
+        return free
+
+    async def _registered(self, plugin: Plugin) -> None:
+        """Follow a resource's new plugin in place of the previous one."""
+        known = self._resources.setdefault(plugin.resource, _Resource())
+        await self._save()
+        if known.task is not None:
+            known.task.cancel()
+        known.plugin = None
+        known.task = self._tasks.create_task(self._watch(known, plugin), name=plugin.resource)
+
+    async def _watch(self, known: _Resource, plugin: Plugin) -> None:
+        try:
+            async for devices in plugin.watch():
+                if known.plugin is None or devices != known.devices:
+                    known.plugin, known.devices = plugin, devices
+                    self._changed(plugin.resource)
+        finally:
+            await plugin.close()
+        known.plugin = None
+        self._changed(plugin.resource)
+        await asyncio.sleep(GONE_S)
+        known.devices = {}
+        self._changed(plugin.resource)
+
+    def _users(self, name: str) -> list[str]:
+        return [uid for uid, held in self._pods.items() if any(a.resource == name for a in held)]
+
+    def _changed(self, name: str) -> None:
+        self._node.on_capacity()
+        self._waiting.update(self._users(name))  # their status shows the devices' health
+        self._wake()
+
+    def _wake(self) -> None:
+        waiting, self._waiting = self._waiting, set()
+        for uid in sorted(waiting):
+            self._node.on_pod(uid)
+
+    async def _save(self) -> None:
+        async with self._saving:
+            data = msgspec.json.encode(_Checkpoint(tuple(self._resources), self._pods))
+            await in_thread(replace_file, self._path, data, 0o600)
+
+
+def _rejection(why: str) -> str:
+    return f"Allocate failed due to {why}, which is unexpected"
+
+
+def _add(found: cdi.Edits, response: pb.ContainerAllocateResponse) -> None:
+    found.default_env.update(response.envs)
+    found.annotations.update(response.annotations)
+    found.devices.update({each.container_path: each.host_path for each in response.devices})
+    found.mounts += [
+        cdi.HostPath(each.host_path, each.container_path, each.read_only)
+        for each in response.mounts
+    ]
+    found.names += [each.name for each in response.cdi_devices]
+    found.names += allocation.cdi_names(response.annotations)

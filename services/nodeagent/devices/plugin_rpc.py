@@ -1,0 +1,171 @@
+"""gRPC of device plugins: the Registration service, and the calls to a plugin."""
+
+import asyncio
+import os
+import socket
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import closing, suppress
+from typing import Final, TypeVar
+
+import grpc
+
+from pybernetes.component.logs import get_logger
+from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc_server import Context, RpcServer
+from pybernetes.machinery.errors import BadRequest
+from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
+from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
+
+from ..core.devices.allocation import HEALTHY, objection
+
+CONNECT_TIMEOUT_S: Final = 10.0
+CALL_TIMEOUT_S: Final = 30.0
+"""Source: kubelet, for PreStartContainer."""
+INNER_SOCKET: Final = ".registration.sock"
+CHUNK_BYTES: Final = 16 << 10
+Answer = TypeVar("Answer")
+
+log = get_logger("device-plugins")
+
+
+class PluginError(Exception):
+    """A call to a plugin failed."""
+
+    def __init__(self, message: str, *, is_temporary: bool = False) -> None:
+        super().__init__(message)
+        self.is_temporary = is_temporary
+
+
+class Plugin:
+    """One registered plugin. Its calls raise PluginError."""
+
+    def __init__(self, resource: str, path: str) -> None:
+        self.resource = resource
+        self.options = pb.DevicePluginOptions()
+        self._channel = dial(f"unix:{path}", None)
+        self._stub = pb_grpc.DevicePluginStub(self._channel)
+
+    async def connect(self) -> None:
+        """Wait until it responds, and read its options."""
+        get = self._stub.GetDevicePluginOptions
+        self.options = await _answer(
+            get(pb.Empty(), timeout=CONNECT_TIMEOUT_S, wait_for_ready=True)
+        )
+
+    async def close(self) -> None:
+        """Close the connection."""
+        await self._channel.close()
+
+    async def watch(self) -> AsyncIterator[dict[str, bool]]:
+        """Yield its devices, and whether each is healthy, until the plugin is gone."""
+        try:
+            async for listed in self._stub.ListAndWatch(pb.Empty()):
+                yield {each.ID: each.health == HEALTHY for each in listed.devices}
+        except grpc.aio.AioRpcError as error:
+            log.info("device plugin disconnected", resource=self.resource, why=error.details())
+
+    async def preferred(
+        self, count: int, included: Collection[str], free: Collection[str]
+    ) -> Sequence[str]:
+        """Return the devices that it would choose, if it has a preference."""
+        if not self.options.get_preferred_allocation_available:
+            return ()
+        request = pb.PreferredAllocationRequest()
+        request.container_requests.add(
+            available_deviceIDs=sorted({*included, *free}),
+            must_include_deviceIDs=sorted(included),
+            allocation_size=count,
+        )
+        found = await _answer(self._stub.GetPreferredAllocation(request, timeout=CALL_TIMEOUT_S))
+        return found.container_responses[0].deviceIDs if found.container_responses else ()
+
+    async def allocate(self, ids: Sequence[str]) -> bytes:
+        """Return what a container needs for these devices, a ContainerAllocateResponse."""
+        request = pb.AllocateRequest()
+        request.container_requests.add(devices_ids=ids)
+        found = await _answer(self._stub.Allocate(request, timeout=CALL_TIMEOUT_S))
+        if not found.container_responses:
+            raise PluginError("no containers return in allocation response")
+        return found.container_responses[0].SerializeToString()
+
+    async def pre_start(self, ids: Sequence[str]) -> None:
+        """Let it prepare these devices for a container's start."""
+        request = pb.PreStartContainerRequest(devices_ids=ids)
+        await _answer(self._stub.PreStartContainer(request, timeout=CALL_TIMEOUT_S))
+
+
+async def _answer(call: Awaitable[Answer]) -> Answer:
+    try:
+        return await call
+    except grpc.aio.AioRpcError as error:
+        code = error.code().name.title().replace("_", "")
+        text = f"rpc error: code = {code} desc = {error.details()}"
+        raise PluginError(text, is_temporary=code == "Unavailable") from error
+
+
+class Registration(pb_grpc.RegistrationServicer):
+    """Connects to each plugin that registers."""
+
+    def __init__(self, folder: str, on_plugin: Callable[[Plugin], Awaitable[None]]) -> None:
+        self._folder = folder
+        self._on_plugin = on_plugin
+
+    async def Register(self, request: pb.RegisterRequest, context: Context) -> pb.Empty:
+        """Accept a plugin whose socket responds."""
+        if why := objection(request.version, request.resource_name, request.endpoint):
+            raise BadRequest(why)
+        plugin = Plugin(request.resource_name, f"{self._folder}/{request.endpoint}")
+        is_taken = False
+        try:
+            await plugin.connect()
+            await self._on_plugin(plugin)
+            is_taken = True
+        except PluginError as error:
+            raise BadRequest(f"failed to get device plugin options: {error}") from error
+        finally:
+            if not is_taken:
+                await plugin.close()
+        log.info("device plugin registered", resource=plugin.resource)
+        return pb.Empty()
+
+    async def serve(self, listener: socket.socket, first: socket.socket | None) -> None:
+        """Serve for ever; `first` was accepted already.
+
+        grpcio cannot take over a socket, so connections are relayed to the server's own.
+        """
+        path = f"{self._folder}/{INNER_SOCKET}"
+        server = RpcServer(f"unix:{path}", None)
+        pb_grpc.add_RegistrationServicer_to_server(self, server.server)
+        await server.start()
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                while True:
+                    peer = first or (await asyncio.get_running_loop().sock_accept(listener))[0]
+                    first = None
+                    tasks.create_task(_relay(peer, path), name="device-plugin-registration")
+        finally:
+            await server.drain(0)
+            with suppress(FileNotFoundError):  # the server may have removed it
+                os.unlink(path)
+
+
+async def _relay(peer: socket.socket, path: str) -> None:
+    with closing(peer), closing(socket.socket(socket.AF_UNIX)) as inner:
+        inner.setblocking(False)
+        try:
+            await asyncio.get_running_loop().sock_connect(inner, path)
+        except OSError as error:
+            log.warning("cannot serve a device plugin's registration", why=str(error))
+            return
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(_copy(peer, inner))
+            tasks.create_task(_copy(inner, peer))
+
+
+async def _copy(source: socket.socket, target: socket.socket) -> None:
+    loop = asyncio.get_running_loop()
+    with suppress(ConnectionError):  # either side has left, which ends the relay
+        while data := await loop.sock_recv(source, CHUNK_BYTES):
+            await loop.sock_sendall(target, data)
+    with suppress(OSError):
+        target.shutdown(socket.SHUT_RDWR)

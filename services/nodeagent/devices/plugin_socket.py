@@ -1,0 +1,65 @@
+"""Listens on kubelet.sock, and loads the device plugin manager only when a node needs it."""
+
+import asyncio
+import socket
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from pybernetes.component.logs import get_logger
+
+from ..folder import short_path
+
+if TYPE_CHECKING:
+    from .plugin_devices import PluginDevices
+
+DIRECTORY: Final = "device-plugins"
+SOCKET: Final = "kubelet.sock"
+CHECKPOINT: Final = "device-allocations.json"
+
+log = get_logger("device-plugins")
+
+
+class PluginSocket:
+    """Where device plugins register."""
+
+    def __init__(self, data_dir: Path, on_pod: Callable[[str], None]) -> None:
+        """`on_pod` gets the uid of a pod whose devices changed or became available."""
+        self._data_dir = data_dir.absolute()
+        self.on_pod = on_pod
+        self.on_capacity: Callable[[], None] = lambda: None
+        self.is_leaving: Callable[[str], bool] = lambda _uid: False
+        """Whether a pod is about to release its devices."""
+        self.devices = self._load() if (self._data_dir / CHECKPOINT).exists() else None
+        """None while no plugin is known."""
+
+    def counts(self) -> dict[str, tuple[int, int]]:
+        """Return capacity and allocatable of each resource of a plugin."""
+        return self.devices.counts() if self.devices else {}
+
+    async def run(self) -> None:
+        """Serve registrations for ever."""
+        loop, folder = asyncio.get_running_loop(), self._data_dir / DIRECTORY
+        with short_path(folder) as near, closing(socket.socket(socket.AF_UNIX)) as listener:
+            for each in folder.iterdir():
+                if each.is_socket():  # a plugin notices this, and registers again
+                    each.unlink(missing_ok=True)
+            try:
+                listener.bind(f"{near}/{SOCKET}")
+            except OSError as error:  # not every file system has sockets
+                log.warning("device plugins cannot register", why=str(error))
+                return
+            listener.listen()
+            listener.setblocking(False)
+            try:
+                first = None if self.devices else (await loop.sock_accept(listener))[0]
+                self.devices = self.devices or self._load()
+                await self.devices.serve(near, listener, first)
+            finally:
+                (folder / SOCKET).unlink(missing_ok=True)
+
+    def _load(self) -> "PluginDevices":
+        from .plugin_devices import PluginDevices
+
+        return PluginDevices(self._data_dir / CHECKPOINT, self)

@@ -1,0 +1,206 @@
+"""Device plugins: a small plugin on grpcio against a node agent."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+
+from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
+from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
+from pybernetes.services.nodeagent.core.devices.cdi import Edits
+from pybernetes.services.nodeagent.devices.plugin_socket import PluginSocket
+from pybernetes.services.nodeagent.folder import short_path
+from pybernetes.services.nodeagent.runtime.protocol import Rejected, StartError
+from pybernetes.testing import builders, pod_bench
+from pybernetes.testing.pod_bench import SLEEP, PodBench, container
+from pybernetes.testing.ports import free_network
+
+GPU = "example.com/gpu"
+NETWORK = free_network()
+MESSAGE = "/dev/termination-log"
+
+
+class Gpus(pb_grpc.DevicePluginServicer):
+    """Has the devices a, b and c, prefers the last ones, and cannot allocate `broken`."""
+
+    def __init__(self) -> None:
+        self.lists: asyncio.Queue[dict[str, str]] = asyncio.Queue()
+        self.lists.put_nowait(dict.fromkeys("abc", "Healthy"))
+        self.started: list[list[str]] = []
+
+    async def GetDevicePluginOptions(self, request: Any, context: Any) -> Any:
+        return pb.DevicePluginOptions(
+            pre_start_required=True, get_preferred_allocation_available=True
+        )
+
+    async def ListAndWatch(self, request: Any, context: Any) -> AsyncIterator[Any]:
+        while True:
+            listed = await self.lists.get()
+            devices = [pb.Device(ID=id, health=health) for id, health in listed.items()]
+            yield pb.ListAndWatchResponse(devices=devices)
+
+    async def GetPreferredAllocation(self, request: Any, context: Any) -> Any:
+        [asked], answer = request.container_requests, pb.PreferredAllocationResponse()
+        answer.container_responses.add(deviceIDs=["unknown", *asked.available_deviceIDs[::-1]])
+        return answer
+
+    async def Allocate(self, request: Any, context: Any) -> Any:
+        [asked], answer = request.container_requests, pb.AllocateResponse()
+        if "broken" in asked.devices_ids:
+            await context.abort(grpc.StatusCode.INTERNAL, "it is on fire")
+        given = answer.container_responses.add(envs={"GPUS": ",".join(asked.devices_ids)})
+        given.devices.add(container_path="/dev/gpu", host_path="/dev/zero")
+        given.mounts.add(container_path="/driver", host_path="/etc/passwd", read_only=True)
+        return answer
+
+    async def PreStartContainer(self, request: Any, context: Any) -> Any:
+        self.started.append([*request.devices_ids])
+        return pb.PreStartContainerResponse()
+
+
+async def register(data_dir: Path, **fields: str) -> None:
+    usual = {"version": "v1beta1", "endpoint": "gpu.sock", "resource_name": GPU}
+    with short_path(data_dir / "device-plugins") as near:
+        async with grpc.aio.insecure_channel(f"unix:{near}/kubelet.sock") as channel:
+            request = pb.RegisterRequest(**usual | fields)
+            await pb_grpc.RegistrationStub(channel).Register(request, wait_for_ready=True)
+
+
+@asynccontextmanager
+async def registered(data_dir: Path) -> AsyncIterator[Gpus]:
+    plugin, server = Gpus(), grpc.aio.server()
+    pb_grpc.add_DevicePluginServicer_to_server(plugin, server)
+    with short_path(data_dir / "device-plugins") as near:
+        server.add_insecure_port(f"unix:{near}/gpu.sock")
+        await server.start()
+        try:
+            await register(data_dir)
+            yield plugin
+        finally:
+            await server.stop(0)
+
+
+def wanting(count: int, name: str = "main", script: str = SLEEP, **more: Any) -> Any:
+    return container(name, script, resources={"limits": {GPU: str(count)}}, **more)
+
+
+def counts(node: PodBench) -> tuple[str | None, str | None]:
+    status = node.api.list(Node)[0].status
+    return status.capacity.get(GPU), status.allocatable.get(GPU)
+
+
+def health(pod: Pod) -> dict[str, str]:
+    found = [
+        each for one in pod.status.container_statuses for each in one.allocated_resources_status
+    ]
+    return {each.resource_id: each.health for status in found for each in status.resources}
+
+
+@pytest.mark.needs("root")
+async def test_pods_get_the_devices_of_a_plugin(tmp_path: Path) -> None:
+    async with pod_bench.running(tmp_path, NETWORK, "process") as node:
+        async with registered(node.config.data_dir) as plugin:
+            await node.until(lambda: counts(node) == ("3", "3"))
+            node.run("first", containers=[wanting(2)])
+            await node.until(lambda: node.pod("first").status.phase == "Running")
+            assert health(node.pod("first")) == {"b": "Healthy", "c": "Healthy"}
+
+            node.run("greedy", containers=[wanting(2)])
+            await node.until(lambda: node.pod("greedy").status.phase == "Failed")
+            assert node.pod("greedy").status.reason == "UnexpectedAdmissionError"
+            assert f"{GPU}. Requested: 2, Available: 1" in node.pod("greedy").status.message
+
+            plugin.lists.put_nowait({"a": "Healthy", "b": "Healthy", "c": "Unhealthy"})
+            await node.until(lambda: counts(node) == ("3", "2"))
+            await node.until(lambda: health(node.pod("first"))["c"] == "Unhealthy")
+        await node.until(lambda: counts(node) == ("3", "0"))
+
+        script = f"test -c /dev/gpu && test -s /driver && printf $GPUS > {MESSAGE}"
+        node.run("next", containers=[wanting(3, script=script, terminationMessagePath=MESSAGE)])
+        await node.until(lambda: "is not registered" in json.dumps(node.events("next")))
+        node.delete("first", grace_s=0)
+        await node.until(lambda: "Killing" in dict(node.events("first")))
+        async with registered(node.config.data_dir) as plugin:
+            assert (await node.ended("next")).message == "c,b,a"
+            assert plugin.started == [["c", "b", "a"]]
+
+
+class Agent:
+    """The device manager of one run of a node agent."""
+
+    def __init__(self, data_dir: Path) -> None:
+        self.socket = PluginSocket(data_dir, lambda _uid: None)
+        self._changed = asyncio.Event()
+        self.socket.on_capacity = self._changed.set
+
+    async def has(self, capacity: int, allocatable: int) -> None:
+        while self.socket.counts() != {GPU: (capacity, allocatable)}:
+            await self._changed.wait()
+            self._changed.clear()
+
+    async def allocate(self, uid: str, *mains: Any, inits: Any = ()) -> dict[str, str]:
+        """Return the devices of each container."""
+        assert self.socket.devices is not None
+        pod = builders.pod(uid, uid=uid, containers=mains, initContainers=inits)
+        await self.socket.devices.allocate(pod)
+        found = {each["name"]: Edits() for each in (*inits, *mains)}
+        for name, edits in found.items():
+            await self.socket.devices.edits(uid, name, edits)
+        return {name: edits.default_env["GPUS"] for name, edits in found.items()}
+
+
+@asynccontextmanager
+async def running(data_dir: Path) -> AsyncIterator[Agent]:
+    agent = Agent(data_dir)
+    async with asyncio.TaskGroup() as tasks:
+        task = tasks.create_task(agent.socket.run())
+        await asyncio.sleep(0)  # it listens before its first await
+        yield agent
+        task.cancel()
+
+
+async def test_allocations_survive_a_restart_of_the_agent(tmp_path: Path) -> None:
+    data_dir = tmp_path / ("long" * 30)
+    async with running(data_dir) as agent, registered(data_dir):
+        await agent.has(3, 3)
+        inits = [wanting(1, "sidecar", restartPolicy="Always"), wanting(1, "init")]
+        found = await agent.allocate("web", wanting(1), inits=inits)
+        assert found == {"sidecar": "c", "init": "b", "main": "b"}
+    async with running(data_dir) as agent:
+        assert agent.socket.counts() == {GPU: (0, 0)}
+        with pytest.raises(StartError, match=f"the device plugin of {GPU} is not registered"):
+            await agent.allocate("db", wanting(1))
+        async with registered(data_dir):
+            await agent.has(3, 3)
+            assert await agent.allocate("db", wanting(1)) == {"main": "a"}
+            assert await agent.allocate("web", wanting(1), inits=inits) == found
+
+
+async def test_a_pod_that_the_plugin_refuses_keeps_no_device(tmp_path: Path) -> None:
+    async with running(tmp_path) as agent, registered(tmp_path) as plugin:
+        plugin.lists.put_nowait(dict.fromkeys(("good", "broken"), "Healthy"))
+        await agent.has(2, 2)
+        with pytest.raises(Rejected, match="code = Internal desc = it is on fire"):
+            await agent.allocate("web", wanting(1), wanting(1, "second"))
+        assert await agent.allocate("db", wanting(1)) == {"main": "good"}
+
+
+async def test_a_bad_registration_is_refused_with_its_cause(tmp_path: Path) -> None:
+    cases = {
+        'API version "v1alpha" is not supported': {"version": "v1alpha"},
+        'ResourceName "cpu" is invalid': {"resource_name": "cpu"},
+        'ResourceName "kubernetes.io/gpu" is invalid': {"resource_name": "kubernetes.io/gpu"},
+        "must be a socket in the directory": {"endpoint": "../gpu.sock"},
+    }
+    async with running(tmp_path) as agent:
+        assert agent.socket.devices is None
+        for cause, fields in cases.items():
+            with pytest.raises(grpc.aio.AioRpcError, match=cause):
+                await register(tmp_path, **fields)
+        assert agent.socket.counts() == {}
