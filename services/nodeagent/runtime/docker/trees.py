@@ -20,7 +20,8 @@ CLUSTER, NODE, POD = "pybernetes.cluster", "pybernetes.node", "pybernetes.pod-ui
 NAME, ATTEMPT = "pybernetes.container", "pybernetes.attempt"
 """Labels; a sandbox has no container's name. Nodes of two clusters may have the same name, so what
 is ours carries our cluster's label too: the name of its network."""
-PROPAGATION = {"": "rprivate", "HostToContainer": "rslave", "Bidirectional": "rshared"}
+PROPAGATION = {"": "", "HostToContainer": "rslave", "Bidirectional": "rshared"}
+"""The engine's default is rprivate, except for its own directories, where it refuses that."""
 PAUSE_OOM_SCORE = -998
 """A pod without its sandbox is dead: it goes last. Source: kubelet, pkg/kubelet/qos/policy.go."""
 NANOS_PER_MILLI = 1_000_000
