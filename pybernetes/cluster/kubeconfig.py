@@ -1,4 +1,7 @@
-"""Writes the kubeconfigs for kubectl, client libraries and joining nodes."""
+"""Writes the kubeconfigs for kubectl, client libraries and joining nodes.
+
+`up` waits for `write`, so the client package is imported only by the functions that need it.
+"""
 
 import base64
 from collections.abc import Mapping
@@ -7,7 +10,6 @@ from datetime import timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from pybernetes.client.kubeconfig import NODE_SETTINGS, PROXY, KubeconfigError, replace_certificate
 from pybernetes.component.files import replace_file
 from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json
@@ -37,6 +39,8 @@ def write(spec: ClusterSpec) -> None:
 
 def renew(spec: ClusterSpec) -> None:
     """Update the certificate in the administrator's kubeconfig; a user's edits stay."""
+    from pybernetes.client.kubeconfig import KubeconfigError, replace_certificate
+
     cert, key = ((spec.pki / name).read_bytes() for name in ("admin.crt", "admin.key"))
     for user in (spec.context, ADMIN):
         with suppress(KubeconfigError):
@@ -49,6 +53,8 @@ def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
 
     It also has their flags. The proxy gets a new key, and a user name with the token's ID.
     """
+    from pybernetes.client.kubeconfig import NODE_SETTINGS, PROXY
+
     tree = _tree(spec, "tls-bootstrap-token-user", {"token": token})
     extension = {"name": NODE_SETTINGS, "extension": dict(settings)}
     tree["clusters"][0]["cluster"]["extensions"] = [extension]

@@ -13,7 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.files import replace_file
-from pybernetes.component.tls import TlsFiles
+from pybernetes.component.trust import TlsFiles
 from pybernetes.machinery.dataclass import dataclass
 
 AUTHORITY_VALIDITY = timedelta(days=3650)

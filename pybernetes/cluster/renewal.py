@@ -2,7 +2,6 @@
 
 import os
 import signal
-import ssl
 import time
 from collections.abc import Callable, Iterable
 from datetime import datetime
@@ -10,7 +9,6 @@ from pathlib import Path
 
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
-from pybernetes.transport.subjects import end_of
 
 from . import certificates, forks, plan
 from .spec import ClusterSpec
@@ -72,6 +70,10 @@ def expiry(spec: ClusterSpec) -> dict[str, str]:
 
 
 def _earliest(files: Iterable[Path]) -> str:
+    import ssl  # with the transport, it would double the startup time of every command
+
+    from pybernetes.transport.subjects import end_of
+
     def end(file: Path) -> datetime:
         first = file.read_text().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
         return end_of(ssl.PEM_cert_to_DER_cert(first))

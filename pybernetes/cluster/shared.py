@@ -2,39 +2,53 @@
 
 import importlib
 import ssl
+from contextlib import suppress
 from functools import cache
+from pathlib import Path
 
 import msgspec
 
 from pybernetes import transport
+from pybernetes.component import unused_memory
 from pybernetes.component.rpc_pair import Pair, chosen_pair
 
 from . import programs
 
-AWAITED = ("pybernetes-store", "pybernetes-apiserver")
-"""All others wait for these, so they may as well wait until everything is loaded."""
+SERVERS = ("pybernetes-store", "pybernetes-apiserver")
+"""They start first, while the others load. Loaded together, they share more pages."""
+CLIENTS = tuple(f"pybernetes-{each}" for each in ("scheduler", "controller", "nodeagent", "proxy"))
+"""The other programs of every cluster."""
 
 
-def prepare(program: str) -> None:
-    """Have ready what a program needs, so that forks of this process need not make it."""
-    if chosen_pair() is Pair.H2:
-        transport.load()
-    if program not in AWAITED:
-        _prepare_all()
-        return
-    programs.load(program)
-    if program == "pybernetes-apiserver":
-        importlib.import_module("pybernetes.schema.scheme").load()
+def load(program: str) -> None:
+    """Import what a program needs, so that forks of this process need not."""
+    _load_servers()
+    if program not in SERVERS:
+        _load_clients()
+        programs.load(program)
+
+
+def prepare_fork(ca: Path) -> None:
+    """Do once what would otherwise cost each fork memory of its own; `ca` is any certificate."""
+    with suppress(OSError):  # the service will report it
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(ca)  # OpenSSL builds tables
+    unused_memory.fill_gaps()
 
 
 @cache
-def _prepare_all() -> None:
-    for program in programs.MODULES:
+def _load_servers() -> None:
+    if chosen_pair() is Pair.H2:
+        transport.load()
+    for program in SERVERS:
+        programs.load(program)
+    importlib.import_module("pybernetes.schema.scheme").load()
+    importlib.import_module("encodings.idna")  # which any host name needs
+
+
+@cache
+def _load_clients() -> None:
+    for program in CLIENTS:
         programs.load(program)
     for kind in msgspec.Struct.__subclasses__():
         if hasattr(kind, "resource"):
             msgspec.json.Decoder(kind)  # what it finds out stays with the types
-    importlib.import_module("encodings.idna")  # which any host name needs
-    # OpenSSL's tables come last: they fill what loading has left free here and there, and for which
-    # each fork would copy hundreds of pages.
-    ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -78,8 +78,9 @@ class Supervisor:
         self._selector.register(self._control, selectors.EVENT_READ, self._accept)
         *others, last = self._processes.to_start()
         for child in others:
-            shared.prepare(child.plan.program)
+            shared.load(child.plan.program)
             issuing.wait_for_services()
+            shared.prepare_fork(self._spec.pki / "ca.crt")
             self._start(child)
             self._turn(0)
         try:

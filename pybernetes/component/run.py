@@ -141,9 +141,8 @@ def _sparing_the_collector(start: Start[C]) -> Start[C]:
 
     async def started(config: C, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
         service = await start(config, tasks, resources)
-        # All generations only if nobody has frozen what was loaded: that empties the lists of free
-        # objects, and then a fork writes here and there on pages that it shares.
-        gc.collect(1 if gc.get_freeze_count() else 2)
+        # A full collection would empty the free lists, which makes a fork copy shared pages.
+        gc.collect(1)
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
         tasks.create_task(unused_memory.give_back(), name="unused-memory")

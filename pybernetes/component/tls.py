@@ -10,21 +10,11 @@ from typing import Any
 
 import grpc
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport.client_certificates import Judge
 from pybernetes.transport.key_pairs import KeyPair, ReloadingContext
 
 from .trust import VERIFY_FLAGS
-
-
-@dataclass(frozen=True, slots=True)
-class TlsFiles:
-    """Who we are and whom we trust, as PEM files."""
-
-    ca: Path
-    """Certificates of the authorities that sign our peers."""
-    cert: Path
-    key: Path
+from .trust import TlsFiles as TlsFiles
 
 
 def tls_files(ca: Path | None, cert: Path | None, key: Path | None) -> TlsFiles | None:

@@ -8,7 +8,19 @@ import ssl
 from pathlib import Path
 from typing import Final
 
+from pybernetes.machinery.dataclass import dataclass
+
 VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+
+
+@dataclass(frozen=True, slots=True)
+class TlsFiles:
+    """Who we are and whom we trust, as PEM files."""
+
+    ca: Path
+    """Certificates of the authorities that sign our peers."""
+    cert: Path
+    key: Path
 
 
 def client_context(*, ca_file: str | Path | None = None, ca_pem: str = "") -> ssl.SSLContext:

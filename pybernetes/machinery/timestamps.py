@@ -40,6 +40,12 @@ def format_micro(moment: datetime) -> str:
     return moment.astimezone(UTC).isoformat(timespec="microseconds")[:-6] + "Z"
 
 
+def format_http(moment: datetime) -> str:
+    """Return an HTTP date, in English whatever the locale: `Mon, 02 Jan 2006 15:04:05 GMT`."""
+    weekday, month, day, time, year = moment.astimezone(UTC).ctime().split()
+    return f"{weekday}, {day:0>2} {month} {year} {time} GMT"
+
+
 def parse(text: str) -> datetime:
     """Return the moment, in UTC. Raises ValueError if the text is no RFC 3339 date-time.
 

@@ -15,13 +15,10 @@ from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, Protocol, cast
 
-if "rich" in sys.modules:
-    import structlog as structlog
-else:
-    sys.modules["rich"] = None  # type: ignore[assignment]  # so that importing it fails
-    import structlog as structlog
+from .imports import without
 
-    del sys.modules["rich"]
+with without("rich"):
+    import structlog as structlog
 
 
 class Output(Protocol):

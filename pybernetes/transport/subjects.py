@@ -6,7 +6,8 @@ Source: RFC 5280, sections 4.1 and 4.2.1.6, and X.690.
 
 import ipaddress
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from contextlib import suppress
+from datetime import datetime
 from functools import lru_cache
 from typing import Final
 
@@ -118,10 +119,10 @@ def _moment(value: _Value, verb: str) -> datetime:
     text = _decoded(value.content, "ascii")
     if value.tag == _UTC_TIME:  # two digits of a year from 1950 to 2049
         text = ("19" if text >= "50" else "20") + text
-    try:
-        return datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)
-    except ValueError:
-        raise ValueError(f"malformed certificate: it {verb} at {text!r}") from None
+    with suppress(ValueError):
+        if len(text) == len("YYYYMMDDhhmmssZ") and text[:-1].isdecimal() and text[-1] == "Z":
+            return datetime.fromisoformat(f"{text[:8]}T{text[8:]}")  # strptime is slow to load
+    raise ValueError(f"malformed certificate: it {verb} at {text!r}")
 
 
 def _signed(certificate: bytes) -> Iterator[_Value]:

@@ -4,7 +4,6 @@ import sys
 
 from pybernetes.component.run import run
 
-from . import snapshot_cli
 from .app import start
 from .config import Config
 
@@ -12,6 +11,8 @@ from .config import Config
 def main() -> int:
     """Run until SIGTERM; return the exit code."""
     if sys.argv[1:2] == ["snapshot"]:
+        from . import snapshot_cli
+
         return snapshot_cli.main(sys.argv[2:])
     return run("pybernetes-store", Config, start)
 

@@ -12,8 +12,9 @@ import asyncio
 import ssl
 from collections.abc import Callable, Coroutine
 from datetime import datetime
-from email.utils import format_datetime
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
+
+from pybernetes.machinery import timestamps
 
 from ..anonymous import AnonymousConnections
 from ..limits import Limits
@@ -168,7 +169,7 @@ class Front:
                 connection.judge(now)
 
     def _tell_time(self) -> None:
-        now = format_datetime(self._clock.now(), usegmt=True)
+        now = timestamps.format_http(self._clock.now())
         self.date_line = f"Date: {now}\r\n".encode()
 
     # --- the connections' view ---

@@ -5,13 +5,13 @@ Source: Kubernetes staging/src/k8s.io/kube-openapi/pkg/handler and pkg/handler3.
 
 import asyncio
 from collections.abc import Callable, Mapping
-from datetime import datetime, timedelta
-from email.utils import format_datetime
+from datetime import timedelta
 from functools import partial
 
 import orjson
 
 from pybernetes.component.clock import Clock
+from pybernetes.machinery import timestamps
 from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.errors import NotAcceptable
 from pybernetes.machinery.resource import Json
@@ -105,7 +105,7 @@ class OpenApi:
             return Response(301, b"", JSON_TYPE, (("Location", where),))
         # The hash names the content: what is fetched by it never changes.
         answer = wanted.answer(request, Vary="Accept", Cache_Control="public, immutable")
-        expires = ("Expires", _http_date(self._clock.now() + KEPT_FOR))
+        expires = ("Expires", timestamps.format_http(self._clock.now() + KEPT_FOR))
         return Response(answer.status, answer.body, answer.content_type, (*answer.headers, expires))
 
     @cached_property
@@ -159,7 +159,3 @@ class _Document:
                 return self.wire
         listed = f"{JSON_TYPE}, {self._wire_types[0]}"
         raise NotAcceptable(f"only the following media types are accepted: {listed}")
-
-
-def _http_date(when: datetime) -> str:
-    return format_datetime(when, usegmt=True)

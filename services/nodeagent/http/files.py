@@ -8,12 +8,12 @@ import asyncio
 import mimetypes
 import os
 from datetime import UTC, datetime
-from email.utils import format_datetime
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 from typing import Final
 from urllib.parse import quote
 
+from pybernetes.machinery import timestamps
 from pybernetes.transport.http.reply import Reply
 
 from .responses import TEXT_TYPE, Response, text_answer
@@ -38,7 +38,7 @@ async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
             return Response(await asyncio.to_thread(_listing, file), HTML_TYPE)
         if not S_ISREG(stat.st_mode):
             return NOT_FOUND
-        changed = format_datetime(datetime.fromtimestamp(stat.st_mtime, UTC), usegmt=True)
+        changed = timestamps.format_http(datetime.fromtimestamp(stat.st_mtime, UTC))
         kind = mimetypes.guess_type(path)[0] or TEXT_TYPE
         reply.start(200, [("Content-Type", kind), ("Last-Modified", changed)], stat.st_size)
         left = stat.st_size  # it may grow meanwhile

@@ -8,7 +8,6 @@ import ipaddress
 import re
 from collections.abc import Callable
 from datetime import date
-from email.utils import parseaddr
 from typing import Final
 
 from pybernetes.machinery import durations, regexps
@@ -100,6 +99,8 @@ def _hostname(text: str) -> bool:
 
 
 def _email(text: str) -> bool:
+    from email.utils import parseaddr
+
     address = parseaddr(text)[1]
     local, at, domain = address.rpartition("@")
     return bool(local and at and domain) and not re.search(r"\s", address)

@@ -18,6 +18,25 @@ ALL: Final = "*"
 
 
 @dataclass(frozen=True, slots=True)
+class Rule:
+    """A rule of a FlowSchema, with its subjects indexed."""
+
+    users: frozenset[str]
+    groups: frozenset[str]
+    user_prefixes: tuple[str, ...]
+    """For wildcards: all users, or all service accounts of a namespace."""
+    tree: Json
+
+    def has_subject(self, user: Requester) -> bool:
+        """Return whether the rule applies to a user."""
+        return (
+            user.name in self.users
+            or user.name.startswith(self.user_prefixes)
+            or not self.groups.isdisjoint(user.groups)
+        )
+
+
+@dataclass(frozen=True, slots=True)
 class Schema:
     """A FlowSchema."""
 
@@ -26,15 +45,11 @@ class Schema:
     precedence: int
     level: str
     distinguisher: str
-    rules: Sequence[Json]
+    rules: Sequence[Rule]
 
     def covers(self, user: Requester, access: Access) -> bool:
         """Return whether a request belongs to one of its flows."""
-        return any(
-            any(_is_subject(user, each) for each in trees.items(rule, "subjects"))
-            and _covers(rule, access)
-            for rule in self.rules
-        )
+        return any(rule.has_subject(user) and _covers(rule.tree, access) for rule in self.rules)
 
     def flow(self, user: Requester, access: Access) -> str:
         """Return what tells the flow of a request from others of this schema."""
@@ -52,26 +67,31 @@ def schemas_of(objects: Iterable[Json]) -> list[Schema]:
             trees.count(each, "spec.matchingPrecedence"),
             trees.text(each, "spec.priorityLevelConfiguration.name"),
             trees.text(each, "spec.distinguisherMethod.type"),
-            trees.items(each, "spec.rules"),
+            [_rule_of(rule) for rule in trees.items(each, "spec.rules")],
         )
         for each in objects
     ]
     return sorted(found, key=lambda schema: (schema.precedence, schema.name))
 
 
-def _is_subject(user: Requester, subject: Json) -> bool:
-    match subject.get("kind"):
-        case "User":
-            return trees.text(subject, "user.name") in (ALL, user.name)
-        case "Group":
-            name = trees.text(subject, "group.name")
-            return name == ALL or name in user.groups
-        case _:
-            account = trees.members(subject, "serviceAccount")
-            home, name = trees.text(account, "namespace"), trees.text(account, "name")
-            if name == ALL:
-                return user.name.startswith(service_accounts.user_of(home, ""))
-            return user.name == service_accounts.user_of(home, name)
+def _rule_of(rule: Json) -> Rule:
+    users, groups, prefixes = set(), set(), []
+    for subject in trees.items(rule, "subjects"):
+        match subject.get("kind"):
+            case "User":
+                users.add(trees.text(subject, "user.name"))
+            case "Group":
+                groups.add(trees.text(subject, "group.name"))
+            case _:
+                account = trees.members(subject, "serviceAccount")
+                home, name = trees.text(account, "namespace"), trees.text(account, "name")
+                if name == ALL:
+                    prefixes.append(service_accounts.user_of(home, ""))
+                else:
+                    users.add(service_accounts.user_of(home, name))
+    if ALL in users | groups:
+        prefixes.append("")
+    return Rule(frozenset(users), frozenset(groups), tuple(prefixes), rule)
 
 
 def _covers(rule: Json, access: Access) -> bool:

@@ -1,7 +1,6 @@
 """batch/v1 Job and CronJob. Source: Kubernetes pkg/registry/batch, pkg/apis/batch."""
 
 import re
-import zoneinfo
 from collections.abc import Iterator
 from datetime import datetime
 
@@ -287,6 +286,8 @@ def _validate_zone(zone: str | None, field: str) -> Causes:
             "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones"
         )
         yield checks.invalid(field, zone, text)
+    import zoneinfo
+
     try:
         zoneinfo.ZoneInfo(zone)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):

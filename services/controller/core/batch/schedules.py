@@ -4,7 +4,6 @@ Source: Kubernetes pkg/controller/cronjob/utils.go (mostRecentScheduleTime).
 """
 
 from datetime import UTC, datetime, timedelta, tzinfo
-from zoneinfo import ZoneInfo
 
 from pybernetes.api.batch_v1 import CronJob
 from pybernetes.machinery import cron
@@ -39,6 +38,8 @@ def zone_of(name: str | None) -> tzinfo:
     """Return a zone. Raises ValueError if there is none of that name."""
     if not name:
         return UTC
+    from zoneinfo import ZoneInfo
+
     try:
         return ZoneInfo(name)
     except (KeyError, ValueError, OSError):

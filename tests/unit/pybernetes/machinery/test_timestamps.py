@@ -14,6 +14,7 @@ def test_times_are_spelled_in_utc_to_the_second_or_microsecond() -> None:
     moment = datetime(2026, 1, 2, 3, 4, 5, 678901, tzinfo=timezone(timedelta(hours=2)))
     assert timestamps.format(moment) == "2026-01-02T01:04:05Z"
     assert timestamps.format_micro(moment) == "2026-01-02T01:04:05.678901Z"
+    assert timestamps.format_http(moment) == "Fri, 02 Jan 2026 01:04:05 GMT"
 
 
 @pytest.mark.parametrize(

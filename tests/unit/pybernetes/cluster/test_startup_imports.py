@@ -1,0 +1,24 @@
+"""`up` waits for no module that an idle cluster does not use."""
+
+import subprocess
+import sys
+
+import pytest
+
+CLI = "import pybernetes.cluster.cli"
+CERTIFICATES = "import pybernetes.cluster.pki, pybernetes.cluster.kubeconfig"
+SUPERVISOR = "from pybernetes.cluster import shared; shared.load('pybernetes-proxy')"
+
+
+@pytest.mark.parametrize(
+    ("code", "unwanted"),
+    [
+        (CLI, ["asyncio", "importlib.metadata", "ssl"]),
+        (CERTIFICATES, ["asyncio", "grpc"]),
+        (SUPERVISOR, ["aiodocker", "cryptography", "email", "numpy", "rich", "yaml"]),
+    ],
+)
+def test_startup_leaves_slow_modules_unloaded(code: str, unwanted: list[str]) -> None:
+    program = f"import sys; {code}; print([name for name in {unwanted} if name in sys.modules])"
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert done.stdout == "[]\n", done.stdout + done.stderr
