@@ -35,7 +35,7 @@ IMPERSONATE_KEY: Final = "impersonate-user"
 
 RETRY_INITIAL_S = 0.05
 RETRY_MAX_S = 1.0
-"""Between two attempts of a read: quick enough for a restart, slow enough for an outage."""
+"""Between two attempts of a call: quick enough for a restart, slow enough for an outage."""
 
 WATCH_MIN_S = 300
 WATCH_MAX_S = 600
@@ -94,6 +94,14 @@ def api_error(error: grpc.aio.AioRpcError) -> errors.ApiError:
     if error.code() == grpc.StatusCode.RESOURCE_EXHAUSTED and "larger than max" in text:
         return errors.RequestEntityTooLarge(text)
     return _BY_CODE.get(error.code(), errors.Internal)(text)
+
+
+def _is_down(error: errors.ApiError) -> bool:
+    return isinstance(error, errors.Unavailable)
+
+
+def _is_throttled(error: errors.ApiError) -> bool:
+    return isinstance(error, errors.TooManyRequests) and error.message == errors.THROTTLED
 
 
 def _payload(metadata_only: bool) -> "pb.Payload.ValueType":
@@ -159,7 +167,7 @@ class Calls:
     async def get(self, of: pb.ResourceRef) -> bytes:
         """Return the object."""
         request = pb.GetRequest(ref=of)
-        return (await self._read(partial(self._call, self._stub.Get, request))).object
+        return (await self._read(self._stub.Get, request)).object
 
     async def list(self, of: pb.ResourceRef, selection: pb.Selection) -> RawList:
         """Return all objects selected, of one revision."""
@@ -185,7 +193,7 @@ class Calls:
             )
             setattr(request, "continue", token)
             async with self._listing:
-                reply = await self._read(partial(self._call, self._stub.List, request))
+                reply = await self._read(self._stub.List, request)
             yield RawList(list(reply.items), reply.resource_version)
             token = getattr(reply, "continue")
             if not token:
@@ -250,7 +258,7 @@ class Calls:
     async def request_progress(self) -> str:
         """Request progress notifications on watches; return a revision that all will reach."""
         request = pb.RequestProgressRequest()
-        reply = await self._read(partial(self._call, self._stub.RequestProgress, request))
+        reply = await self._read(self._stub.RequestProgress, request)
         return reply.resource_version
 
     async def ask(self, path: str) -> bytes:
@@ -261,7 +269,7 @@ class Calls:
     async def discover(self) -> Sequence[pb.ApiResource]:
         """Return every resource that the server offers."""
         request = pb.DiscoverRequest()
-        reply = await self._read(partial(self._call, self._stub.Discover, request))
+        reply = await self._read(self._stub.Discover, request)
         return reply.resources
 
     async def _write(self, method: grpc.aio.UnaryUnaryMultiCallable[W, A], request: W) -> A:
@@ -271,38 +279,38 @@ class Calls:
             if request.ref.resource not in _UNCOUNTED:
                 self._wrote()
 
-    async def _read(self, attempt: Callable[[float], Awaitable[A]]) -> A:
-        """Try until it succeeds, fails for good, or the deadline is near."""
-        loop = asyncio.get_running_loop()
-        deadline = loop.time() + self._timeout_s
-        tries = 0
-        while True:
-            try:
-                return await attempt(max(0.0, deadline - loop.time()))
-            except errors.Unavailable:
-                wait_s = delay_s(tries, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng)
-                if loop.time() + wait_s >= deadline:
-                    raise
-            tries += 1
-            await asyncio.sleep(wait_s)
+    async def _read(self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q) -> A:
+        """Call, and again while the server is unavailable."""
+        return await self._retry(partial(self._call, method, request), self._timeout_s, _is_down)
 
     async def _call(
         self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q, timeout_s: float
     ) -> A:
         """Call, and again while API Priority and Fairness rejects it: nothing was done then."""
+        return await self._retry(partial(self._attempt, method, request), timeout_s, _is_throttled)
+
+    async def _retry(
+        self,
+        attempt: Callable[[float], Awaitable[A]],
+        timeout_s: float,
+        is_retriable: Callable[[errors.ApiError], bool],
+    ) -> A:
+        """Try until it succeeds, fails for good, or the deadline is near."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         tries = 0
         while True:
             try:
-                return await self._attempt(method, request, timeout_s)
-            except errors.TooManyRequests as error:
+                return await attempt(timeout_s)
+            except errors.ApiError as error:
+                if not is_retriable(error):
+                    raise
                 wait_s = delay_s(tries, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng)
-                timeout_s = deadline - loop.time() - wait_s
-                if error.message != errors.THROTTLED or timeout_s <= 0:
+                if loop.time() + wait_s >= deadline:
                     raise
             tries += 1
             await asyncio.sleep(wait_s)
+            timeout_s = max(0.0, deadline - loop.time())
 
     async def _attempt(
         self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q, timeout_s: float
