@@ -1,6 +1,17 @@
 """Start `pybernetes`."""
 
-from pybernetes.cluster.cli import main
+from collections.abc import Sequence
+
+from pybernetes.cluster import bytecode
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run one command; return its exit code."""
+    bytecode.cache_if_missing()
+    from pybernetes.cluster import cli
+
+    return cli.main(argv)
+
 
 if __name__ == "__main__":
     raise SystemExit(main())

@@ -1,0 +1,94 @@
+"""Caches bytecode in ~/.cache/pybernetes when the installation has none and gets none.
+
+uv writes no bytecode, and Python writes none with PYTHONDONTWRITEBYTECODE or into a read-only
+installation. Every `up` would then compile 1,500 modules. `sys.pycache_prefix` is not used, because
+it would also hide the standard library's bytecode. The environment is unchanged, so pods and other
+child processes are not affected.
+"""
+
+import _imp
+import marshal
+import os
+import sys
+from contextlib import suppress
+from functools import partial
+from importlib import machinery, util
+from pathlib import Path
+from types import CodeType
+from typing import Any
+
+
+def cache_if_missing() -> None:
+    """Use the cache for later imports, unless this module got bytecode in the usual place."""
+    if not __file__.endswith(".py") or os.path.exists(util.cache_from_source(__file__)):
+        return
+    directory = _open_cache()
+    if directory is None:
+        return
+    caching: Any = partial(_CachingLoader, directory=directory)
+    hook = machinery.FileFinder.path_hook(
+        (machinery.ExtensionFileLoader, machinery.EXTENSION_SUFFIXES),
+        (caching, machinery.SOURCE_SUFFIXES),
+        (machinery.SourcelessFileLoader, machinery.BYTECODE_SUFFIXES),
+    )
+    sys.path_hooks.insert(0, hook)
+    sys.path_importer_cache.clear()
+
+
+def _open_cache() -> int | None:
+    """Return a descriptor of the cache directory; None unless it is private to this user.
+
+    Files are opened relative to it, so that nobody can swap the directory after the check.
+    """
+    base = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+    path = Path(base, "pybernetes", "bytecode")
+    with suppress(OSError):  # without a cache, commands are only slower
+        if path.is_absolute() and _owner_of_nearest(path) == os.geteuid():  # not so with `sudo -E`
+            path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+            found = os.fstat(directory)
+            if found.st_uid == os.geteuid() and not found.st_mode & 0o077:
+                return directory
+            os.close(directory)
+    return None
+
+
+def _owner_of_nearest(path: Path) -> int:
+    return next(each for each in (path, *path.parents) if each.exists()).stat().st_uid
+
+
+class _CachingLoader(machinery.SourceFileLoader):
+    """Keeps one file per module name, valid for the source whose hash it starts with."""
+
+    def __init__(self, name: str, path: str, *, directory: int) -> None:
+        super().__init__(name, path)
+        self._directory = directory
+
+    def get_code(self, fullname: str) -> CodeType | None:
+        if os.path.exists(util.cache_from_source(self.path)):
+            return super().get_code(fullname)
+        source = self.get_data(self.path)
+        header = util.MAGIC_NUMBER + util.source_hash(source)
+        file = f"{fullname}.{sys.implementation.cache_tag}.opt-{sys.flags.optimize}"
+        with suppress(OSError, EOFError, ValueError), open(file, "rb", opener=self._open) as cached:
+            if cached.read(len(header)) == header:
+                code: CodeType = marshal.loads(cached.read())
+                # Installations share the cache, so the path may be another's.
+                _imp._fix_co_filename(code, self.path)  # type: ignore[attr-defined]
+                return code
+        code = self.source_to_code(source, self.path)
+        self._store(file, header + marshal.dumps(code))
+        return code
+
+    def _store(self, file: str, content: bytes) -> None:
+        partial_file = f"{file}.{os.getpid()}"
+        try:
+            with open(partial_file, "xb", opener=self._open) as output:
+                output.write(content)
+            os.replace(partial_file, file, src_dir_fd=self._directory, dst_dir_fd=self._directory)
+        except OSError:  # a full disk: the module is compiled again next time
+            with suppress(OSError):
+                os.unlink(partial_file, dir_fd=self._directory)
+
+    def _open(self, file: str, flags: int) -> int:
+        return os.open(file, flags, 0o600, dir_fd=self._directory)

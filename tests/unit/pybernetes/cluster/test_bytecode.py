@@ -1,0 +1,71 @@
+"""An installation without bytecode compiles each module once, into a private cache."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from pybernetes.cluster import bytecode
+
+PROGRAM = """
+import sys
+import bytecode
+bytecode.cache_if_missing()
+compiled = []
+sys.addaudithook(lambda event, details: event == "compile" and compiled.append(details[1]))
+import example
+assert example.value.__code__.co_filename == example.__file__
+print(example.value(), "compiled" if compiled else "cached")
+"""
+
+
+def install(directory: Path, value: int) -> Path:
+    directory.mkdir(exist_ok=True)
+    shutil.copy(bytecode.__file__, directory)
+    (directory / "example.py").write_text(f"def value(): return {value}")
+    os.utime(directory / "example.py", (1, 1))
+    return directory
+
+
+def run(installation: Path, *, writes: bool = False) -> str:
+    command = [sys.executable, "-S", *([] if writes else ["-B"]), "-c", PROGRAM]
+    environment = {"XDG_CACHE_HOME": str(installation.parent / "cache")}
+    return subprocess.check_output(command, cwd=installation, env=environment, text=True).strip()
+
+
+@pytest.fixture
+def cache(tmp_path: Path) -> Path:
+    return tmp_path / "cache" / "pybernetes" / "bytecode"
+
+
+def test_a_module_is_compiled_once_for_each_content(tmp_path: Path, cache: Path) -> None:
+    first = install(tmp_path / "first", 1)
+    assert [run(first), run(install(tmp_path / "second", 1))] == ["1 compiled", "1 cached"]
+    assert run(install(first, 2)) == "2 compiled"
+    (file,) = cache.iterdir()
+    file.write_bytes(file.read_bytes()[:-20])
+    assert [run(first), run(first)] == ["2 compiled", "2 cached"]
+    assert not (first / "__pycache__").exists()
+
+
+def test_an_installation_that_gets_bytecode_has_no_cache(tmp_path: Path, cache: Path) -> None:
+    run(install(tmp_path / "first", 1), writes=True)
+    assert not cache.exists()
+
+
+def test_a_cache_that_others_can_write_is_ignored(tmp_path: Path, cache: Path) -> None:
+    first = install(tmp_path / "first", 1)
+    run(first)
+    cache.chmod(0o777)
+    assert run(first) == "1 compiled"
+
+
+@pytest.mark.needs("root")
+def test_nothing_is_created_in_another_users_directory(tmp_path: Path, cache: Path) -> None:
+    (tmp_path / "cache").mkdir()
+    os.chown(tmp_path / "cache", 12345, 12345)
+    assert run(install(tmp_path / "first", 1)) == "1 compiled"
+    assert not cache.parent.exists()
