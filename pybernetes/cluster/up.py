@@ -34,7 +34,7 @@ STOP_TIMEOUT_S = 60
 TAKEOVER_GRACE_S = 2.0
 """How long the services of a previous supervisor may drain."""
 ATTEMPTS_MAX = 3
-"""A process that ends so often before it is ready makes `up` give up."""
+"""`up` gives up when a process exits so often, even if it was ready in between."""
 
 
 def bring_up(
@@ -245,7 +245,7 @@ def _wait_ready(
             attempts = process["restarts"] - restarts_before.setdefault(name, process["restarts"])
             if process["state"] == "ready":
                 tell(name, f"{name} is ready")
-            elif attempts >= ATTEMPTS_MAX and name not in told:
+            elif attempts >= ATTEMPTS_MAX:
                 raise _failure(spec, process, started)
         for node in status["nodes_ready"]:
             tell(f"Node {node}", f"node {node} is Ready")

@@ -69,7 +69,7 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
         given = vars(build_parser(declared, program).parse_args(argv))
     values: dict[str, Any] = {}
     for field in fields:
-        text = given.get(field.name)
+        text = _combined(field.type, given.get(field.name))
         source = f"--{field.name.replace('_', '-')}"
         found = [name for name in variables[field.name] if name in environ]
         if text is None and found:
@@ -88,18 +88,25 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
         raise ConfigError(str(error)) from error
 
 
-def _plain(argv: Sequence[str], names: Set[str]) -> dict[str, str] | None:
+def _combined(hint: Any, texts: Sequence[str] | None) -> str | None:
+    """Return the value of a flag that may be repeated: lists accumulate, else the last one wins."""
+    if not texts:
+        return None
+    return ",".join(texts) if get_origin(hint) is tuple else texts[-1]
+
+
+def _plain(argv: Sequence[str], names: Set[str]) -> dict[str, list[str]] | None:
     """Return what `--name=value` sets; None if there is anything else, which argparse judges.
 
     Whoever starts a cluster writes nothing else, and argparse takes each service 0.3 MiB.
     """
-    given = {}
+    given: dict[str, list[str]] = {}
     for argument in argv:
         flag, is_set, text = argument.partition("=")
         name = flag.removeprefix("--").replace("-", "_")
         if not (is_set and name in names and flag == "--" + name.replace("_", "-")):
             return None
-        given[name] = text
+        given.setdefault(name, []).append(text)
     return given
 
 
@@ -157,7 +164,7 @@ def build_parser(config: Hashable, program: str) -> argparse.ArgumentParser:
         description=config.__doc__ or "",
         epilog="Each flag has an environment variable, such as"
         f" {environment_prefix(program)}TLS_CA for --tls-ca. A flag overrides its variable."
-        " A LIST is comma-separated.",
+        " A LIST is comma-separated; repeating its flag adds to it.",
         allow_abbrev=False,
     )
     for field in sorted(dataclasses.fields(cast("Any", config)), key=lambda each: each.name):
@@ -167,6 +174,7 @@ def build_parser(config: Hashable, program: str) -> argparse.ArgumentParser:
         parser.add_argument(
             *flags_of(field),
             dest=field.name,
+            action="append",
             metavar="LIST" if get_origin(field.type) is tuple else _METAVARS.get(kind, "STRING"),
             help=help.replace("%", "%%"),
             **bare,

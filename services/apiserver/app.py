@@ -8,6 +8,7 @@ from functools import partial
 from ipaddress import ip_network
 
 from pybernetes.component.clock import Clock, SystemClock
+from pybernetes.component.config import checking
 from pybernetes.component.ids import Ids, SystemIds
 from pybernetes.component.metrics import Metrics
 from pybernetes.component.rpc_server import RpcServer
@@ -36,6 +37,7 @@ from .auth.identity import Identity, identity_of
 from .auth.modes import authorizers_of
 from .auth.rbac import Rbac
 from .auth.reviews import Reviews
+from .auth.signing import Signer
 from .bootstrap import Bootstrap, make_namespace
 from .component_services import publish
 from .config import Config
@@ -87,8 +89,7 @@ DRAIN_S = 2.0
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
     """Wait for the store, then serve; return once both listeners are bound."""
-    tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
-    etcd_tls = tls_files(config.etcd_ca, config.etcd_cert, config.etcd_key)
+    tls, etcd_tls = _credentials(config)
     clock, ids, rng = SystemClock(), SystemIds(), random.Random()
     served = ServedResources(schemes.load())
     layout = paths.Layout(served.scheme)
@@ -154,6 +155,14 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     _compact(config, etcd, reader, tasks)
     tasks.create_task(publish(config.components, bootstrap), name="component-services")
     return Service(partial(_drain, documents.health, caches, http, rpc))
+
+
+def _credentials(config: Config) -> tuple[TlsFiles | None, TlsFiles | None]:
+    """Check the signing key; return the TLS files for clients and the store. Raises ValueError."""
+    with checking("--service-account-key", str(config.service_account_key)):
+        Signer(config.service_account_key).check()
+    tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
+    return tls, tls_files(config.etcd_ca, config.etcd_cert, config.etcd_key)
 
 
 async def _load(caches: Caches, tasks: asyncio.TaskGroup) -> None:

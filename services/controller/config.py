@@ -78,6 +78,8 @@ class Config:
                 raise ValueError(
                     f'--controllers: "{chosen}" is not in the list of known controllers: {known}'
                 )
+        if (self.cluster_signing_cert is None) != (self.cluster_signing_key is None):
+            raise ValueError("--cluster-signing-cert, --cluster-signing-key: set both or neither")
         if self.concurrent_syncs < 1:
             raise ValueError(f"--concurrent-syncs: must be 1 or more, got {self.concurrent_syncs}")
         for name in (

@@ -26,6 +26,11 @@ if TYPE_CHECKING:
 
 
 _PEM: Final = re.compile(rb"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----", re.DOTALL)
+_P256: Final = re.compile(
+    rb"-----BEGINPRIVATEKEY-----MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg[A-Za-z0-9+/]{136}"
+    rb"-----ENDPRIVATEKEY-----"
+)
+"""One P-256 key in PKCS#8, without whitespace: what `pybernetes up` generates."""
 
 
 class Signer:
@@ -38,6 +43,14 @@ class Signer:
 
     def __init__(self, file: Path | None = None) -> None:
         self._file = file
+
+    def check(self) -> None:
+        """Raise ValueError if the file is unusable. Only an unusual one loads the libraries."""
+        try:
+            if self._file and not _P256.fullmatch(b"".join(self._file.read_bytes().split())):
+                self.algorithms()
+        except OSError as error:
+            raise ValueError(error.strerror) from error
 
     def sign(self, claims: Json) -> str:
         """Return a token with these claims."""
@@ -81,7 +94,7 @@ class Signer:
 
         if self._file is None:
             return ec.generate_private_key(ec.SECP256R1())
-        return _private_key(self._file.read_bytes(), self._file)
+        return _private_key(self._file.read_bytes())
 
     @cached_property
     def _public(self) -> "dict[str, PublicKey]":
@@ -94,21 +107,25 @@ class Signer:
                 other: Any = serialization.load_pem_public_key(each[0])
                 keys.append(other)
             else:
-                keys.append(_private_key(each[0], self._file).public_key())
+                keys.append(_private_key(each[0]).public_key())
         return {_name_of(key): key for key in keys}
 
 
-def _private_key(pem: bytes, file: Path | None) -> "PrivateKey":
+def _private_key(pem: bytes) -> "PrivateKey":
     """Return the first key of a text. Raises ValueError for one that we cannot sign with."""
+    from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives import serialization
     from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-    key = serialization.load_pem_private_key(pem, None)
+    try:
+        key = serialization.load_pem_private_key(pem, None)
+    except (ValueError, TypeError, UnsupportedAlgorithm) as error:
+        raise ValueError("must be an unencrypted private key in PEM format") from error
     if isinstance(key, rsa.RSAPrivateKey):
         return key
     if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP256R1):
         return key
-    raise ValueError(f"{file}: must be an RSA or ECDSA P-256 key")
+    raise ValueError("must be an RSA or ECDSA P-256 key")
 
 
 def _algorithm(key: "PublicKey") -> str:

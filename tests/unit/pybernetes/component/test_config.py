@@ -64,3 +64,9 @@ def test_a_secret_is_never_described() -> None:
     described = describe(read("--name=a", "--token=hunter2"))
     assert described["token"] == "<hidden>"
     assert described["count"] == "3"
+
+
+@pytest.mark.parametrize("last", [["--members=c"], ["--members", "c"]])
+def test_a_repeated_list_accumulates_and_another_flag_keeps_its_last_value(last: list[str]) -> None:
+    config = read("--name=a", "--members=a,b", "--name=b", *last, PYBERNETES_TEST_MEMBERS="x")
+    assert (config.name, config.members) == ("b", ("a", "b", "c"))

@@ -28,3 +28,9 @@ def test_every_controller_has_a_service_account() -> None:
 def test_a_control_loop_that_does_not_exist_is_named() -> None:
     with pytest.raises(ConfigError, match='"-deploy" is not in the list of known controllers'):
         chosen("*,-deploy")
+
+
+@pytest.mark.parametrize("flag", ["--cluster-signing-cert", "--cluster-signing-key"])
+def test_the_signing_certificate_and_its_key_need_each_other(flag: str) -> None:
+    with pytest.raises(ConfigError, match="set both or neither"):
+        parse(Config, "pybernetes-controller", [f"{flag}=ca.pem"], {})

@@ -52,6 +52,24 @@ def test_tokens_outlive_a_change_of_keys(tmp_path: Path) -> None:
     ]
 
 
+def test_an_unusable_key_file_is_found_before_the_first_token(tmp_path: Path) -> None:
+    file = tmp_path / "sa.key"
+    with pytest.raises(ValueError, match="No such file"):
+        Signer(file).check()
+    make_signing_key(file)
+    Signer(file).check()
+    good = file.read_bytes()
+    encrypted = ec.generate_private_key(ec.SECP256R1()).private_bytes(
+        serialization.Encoding.PEM,
+        serialization.PrivateFormat.PKCS8,
+        serialization.BestAvailableEncryption(b"secret"),
+    )
+    for content in (b"", good[:100] + good[110:], encrypted, good + encrypted):
+        file.write_bytes(content)
+        with pytest.raises(ValueError, match="must be an unencrypted private key"):
+            Signer(file).check()
+
+
 def test_a_key_of_another_kind_is_refused(tmp_path: Path) -> None:
     file = tmp_path / "sa.key"
     file.write_bytes(_pem(ec.generate_private_key(ec.SECP384R1())))

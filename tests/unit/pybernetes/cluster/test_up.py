@@ -1,0 +1,31 @@
+"""What `up` concludes from a supervisor's status lines."""
+
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import orjson
+import pytest
+
+from pybernetes.cluster import control
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.cluster.up import ATTEMPTS_MAX, _wait_ready
+
+
+def crash_loop(listener: socket.socket) -> None:
+    """Report a node agent that serves, and exits before its node is Ready."""
+    lines = []
+    for restarts in range(ATTEMPTS_MAX):
+        for state, count in (("ready", restarts), ("waiting", restarts + 1)):
+            agent = {"name": "node-1", "state": state, "restarts": count, "detail": "exited with 1"}
+            lines.append(orjson.dumps({"processes": [agent], "nodes_ready": []}) + b"\n")
+    with listener.accept()[0] as connection:
+        connection.sendall(b"".join(lines))
+
+
+def test_up_gives_up_on_a_process_that_crashes_after_being_ready(tmp_path: Path) -> None:
+    spec = ClusterSpec(data_dir=tmp_path)
+    with control.listen(spec) as listener, ThreadPoolExecutor() as threads:
+        threads.submit(crash_loop, listener)
+        with pytest.raises(ClusterError, match="node-1 failed to start: exited with 1"):
+            _wait_ready(spec, 60, 0)
