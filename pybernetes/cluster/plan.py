@@ -241,6 +241,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         f"--component-endpoints={components}",
         f"--service-account-key={spec.pki / SIGNING_KEY}",
         f"--service-account-issuer=https://kubernetes.default.svc.{spec.cluster_domain}",
+        *(("--resource-metrics-discovery=false",) if spec.kind_nodes else ()),  # kind has none
         *_tls(spec.pki, "apiserver"),
         *_tls(spec.pki / STORE_AUTHORITY, STORE_CLIENT, "etcd"),
     )

@@ -116,8 +116,8 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
         if peer is None:
             return await context.abort(grpc.StatusCode.UNAUTHENTICATED, NO_CREDENTIALS)
         if peer.certificate is None and (check := self._relay.check) is not None:
-            headers = to_headers(context.invocation_metadata())
-            if not await check(peer, method, headers):
+            peer = await check(peer, method, to_headers(context.invocation_metadata()))
+            if peer is None:
                 return await context.abort(grpc.StatusCode.UNAUTHENTICATED, NO_CREDENTIALS)
         return _RelayedContext(context, peer)
 

@@ -11,6 +11,9 @@ import msgspec
 
 from .resource import Json
 
+EXTENDED_CLAIM = "resource.kubernetes.io/extended-resource-claim"
+"""The annotation of a ResourceClaim that the scheduler creates for a pod's extended resources."""
+
 
 def claim_name(pod: Any, entry: Any) -> str | None:
     """Return the claim behind an entry of `spec.resourceClaims`; None if it is still to be made.

@@ -33,7 +33,9 @@ _OF_SERVICES = frozenset({"services", "services.nodeports", "services.loadbalanc
 _OF_CLAIMS = frozenset({"persistentvolumeclaims", "requests.storage"})
 _BY_CLASS = ".storageclass.storage.k8s.io/"
 _CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
-_BY_DEVICE_CLASS = ".deviceclass.resource.k8s.io/devices"
+BY_DEVICE_CLASS = ".deviceclass.resource.k8s.io/devices"
+IMPLICIT = "deviceclass.resource.kubernetes.io/"
+"""With a DeviceClass's name, an extended resource that every class has."""
 _DEVICES_MAX = 32
 """As many devices one claim can get: so many count if it asks for all there are."""
 _HUGE = "hugepages-"
@@ -62,11 +64,19 @@ def tracked_by(name: str) -> Which | None:
     class_name, is_by_class, rest = name.partition(_BY_CLASS)
     if name in _OF_CLAIMS or (class_name and is_by_class and rest in _OF_CLAIMS):
         return CLAIMS
-    if name.endswith(_BY_DEVICE_CLASS):
+    if name.endswith(BY_DEVICE_CLASS):
         return DEVICE_CLAIMS
     if name in _OF_PODS or name.startswith((_HUGE, f"requests.{_HUGE}")):
         return PODS
     return PODS if name.startswith("requests.") and _is_extended(name) else None
+
+
+def consumers(name: str) -> tuple[Which, ...]:
+    """Return all resources that consume `name`: ResourceClaims take extended resources, too."""
+    which = tracked_by(name)
+    if which == PODS and name.startswith("requests.") and _is_extended(name):
+        return (PODS, DEVICE_CLAIMS)
+    return () if which is None else (which,)
 
 
 def usage(which: Which, obj: Json, now: datetime) -> Amounts:
@@ -134,8 +144,8 @@ def is_terminating(pod: Json) -> bool:
 
 
 def _is_extended(name: str) -> bool:
-    """Return whether `requests.NAME` is about a resource that is not Kubernetes' own."""
-    if name.startswith("requests.deviceclass.resource.kubernetes.io/"):
+    """Return whether NAME or `requests.NAME` is an extended resource, or a DeviceClass as one."""
+    if name.removeprefix("requests.").startswith(IMPLICIT):
         return True
     return "/" in name and "kubernetes.io/" not in name
 
@@ -234,7 +244,7 @@ def _of_device_claim(claim: Json) -> Amounts:
     for request in (claim["spec"].get("devices") or {}).get("requests") or ():
         most: dict[str, int] = {}
         for way in request.get("firstAvailable") or (request.get("exactly") or {},):
-            name = f"{way.get('deviceClassName', '')}{_BY_DEVICE_CLASS}"
+            name = f"{way.get('deviceClassName', '')}{BY_DEVICE_CLASS}"
             count = _DEVICES_MAX if way.get("allocationMode") == "All" else way.get("count") or 0
             most[name] = max(most.get(name, 0), count)
         for name, count in most.items():

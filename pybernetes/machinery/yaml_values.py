@@ -19,7 +19,7 @@ ALIASED_CHARS_MAX: Final = 8 << 20
 """Text that aliases may repeat: more than fits into any object."""
 
 DUPLICATES_MAX: Final = 100
-"""Duplicate keys that are reported."""
+"""Duplicate keys that are reported, in JSON too. Source: sigs.k8s.io/json."""
 
 DIRECTIVES_MAX: Final = 100
 """%TAG directives in one text: libyaml compares each with all before it."""

@@ -77,6 +77,8 @@ class ServerStream(Stream):
     """Whether the whole request is here."""
     reset_delay_s = 0.0
     """After a whole answer to half a request: how long the peer may take to end it itself."""
+    checked_peer: Peer | None = None
+    """The peer with the user of this request's token, once that is authenticated."""
 
     def __init__(
         self, connection: "ServerConnection", stream_id: int, headers: tuple[Any, ...]
@@ -92,7 +94,7 @@ class ServerStream(Stream):
     @property
     def peer(self) -> Peer:
         """Who asks."""
-        return self._connection.peer
+        return self.checked_peer or self._connection.peer
 
     @property
     def connection(self) -> "ServerConnection":

@@ -23,10 +23,12 @@ class Peer:
     """Why not."""
     authenticated: Callable[[], None] = field(default=lambda: None, compare=False, repr=False)
     """Called for a valid token: the limits on anonymous connections no longer apply to this one."""
+    user: object = None
+    """Whom a `Check` has found; set for that one call, never for the connection."""
 
 
-Check = Callable[[Peer, str, Sequence[tuple[bytes, bytes]]], Awaitable[bool]]
-"""Says whether a gRPC call, given by peer, method and headers, has valid credentials."""
+Check = Callable[[Peer, str, Sequence[tuple[bytes, bytes]]], Awaitable[Peer | None]]
+"""Authenticates a gRPC call by peer, method and headers: the peer with its `user`, or None."""
 
 
 def peer_of(

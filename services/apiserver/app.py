@@ -64,10 +64,11 @@ from .reading.resource_metrics import ResourceMetrics
 from .reading.watching import Watches
 from .served_resources import ServedResources
 from .service_addresses import cidrs_in_force, settle_addresses
+from .servicers import descriptors
 from .servicers.failures import failure
 from .servicers.gate import Gate
 from .servicers.objects import ObjectsServicer
-from .servicers.routing import TypedServices, reflected_files
+from .servicers.routing import TypedServices
 from .storage import paths
 from .storage.allocation import Allocation
 from .storage.cache import Caches
@@ -134,7 +135,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     metrics = ApiServerMetrics(
         recorder, watches, caches, etcd.timings, VERSION, asking.figures, flow_control
     )
-    documents = _documents(config, served, Health.of(caches), clock, metrics)
+    documents = Documents(served, Health.of(caches), clock, Metrics(metrics.collect).text, config)
     handler = Handler(
         operations,
         documents,
@@ -143,7 +144,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     http = HttpServer(
         *(config.listen, tls, handler, recorder, tasks, clock),
-        *(rpc.accept, auditor, ids, gate.is_authenticated),
+        *(rpc.accept, auditor, ids, gate.authenticate),
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
@@ -329,7 +330,7 @@ def _rpc_server(
         tls,
         receive_max=BODY_BYTES_MAX,
         on_error=failure,
-        reflected_files=reflected_files,
+        reflected_files=descriptors.files,
     )
     objects = ObjectsServicer(operations, gate, streams.extension)
     objects_pb_grpc.add_ObjectsServicer_to_server(objects, rpc.server)
@@ -339,18 +340,6 @@ def _rpc_server(
     for name in (objects_pb.DESCRIPTOR.services_by_name["Objects"].full_name, *typed.names):
         rpc.add(name)
     return rpc
-
-
-def _documents(
-    config: Config, served: ServedResources, health: Health, clock: Clock, metrics: ApiServerMetrics
-) -> Documents:
-    return Documents(
-        served,
-        health,
-        clock,
-        Metrics(metrics.collect).text,
-        f"{config.advertise_address}:{config.advertise_port}",
-    )
 
 
 def _fields_of(

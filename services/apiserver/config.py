@@ -103,6 +103,9 @@ class Config(FlowControlOptions):
     component_endpoints: tuple[str, ...] = option(
         (), "components to publish as Services for monitoring, as NAME=ADDRESS:PORT"
     )
+    resource_metrics_discovery: bool = option(
+        True, "list the built-in metrics.k8s.io API in discovery, which `kubectl top` needs"
+    )
     compaction_interval_s: float = option(
         300.0, "seconds between compactions of the store's history; 0 disables them"
     )

@@ -27,6 +27,7 @@ from .reading.computed import Computed
 from .reading.reader import Listed, ListOptions, Reader
 from .reading.selecting import selection
 from .reading.watching import Watch, Watches, WatchOptions
+from .request_notes import if_refused
 from .served_resources import ServedResources, check_verb
 from .wire.decode import (
     JSON_TYPE,
@@ -202,7 +203,8 @@ class Operations:
                 return written
         decoded = complete(sent, served.type, options.validation)
         try:
-            written = await self._registry.create(served, namespace, decoded.tree, options)
+            with if_refused(decoded.warnings):
+                written = await self._registry.create(served, namespace, decoded.tree, options)
         except Invalid:
             self._templates.forget(sent)
             raise
@@ -230,14 +232,15 @@ class Operations:
         decoded = decode(body, media_type, target.served.type, options.validation)
         if needs_name:  # REST; over gRPC the reference's name is enough
             meta.check_has_name(decoded.tree, target.name)
-        written = await self._registry.update(
-            target.served,
-            target.namespace,
-            target.name,
-            decoded.tree,
-            options,
-            subresource=target.subresource,
-        )
+        with if_refused(decoded.warnings):
+            written = await self._registry.update(
+                target.served,
+                target.namespace,
+                target.name,
+                decoded.tree,
+                options,
+                subresource=target.subresource,
+            )
         return replace(written, warnings=[*decoded.warnings, *written.warnings])
 
     async def patch(self, target: Target, request: PatchRequest, options: Options) -> Written:
@@ -286,15 +289,16 @@ class Operations:
             }
             if replicas is not None:
                 config = scale.with_replicas(config, replicas, served)
-        written = await self._registry.apply(
-            served,
-            target.namespace,
-            target.name,
-            config,
-            options,
-            subresource="" if part else target.subresource,
-            part=part,
-        )
+        with if_refused(decoded.warnings):
+            written = await self._registry.apply(
+                served,
+                target.namespace,
+                target.name,
+                config,
+                options,
+                subresource="" if part else target.subresource,
+                part=part,
+            )
         if part:
             view = scale.view(orjson.loads(written.raw), served)
             written = replace(written, raw=orjson.dumps(view))

@@ -3,10 +3,14 @@
 Whoever serves a request begins; whatever runs for it adds to them, however deep inside.
 """
 
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import field
+from itertools import chain
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import ApiError
 
 
 @dataclass(slots=True)
@@ -41,3 +45,14 @@ def annotate(key: str, value: str) -> None:
     notes = _CURRENT.get()
     if notes is not None:
         notes.annotations.setdefault(key, value)
+
+
+@contextmanager
+def if_refused(*warnings: Sequence[str]) -> Iterator[None]:
+    """Send warnings, as they are by then, with an error too; a success returns them itself."""
+    try:
+        yield
+    except ApiError:
+        if (notes := _CURRENT.get()) is not None:
+            notes.warnings[:0] = chain(*warnings)
+        raise

@@ -1,5 +1,9 @@
 """Long lists come in chunks of one revision; what cannot be a table is not acceptable."""
 
+import json
+from contextlib import closing
+from itertools import islice
+
 import pytest
 
 from pybernetes.testing.api_session import ApiSession, names_of
@@ -135,3 +139,19 @@ def test_a_review_cannot_be_a_table(api: ApiSession) -> None:
     refused = api.refused(406, "POST", path, body, accept=TABLE)
     assert refused["reason"] == "NotAcceptable"
     assert "only the following media types are accepted" in refused["message"]
+
+
+def test_a_watch_list_of_tables_has_the_rows_of_gets_and_ends_with_a_bookmark(
+    api: ApiSession, namespace: str
+) -> None:
+    path = f"/api/v1/namespaces/{namespace}/podtemplates"
+    for name in "ab":
+        api.post(path, {"metadata": {"name": name}, "template": SPEC})
+    first, second = (api.get(f"{path}/{name}", TABLE) for name in "ab")
+    query = "watch=1&sendInitialEvents=1&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=1"
+    with closing(api.server.connect()) as connection:
+        connection.request("GET", f"{path}?{query}", headers={"Accept": TABLE})
+        *added, end = map(json.loads, islice(connection.getresponse(), 3))
+    assert [each["object"] for each in added] == [first, {**second, "columnDefinitions": None}]
+    (row,) = end["object"]["rows"]
+    assert row["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}

@@ -1,5 +1,7 @@
 """What is served can be found out: versions, groups, resources, all at once or one by one."""
 
+from contextlib import closing
+
 import pytest
 
 from pybernetes.testing.api_session import ApiSession
@@ -160,3 +162,24 @@ def test_the_server_says_that_it_is_well(api: ApiSession, path: str) -> None:
 def test_what_is_not_served_is_not_found(api: ApiSession) -> None:
     for path in ("/apis/nobody.example.com", "/apis/apps/v9", "/api/v1/nothings"):
         assert api.ask("GET", path).status == 404
+
+
+def test_health_checks_have_the_names_of_kube_apiservers(api: ApiSession) -> None:
+    for endpoint in ("healthz", "livez", "readyz"):
+        assert "[+]poststarthook/crd-informer-synced ok" in api.get(f"/{endpoint}?verbose")
+        assert api.get(f"/{endpoint}/poststarthook/rbac/bootstrap-roles") == "ok"
+
+
+def test_statusz_and_flagz_are_text_or_objects_for_those_who_may(api: ApiSession) -> None:
+    structured = "application/json;v=v1beta1;g=config.k8s.io;as="
+    status = api.get("/statusz", f"{structured}Statusz")
+    assert (status["kind"], status["emulationVersion"]) == ("Statusz", "1.36")
+    assert status["paths"] == [
+        *("/flagz", "/healthz", "/livez", "/metrics", "/readyz", "/statusz", "/version")
+    ]
+    assert api.get("/flagz", f"{structured}Flagz")["flags"]["enable-bootstrap-token-auth"] == "true"
+    assert "\nmax-requests-inflight: 400\n" in api.get("/flagz", "application/json, */*")
+    api.refused(406, "GET", "/flagz")
+    with closing(ApiSession(api.server, headers={"Impersonate-User": "nobody"})) as nobody:
+        for path in ("/statusz", "/flagz"):
+            nobody.refused(403, "GET", path)

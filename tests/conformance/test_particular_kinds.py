@@ -255,3 +255,22 @@ def test_policies_judge_a_new_object_before_its_version_is_refused(
     for name, why in (("bad", "denied request: no"), ("good", "resourceVersion should not be set")):
         answer = api.ask("POST", path, {"metadata": {"name": name, "resourceVersion": "1"}})
         assert why in answer.body["message"]
+
+
+def test_a_refused_write_has_its_warnings_and_shows_what_may_not_change(
+    api: ApiSession, namespace: str
+) -> None:
+    pods = f"/api/v1/namespaces/{namespace}/pods"
+    container = {"name": "main", "image": "app", "workingDir": "/a"}
+    spec = {"containers": [container], "nodeSelector": {"beta.kubernetes.io/os": "linux"}}
+    pod = {"metadata": {"name": "web"}, "spec": spec, "colour": "red"}
+    created = api.ask("POST", pods, pod)
+    assert (created.status, len(created.warnings)) == (201, 2)
+    for _ in range(3):  # repeated pods take a faster path
+        again = api.ask("POST", pods, pod)
+        assert (again.status, again.warnings) == (409, created.warnings)
+    container["workingDir"] = "/b"
+    for method, content_type in (("PUT", "application/json"), ("PATCH", STRATEGIC)):
+        changed = api.ask(method, f"{pods}/web", pod, content_type=content_type)
+        assert (changed.status, changed.warnings) == (422, ('unknown field "colour"',))
+        assert '\n-      "workingDir": "/a"\n' in changed.causes[0][2]

@@ -11,9 +11,10 @@ from typing import Any
 
 import pytest
 
-from pybernetes.api.core_v1 import Event, Pod
+from pybernetes.api.core_v1 import Event, Pod, ResourceQuota
 from pybernetes.api.resource_v1 import ResourceClaim
 from pybernetes.machinery import local_volumes
+from pybernetes.machinery.errors import Forbidden
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Pyb
 from pybernetes.testing.local_cluster import LocalCluster
@@ -221,3 +222,34 @@ def test_a_pod_gets_a_device_for_a_resource_that_no_node_has(pyb: Pyb) -> None:
         told = done.status.extended_resource_claim_status
         assert told is not None
         assert pyb.logs(name) == f"{told.resource_claim_name}\n"
+
+
+def test_a_quota_counts_each_device_once_under_all_its_names(pyb: Pyb) -> None:
+    name = pyb.namespace
+    explicit, implicit = f"example.com/{name}", f"deviceclass.resource.kubernetes.io/{name}"
+    limited = (
+        f"requests.{explicit}",
+        f"requests.{implicit}",
+        f"{name}.deviceclass.resource.k8s.io/devices",
+    )
+    full = dict.fromkeys(limited, "3")
+    quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "gpus"}}
+    own = {**CLASS, "metadata": {"name": name}, "spec": {"extendedResourceName": explicit}}
+    pyb.apply(own, gpus(name, count=2), {**quota, "spec": {"hard": full}})
+    pyb.settle()
+    spec = {"devices": {"requests": [{"name": "one", "exactly": {"deviceClassName": name}}]}}
+    pyb.apply({**CLAIM, "spec": spec})
+    assert pyb.get(ResourceQuota, "gpus").status.used == dict.fromkeys(limited, "1")
+
+    both = pod("both", "sleep", "900")
+    del both["spec"]["resourceClaims"]
+    both["spec"]["containers"][0]["resources"] = {"limits": {explicit: 1, implicit: 1}}
+    pyb.apply(both)
+    pyb.wait(Pod, "both", "Ready")
+    pyb.settle()
+    assert pyb.get(ResourceQuota, "gpus").status.used == full
+    with pytest.raises(Forbidden, match=f"requests.{explicit}=3"):
+        pyb.apply({**CLAIM, "metadata": {"name": "another"}, "spec": spec})
+
+    pyb.apply({**own, "spec": {"extendedResourceName": "example.com/renamed"}})
+    pyb.wait(ResourceQuota, "gpus", lambda found: found.status.used[limited[0]] == "1")

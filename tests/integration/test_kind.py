@@ -89,6 +89,7 @@ def test_clusters_nodes_and_contexts_have_the_names_of_kind(user: User) -> None:
     assert control_plane["metadata"]["labels"][role] == ""
     assert {"key": role, "effect": "NoSchedule"} in control_plane["spec"]["taints"]
     assert worker["metadata"]["labels"]["tier"] == "web"
+    assert "metrics.k8s.io" not in user.kubectl("api-versions")
 
 
 def test_exit_codes_are_those_of_kind(user: User) -> None:

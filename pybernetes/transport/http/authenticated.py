@@ -46,9 +46,9 @@ def authenticated(
 
     async def decide(stream: ServerStream, held: _Held) -> None:
         try:
-            is_known = await check(stream.peer, stream.path.decode("latin-1"), stream.headers)
-            held.task = None
-            held.release(grpc(stream) if is_known and stream.is_open else refuse(stream))
+            peer = await check(stream.peer, stream.path.decode("latin-1"), stream.headers)
+            held.task, stream.checked_peer = None, peer
+            held.release(grpc(stream) if peer is not None and stream.is_open else refuse(stream))
         except Exception as error:
             log.warning("cannot authenticate a call", error=repr(error))
             stream.respond(_UNAVAILABLE, end=True)

@@ -314,5 +314,5 @@ def certified(grpc: GrpcAccept) -> GrpcAccept:
     return lambda stream: refuse(stream) if stream.peer.certificate is None else grpc(stream)
 
 
-async def _never(*_: object) -> bool:
-    return False
+async def _never(*_: object) -> None:
+    return None

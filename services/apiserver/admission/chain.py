@@ -36,6 +36,8 @@ class Attributes:
     options: Json | None = None
     """CreateOptions, UpdateOptions or DeleteOptions, as far as they are given."""
     dry_run: bool = False
+    is_patch: bool = False
+    """The update was requested with the verb patch."""
     charge: Charge = field(default_factory=Charge)
     """Where a validating plugin puts what has to change together with the object."""
     rounds: Rounds = field(default_factory=Rounds)

@@ -20,7 +20,7 @@ SPECS: Final = {"resourceclaims": "spec", "resourceclaimtemplates": "spec.spec"}
 
 
 class DeviceAdmins:
-    """Judges claims with `adminAccess`; their specs do not change."""
+    """Checks requests and allocations with `adminAccess`; neither changes once it is set."""
 
     name = "DeviceAdminAccess"
 
@@ -28,9 +28,9 @@ class DeviceAdmins:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New claims, and templates for them."""
+        """New claims and templates, and updates of a claim's status."""
         is_claim = resource.group == "resource.k8s.io" and resource.plural in SPECS
-        return verb == "create" and is_claim and not subresource
+        return is_claim and (verb, subresource) in (("create", ""), ("update", "status"))
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Invalid for a claim of whom nobody has allowed it."""
@@ -50,7 +50,12 @@ class DeviceAdmins:
 
 
 def _asking(attributes: Attributes) -> Iterator[str]:
-    """Yield the requests for such access."""
+    """Yield the paths of new requests and allocation results with such access."""
+    if attributes.subresource:
+        if trees.at(attributes.old, "status.allocation") is None:
+            results = trees.indexed(attributes.new, "status.allocation.devices.results")
+            yield from (place for place, result in results if result.get("adminAccess"))
+        return
     path = f"{SPECS[attributes.resource.plural]}.devices.requests"
     for place, request in trees.indexed(attributes.new, path):
         if trees.at(request, "exactly.adminAccess"):

@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.machinery import errors
+from pybernetes.machinery import device_claims, device_quota, errors, quota
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
@@ -28,6 +28,8 @@ from ..storage.etcd import KeyValue
 from .chain import Attributes
 
 QUOTAS = Resource("", "v1", "ResourceQuota", "resourcequotas", namespaced=True)
+PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
+DEVICE_CLASSES = Resource("resource.k8s.io", "v1", "DeviceClass", "deviceclasses", namespaced=False)
 NEWER_MAX = 1_000
 """When so many quotas are remembered, those that the cache shows are forgotten."""
 
@@ -70,20 +72,44 @@ class ResourceQuota:
         """Have the quotas written as they will be. Raises RefusedError."""
         assert attributes.new is not None
         found = {trees.name_of(tree): (key, tree) for key, tree in self._quotas(namespace)}
-        resource = attributes.resource
+        which = (attributes.resource.group, attributes.resource.plural)
         changed = charging.charge(
             [tree for _, tree in found.values()],
-            (resource.group, resource.plural),
+            which,
             attributes.new,
             attributes.old,
             self._clock.now(),
             attributes.subresource,
+            self._claim_usage(namespace, attributes) if which == quota.DEVICE_CLAIMS else None,
         )
         attributes.charge.wanted = {}
         for tree in changed:
             key, before = found[trees.name_of(tree)]
             revision = int(trees.text(before, "metadata.resourceVersion"))
             attributes.charge.wanted[key] = KeyValue(key, value_of(tree), revision)
+
+    def _claim_usage(self, namespace: str, attributes: Attributes) -> quota.Amounts:
+        """Return the usage of a new ResourceClaim, including extended resources."""
+        claim, now = attributes.new or {}, self._clock.now()
+        classes = self._caches.of(DEVICE_CLASSES).select(paths.prefix(DEVICE_CLASSES), Selection())
+        names = {
+            each.name: trees.text(each.tree(), "spec.extendedResourceName") for each in classes
+        }
+        pod = self._charged_pod(namespace, attributes.resource, claim)
+        charged = {} if pod is None else quota.usage(quota.PODS, pod, now)
+        own = quota.usage(quota.DEVICE_CLAIMS, claim, now)
+        return device_quota.with_extended(own, names, charged)
+
+    def _charged_pod(self, namespace: str, claims: Resource, claim: Json) -> Json | None:
+        """Return the pod whose extended resources a claim is for, if it is the pod's first."""
+        if (owner := _pod_of(claim)) is None:
+            return None
+        entry = self._caches.of(PODS).get(paths.key(PODS, namespace, owner[0]))
+        if entry is None or trees.text(pod := entry.tree(), "metadata.uid") != owner[1]:
+            return None
+        prefix = paths.collection(claims, namespace)
+        others = self._caches.of(claims).select(prefix, Selection(namespace))
+        return None if any(_pod_of(each.tree()) == owner for each in others) else pod
 
     def basis(self, attributes: Attributes) -> str | None:
         """Return the same for all objects of a namespace without quotas."""
@@ -111,3 +137,12 @@ class ResourceQuota:
             shown = self._caches.revision
             self._newer = {key: each for key, each in self._newer.items() if each.revision > shown}
         self._newer[item.key] = item
+
+
+def _pod_of(claim: Json) -> tuple[str, str] | None:
+    """Return name and UID of the pod for whose extended resources a ResourceClaim was created."""
+    if trees.annotations_of(claim).get(device_claims.EXTENDED_CLAIM) == "true":
+        for ref in trees.items(claim, "metadata.ownerReferences"):
+            if ref.get("controller") and (ref["apiVersion"], ref["kind"]) == ("v1", "Pod"):
+                return ref["name"], ref["uid"]
+    return None

@@ -61,7 +61,9 @@ OFF: Final = frozenset(
 """Those that act only if they are enabled."""
 
 
-ALWAYS: Final = frozenset({"LoopbackEndpoints", "RoleEscalation"})
+ALWAYS: Final = frozenset(
+    {"DeviceAdminAccess", "LoopbackEndpoints", "ResourceClaimStatus", "RoleEscalation"}
+)
 """Those that are no plugins in Kubernetes: nobody can disable them."""
 
 

@@ -11,6 +11,7 @@ from .certificates import (
     CertificateSubjectRestriction,
 )
 from .chain import Validating
+from .claim_status import ResourceClaimStatus
 from .device_admins import DeviceAdmins
 from .limit_ranger import LimitRanger
 from .loopback_endpoints import LoopbackEndpoints
@@ -37,6 +38,7 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
     acting, configurations = settings.acting, settings.configurations
     yield ImmortalNamespaces()
     yield DeviceAdmins(caches)
+    yield ResourceClaimStatus(settings.authorizers)
     yield RoleEscalation(settings.authorizers, settings.rbac)
     if "NamespaceExists" in acting:
         from .namespace_presence import NamespaceExists

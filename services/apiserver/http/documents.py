@@ -1,4 +1,4 @@
-"""The non-resource endpoints: discovery, OpenAPI, version, health and metrics.
+"""The non-resource endpoints: discovery, OpenAPI, version, health, metrics and z-pages.
 
 OpenAPI is loaded when it is first asked for.
 """
@@ -13,6 +13,7 @@ from pybernetes.component.metrics import CONTENT_TYPE as METRICS_TYPE
 from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.resource import Json
 
+from ..config import Config
 from ..core.aggregation.descriptions import Described
 from ..core.custom.definition import Definition
 from ..core.discovery import Discovery
@@ -27,6 +28,7 @@ from .static_documents import NO_CACHE, DocumentCache
 if TYPE_CHECKING:
     from .openapi import OpenApi
 
+RESOURCE_METRICS = "metrics.k8s.io"
 VERSION: Json = {
     "major": "1",
     "minor": "36",
@@ -53,14 +55,20 @@ class Documents:
         health: Health,
         clock: Clock,
         metrics: Callable[[], bytes],
-        server_address: str,
+        config: Config,
     ) -> None:
         """Take what makes the text of `/metrics`."""
         self.health = health
         self._served = resources
-        self._discovery = Discovery(resources.all())
+        self._discovery = Discovery(
+            each
+            for each in resources.all()
+            if config.resource_metrics_discovery or each.resource.group != RESOURCE_METRICS
+        )
         self._clock = clock
-        self._server_address = server_address
+        self._started = clock.now()
+        self._config = config
+        self._server_address = f"{config.advertise_address}:{config.advertise_port}"
         self._metrics = metrics
         self._cache = DocumentCache()
         self.swaggers: Callable[[], Awaitable[Mapping[str, Json]]] = _no_swaggers
@@ -97,6 +105,8 @@ class Documents:
                 return Response(200, await self.health.slis(), METRICS_TYPE, (NO_CACHE,))
             case ["livez" | "readyz" | "healthz", *_]:
                 return await self.health.answer(request.path, request)
+            case ["statusz" | "flagz" as page]:
+                return self._zpage(page, request.header("accept"))
             case ["api" | "apis" as top]:
                 return self._discover(top, request)
             case ["api", version]:
@@ -115,6 +125,13 @@ class Documents:
         from .openapi import OpenApi
 
         return OpenApi(self._served, self._clock, self._discovery.schemas)
+
+    def _zpage(self, page: str, accept: str) -> Response:
+        from . import zpages
+
+        if page == "flagz":
+            return zpages.flagz(accept, self._config)
+        return zpages.statusz(accept, VERSION, self._started, self._clock.now(), self._paths())
 
     def _discover(self, top: str, request: Request) -> Response:
         wanted = form(request.header("accept"), AGGREGATED)
@@ -165,7 +182,7 @@ class Documents:
         from pybernetes.schema.openapi_operations import root
 
         yield from ("/api", "/apis", "/metrics", "/openapi/v2", "/openapi/v3", "/version")
-        yield from (CONFIGURATION, KEYS)
+        yield from (CONFIGURATION, KEYS, "/metrics/slis", "/flagz", "/statusz")
         for group, version in self._served.group_versions():
             yield f"/{root(group, version)}"
             yield f"/{root(group)}"

@@ -28,6 +28,7 @@ from ..auth import impersonation
 from ..auth.authn import User
 from ..auth.authz import Authorizers
 from ..auth.callers import Callers
+from ..auth.filters import Filters
 from ..core.auth.accesses import SELECTING, access_to, selecting
 from ..core.auth.grants import Access
 from ..core.custom.kind import CustomResource
@@ -41,7 +42,7 @@ from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT, STREAMED, depre
 from ..writing.patches import PatchRequest, patch_type
 from ..writing.registry import Written
 from . import request_options, watch_socket
-from .documents import Documents
+from .documents import RESOURCE_METRICS, Documents
 from .messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warning_headers
 from .negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, Form, form
 from .openid import OpenId
@@ -60,7 +61,7 @@ _MISFITS = {
 _TRUE = ("1", "t", "T", "TRUE", "true", "True")
 _PEOPLES_TOOLS = ("curl", "Wget", "Mozilla/5.0")
 _SCALES = Scales()
-REPLACED = frozenset({"metrics.k8s.io"})
+REPLACED = frozenset({RESOURCE_METRICS})
 """Groups that we answer only while nobody else is registered for them, and available."""
 
 
@@ -128,6 +129,7 @@ class Handler:
         self._auditor = auditor
         self._flow_control = flow_control
         self._authorizers = authorizers
+        self._filters = Filters(authorizers, auditor)
         self._routes: dict[tuple[str, str], _Route] = {}
         operations.resources.custom.listeners.append(lambda before, after: self._routes.clear())
         self._verbs: Mapping[str, Callable[[Target, Request], Awaitable[Answer]]] = {
@@ -178,7 +180,7 @@ class Handler:
             wanted = request_options.selectors(request.query)
             if wanted.labels or wanted.fields:
                 access = selecting(access, wanted.labels, wanted.fields)
-        await self._check(user, access)
+        await self._filters.authorize(user, access)
         if path.group in REPLACED:
             with suppress(Unavailable):  # until theirs is, ours answers
                 other = await self._streams.extension(path.group, path.version, user)
@@ -228,20 +230,8 @@ class Handler:
         if self._auditor is not None:
             self._auditor.begin(request, user, access, version)
         if headers.once(_wishes).impersonates:
-            pairs = impersonation.pairs_of(headers)
-            user, constraint = await impersonation.impersonated(
-                user, access, pairs, self._authorizers
-            )
-            if self._auditor is not None:
-                self._auditor.impersonated(user, constraint)
+            return await self._filters.impersonate(user, headers, access)
         return user
-
-    async def _check(self, user: User, access: Access) -> None:
-        """Raise Forbidden unless a user may do something."""
-        if self._auditor is None:
-            await self._authorizers.check(user, access)
-        else:
-            await self._auditor.check(self._authorizers, user, access)
 
     def _route(self, verb: str, requested: str, path: ResourcePath) -> "_Route":
         """Return where a request goes; clients ask for the same again and again."""
@@ -270,7 +260,7 @@ class Handler:
         return route
 
     async def _document(self, request: Request, user: User, access: Access) -> Answer:
-        await self._check(user, access)
+        await self._filters.authorize(user, access)
         _check_timeout(request.query)
         if request.method not in ("GET", "HEAD"):
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)

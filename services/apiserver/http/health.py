@@ -20,10 +20,24 @@ CHECK_S = 2.0
 
 _HEADERS = (("Cache-Control", "no-cache, private"), ("X-Content-Type-Options", "nosniff"))
 _STORE_CHECKS = ("etcd", "etcd-readiness")
+_HOOKS = """
+    start-apiserver-admission-initializer generic-apiserver-start-informers storage-readiness
+    priority-and-fairness-config-consumer priority-and-fairness-filter
+    start-apiextensions-informers start-apiextensions-controllers crd-informer-synced
+    start-system-namespaces-controller start-cluster-authentication-info-controller
+    start-service-ip-repair-controllers rbac/bootstrap-roles
+    scheduling/bootstrap-system-priority-classes bootstrap-controller
+    start-kube-aggregator-informers apiservice-status-local-available-controller
+    apiservice-status-remote-available-controller apiservice-registration-controller
+    kube-apiserver-autoregistration apiservice-openapi-controller
+"""
+_STARTUP = (*(f"poststarthook/{hook}" for hook in _HOOKS.split()), "autoregister-completion")
+"""kube-apiserver's startup steps, which tools wait for by name. Differs: they always pass, because
+this server listens only once its caches are filled and the system objects exist."""
 CHECKS: Mapping[str, tuple[str, ...]] = {
-    "livez": ("ping", "log", "etcd"),
-    "healthz": ("ping", "log", "etcd"),
-    "readyz": ("ping", "log", "etcd", "etcd-readiness", "informer-sync", "shutdown"),
+    "livez": ("ping", "log", "etcd", *_STARTUP),
+    "healthz": ("ping", "log", "etcd", *_STARTUP),
+    "readyz": ("ping", "log", "etcd", "etcd-readiness", "informer-sync", *_STARTUP, "shutdown"),
 }
 """What each endpoint looks at, in this order."""
 

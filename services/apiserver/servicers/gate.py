@@ -6,6 +6,7 @@ Authentication, audit, impersonation, API Priority and Fairness, authorization, 
 import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -18,10 +19,10 @@ from pybernetes.transport.metadata import to_headers
 from pybernetes.transport.peer import Peer
 
 from .. import request_notes
-from ..auth import impersonation
 from ..auth.authn import User
 from ..auth.authz import Authorizers
 from ..auth.callers import Callers
+from ..auth.filters import Filters
 from ..core.audit.event import Event, RequestInfo
 from ..core.auth.accesses import selecting
 from ..core.auth.grants import Access
@@ -97,21 +98,21 @@ class Gate:
         ids: Ids,
     ) -> None:
         self._callers = callers
-        self._authorizers = authorizers
+        self._filters = Filters(authorizers, auditor)
         self._flow_control = flow_control
         self._auditor = auditor
         self._ids = ids
 
-    async def is_authenticated(
+    async def authenticate(
         self, peer: Peer, method: str, headers: Sequence[tuple[bytes, bytes]]
-    ) -> bool:
-        """Say whether a call without a client certificate has other valid credentials."""
+    ) -> Peer | None:
+        """Return the peer of a call without a client certificate, with its user; None: unknown."""
         access = Access(verb="post", path=method)
         try:
-            await self._authenticate(peer, Headers(headers), access, lambda: method)
+            user = await self._identify(peer, Headers(headers), access, lambda: method)
         except Unauthorized:
-            return False
-        return True
+            return None
+        return replace(peer, user=user)
 
     @asynccontextmanager
     async def call(
@@ -129,20 +130,24 @@ class Gate:
         needs authentication only.
         """
         peer, headers = _credentials(context)
-        user = await self._authenticate(peer, headers, access, uri)
+        known = peer.user
+        user = (
+            known if isinstance(known, User) else await self._identify(peer, headers, access, uri)
+        )
         auditor, call = self._auditor, Call(context, self._auditor)
         if auditor is not None:
             asked = self._asked(peer, headers, uri())
             call.event = auditor.follow(asked, user, access, access.version)
             call.headers.append(("audit-id", _printable(asked.audit_id)))
         try:
-            call.user = user = await self._impersonated(user, headers, access)
+            user = await self._filters.impersonate(user, headers, access, accounts_first=True)
+            call.user = user
             if access.subresource not in STREAMED:
                 call.release_seats = await self._take_seats(user, access)
             if selection is not None:
                 access = selecting(access, selection.label_selector, selection.field_selector)
             if not is_open_to_all:
-                await self._authorize(user, access)
+                await self._filters.authorize(user, access)
             yield call
             await call.send_headers()
         except ApiError as error:
@@ -156,7 +161,7 @@ class Gate:
                 call.event.annotations.update(call.remarks.annotations)
                 auditor.end()
 
-    async def _authenticate(
+    async def _identify(
         self, peer: Peer, headers: Headers, access: Access, uri: Callable[[], str]
     ) -> User:
         try:
@@ -167,26 +172,6 @@ class Gate:
                 why = "Authentication failed"
                 self._auditor.unauthenticated(asked, access, access.version, why)
             raise
-
-    async def _impersonated(self, user: User, headers: Headers, access: Access) -> User:
-        pairs = impersonation.pairs_of(headers)
-        if not pairs:
-            return user
-        if account := await impersonation.as_service_account(user, pairs, self._authorizers):
-            user, constraint = account, ""
-        else:
-            user, constraint = await impersonation.impersonated(
-                user, access, pairs, self._authorizers
-            )
-        if self._auditor is not None:
-            self._auditor.impersonated(user, constraint)
-        return user
-
-    async def _authorize(self, user: User, access: Access) -> None:
-        if self._auditor is None:
-            await self._authorizers.check(user, access)
-        else:
-            await self._auditor.check(self._authorizers, user, access)
 
     async def _take_seats(self, user: User, access: Access) -> Callable[[], None]:
         control = self._flow_control

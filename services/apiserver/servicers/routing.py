@@ -9,6 +9,7 @@ from pybernetes.schema.typed_services import CUSTOM_RESOURCES, STREAMS, methods_
 
 from ..http.streams import Streams
 from ..nodes.agents import Nodes
+from .descriptors import request_class
 from .objects import ObjectsServicer
 
 
@@ -40,7 +41,6 @@ class TypedServices(grpc.GenericRpcHandler):
         return self._handlers[path]
 
     def _handler(self, service: str, name: str) -> "grpc.RpcMethodHandler[Any, Any] | None":
-        from .descriptors import request_class
         from .typed import BuiltInCalls, CustomCalls
 
         request = request_class(service, name)
@@ -56,10 +56,3 @@ class TypedServices(grpc.GenericRpcHandler):
 
         parts = (self._objects, self._streams, self._nodes)
         return PodStreams(*parts, request, method.subresource).handler()
-
-
-def reflected_files() -> list[Any]:
-    """Return the files that reflection adds for the typed services."""
-    from .descriptors import files
-
-    return files()

@@ -12,6 +12,8 @@ from typing import Any, Final
 
 import orjson
 
+from pybernetes.machinery.yaml_values import DUPLICATES_MAX
+
 DEPTH_MARGIN: Final = 16
 """Levels that lists, tables and watches may put around an object; orjson writes 254 in all."""
 
@@ -20,8 +22,6 @@ NODES_MAX: Final = 200_000
 
 SCAN_STEPS_MAX: Final = 20_000
 """Tokens that are scanned for Go's wording of an error; a later error is worded by orjson."""
-DUPLICATES_MAX: Final = 100
-"""Duplicate fields that are reported. Source: sigs.k8s.io/json."""
 ORDERED_FIELDS_MAX: Final = 10_000
 """Fields whose strict errors are reported in the order of the text."""
 PATH_CHARS_MAX: Final = 512

@@ -4,7 +4,7 @@ The order of a write's steps is that of `core/resource.py`. Everything runs in t
 caller speaks; what is stored is the resource's storage version.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import field
 from functools import partial
 
@@ -26,6 +26,7 @@ from ..core.resource import Requester
 from ..core.warnings import object_warnings
 from ..core.writing import deletion, meta, scale, versions
 from ..decision_runner import run_decision
+from ..request_notes import if_refused
 from ..wire.decode import FieldValidation, normalised
 from .apply_configurations import check_made, inconvertible
 from .patches import Patch, PatchRequest
@@ -109,13 +110,14 @@ class Registry:
             await run_decision(
                 partial(self._preparer.new, new, served, namespace, options, entries)
             )
-            try:
-                outcome = await self._store_new(new, served, stages, asked, version)
-            except AlreadyExists:
-                if not generates:
-                    raise
-                continue
             warnings = _warnings(served, new)
+            with if_refused(warnings):
+                try:
+                    outcome = await self._store_new(new, served, stages, asked, version)
+                except AlreadyExists:
+                    if not generates:
+                        raise
+                    continue
             return Written(await _written(outcome, served), is_new=True, warnings=warnings)
         error = errors.already_exists(resource, trees.name_of(new))
         error.message += "; the server was not able to generate a unique name for the object"
@@ -200,7 +202,7 @@ class Registry:
         def decide(old: Json | None, new: Json) -> Decision:
             return self._preparer.replaced(served, namespace, name, old, new, options, subresource)
 
-        change = _Change(want, decide)
+        change = _Change(want, decide, is_patch=True)
         return await self._write(
             served, namespace, name, change, options, warnings, subresource=subresource
         )
@@ -247,7 +249,7 @@ class Registry:
         while True:
             tries_left -= 1
             try:
-                change = _Change(want, decide)
+                change = _Change(want, decide, is_patch=True)
                 return await self._write(
                     served, namespace, name, change, options, subresource=part or subresource
                 )
@@ -373,7 +375,7 @@ class Registry:
         name: str,
         change: "_Change",
         options: Options,
-        warnings: list[str] | None = None,
+        warnings: Sequence[str] = (),
         subresource: str = "",
     ) -> Written:
         resource = served.resource
@@ -386,6 +388,7 @@ class Registry:
             name=name,
             options=options.shown,
             dry_run=options.dry_run,
+            is_patch=change.is_patch,
         )
         review = Review(self._admission, asked, served)
         advised: list[str] = []
@@ -417,19 +420,20 @@ class Registry:
             return decision
 
         try:
-            outcome: Outcome = await self._transactor.write(
-                versions.stored_as(served),
-                namespace,
-                name,
-                translated,
-                dry_run=options.dry_run,
-                prepare=review.completion(change.want),
-                review=review.judgement,
-                charge=asked.charge,
-            )
+            with if_refused(warnings, advised):
+                outcome: Outcome = await self._transactor.write(
+                    versions.stored_as(served),
+                    namespace,
+                    name,
+                    translated,
+                    dry_run=options.dry_run,
+                    prepare=review.completion(change.want),
+                    review=review.judgement,
+                    charge=asked.charge,
+                )
         finally:
             asked.charge.end()
-        warnings = [*(warnings or ()), *advised]
+        warnings = [*warnings, *advised]
         return Written(await _written(outcome, served), outcome.is_new, warnings)
 
 
@@ -449,6 +453,7 @@ class _Change:
     """From what is there and what is wanted."""
     view: Callable[[Json], Json] | None = None
     """How admission sees the object, if not as it is."""
+    is_patch: bool = False
 
     def shown(self, obj: Json | None) -> Json | None:
         """Return what validating plugins see."""

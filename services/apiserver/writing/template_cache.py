@@ -8,6 +8,7 @@ from pybernetes.machinery import names, timestamps
 from pybernetes.machinery.errors import AlreadyExists
 from pybernetes.schema.scheme import ResourceType
 
+from .. import request_notes
 from ..admission.chain import Chain
 from ..core import strategies, trees
 from ..core.writing import object_templates
@@ -76,6 +77,8 @@ class TemplateCache:
             )
         except AlreadyExists:
             if given:
+                for warning in template.warnings:
+                    request_notes.warn(warning)
                 raise
             return None
         return Written(outcome.raw, is_new=True, warnings=list(template.warnings))

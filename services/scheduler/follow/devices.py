@@ -7,7 +7,6 @@ from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
 from pybernetes.client.informer import Informers
 from pybernetes.machinery import device_claims
 
-from ..core.devices.extended import MARK
 from ..core.devices.inventory import Devices
 from ..core.framework import Change
 from .wake import Wake
@@ -28,7 +27,11 @@ def follow_devices(
             devices.set_claim(new)
         elif old is not None:
             devices.remove_claim(old)
-        is_over = new is None and old is not None and MARK in old.metadata.annotations
+        is_over = (
+            new is None
+            and old is not None
+            and device_claims.EXTENDED_CLAIM in old.metadata.annotations
+        )
         if is_over or (had and not has):
             wake(frozenset({Change.DEVICES}))  # whoever waits may get what it had
         if new is None or (old is not None and old.status == new.status):

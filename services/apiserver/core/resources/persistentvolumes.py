@@ -13,7 +13,7 @@ from pybernetes.machinery.resource import Json
 
 from .. import trees
 from ..resource import Context, Strategy
-from ..rules import checks
+from ..rules import checks, diffs
 from ..rules.checks import Causes
 from . import volume_columns
 from . import volume_sources as sources
@@ -117,8 +117,10 @@ class PersistentVolumes(Strategy):
         if subresource:
             return
         after, before = trees.members(new, "spec"), trees.members(old, "spec")
-        if _source(after, before) != _source(before, before):
-            text = "spec.persistentvolumesource is immutable after creation"
+        source, was = _source(after, before), _source(before, before)
+        if source != was:
+            text = "spec.persistentvolumesource is immutable after creation\n"
+            text += diffs.unified(was, source)
             yield checks.forbidden("spec.persistentvolumesource", text)
         yield from checks.immutable("volumeMode", after.get("volumeMode"), before.get("volumeMode"))
         affinity, had = after.get("nodeAffinity"), before.get("nodeAffinity")

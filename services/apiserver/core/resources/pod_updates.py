@@ -11,7 +11,7 @@ from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
 from .. import trees
-from ..rules import checks, ips
+from ..rules import checks, diffs, ips
 from ..rules.checks import Causes
 from .pod_annotations import validate_annotation_update
 from .scheduling import REQUIRED
@@ -45,7 +45,7 @@ def validate_pod_update(new: Json, old: Json) -> Causes:
     if before.get("schedulingGates"):
         yield from _selection_faults(kept, had)
     if kept != had:
-        yield checks.forbidden("spec", _ONLY_THESE)
+        yield checks.forbidden("spec", f"{_ONLY_THESE}\n{diffs.unified(had, kept)}")
 
 
 def validate_pod_status(new: Json, old: Json) -> Causes:

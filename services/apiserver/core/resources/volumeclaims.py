@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Json
 
 from .. import trees
 from ..resource import Context, Strategy
-from ..rules import checks
+from ..rules import checks, diffs
 from ..rules.checks import Causes
 from . import volume_columns
 from .volume_columns import OLD_CLASS
@@ -70,7 +70,7 @@ class PersistentVolumeClaims(Strategy):
                 after.pop(_ATTRIBUTES)
                 before.pop(_ATTRIBUTES, None)
         if after != before:
-            yield checks.forbidden("spec", _STAYS)
+            yield checks.forbidden("spec", f"{_STAYS}\n{diffs.unified(before, after)}")
         if _shrinks(size, trees.text(old, _SIZE)):
             got = trees.text(old, "status.capacity.storage") or "0"
             if quantity.parse(size) <= quantity.parse(got):

@@ -33,7 +33,7 @@ def of(
         "kind": "Table",
         "apiVersion": _API_VERSION,
         "metadata": list_metadata or {},
-        "columnDefinitions": definitions(strategy) if with_columns else [],
+        "columnDefinitions": definitions(strategy) if with_columns else None,
         "rows": [row(obj, strategy, now, include=include) for obj in objects],
     }
 

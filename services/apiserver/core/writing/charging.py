@@ -42,8 +42,12 @@ def charge(
     old: Json | None,
     now: datetime,
     subresource: str = "",
+    usage: quota.Amounts | None = None,
 ) -> list[Json]:
-    """Return the quotas whose usage grows, as they are with it. Raises RefusedError."""
+    """Return the quotas whose usage grows, as they are with it. Raises RefusedError.
+
+    `usage` is that of `new`, if it depends on other objects.
+    """
     is_plain = (which, subresource) == (quota.PODS, "")
     if old is not None and is_plain and quota.is_terminating(old) == quota.is_terminating(new):
         return []  # nothing else that a plain update may change counts
@@ -52,7 +56,7 @@ def charge(
         _check_counted(found, which, new)
     if not concerned:
         return []
-    usage = quota.usage(which, new, now)
+    usage = usage or quota.usage(which, new, now)
     _check_positive(usage)
     before = {} if old is None else quota.usage(which, old, now)
     changed = []
@@ -74,7 +78,7 @@ def _concerned(found: Json, which: quota.Which, obj: Json) -> bool:
 def _limited(found: Json, which: quota.Which) -> list[str]:
     """Return the names of what a quota limits and objects of a resource take."""
     return sorted(
-        name for name in trees.members(found, "status.hard") if quota.tracked_by(name) == which
+        name for name in trees.members(found, "status.hard") if which in quota.consumers(name)
     )
 
 

@@ -35,8 +35,9 @@ def reconcile(seen: Observed) -> Iterator[Action]:
     for which, usages in seen.usages.items():
         found = [*usages]
         for name in hard:
-            if quota.tracked_by(name) == which:
-                used[name] = quota.total(usage.get(name, "0") for usage in found)
+            if which in quota.consumers(name):
+                amounts = (usage.get(name, "0") for usage in found)
+                used[name] = quota.total((used.get(name, "0"), *amounts))
     if hard != status.hard or not _same(used, status.used):
         change = {
             "hard": {**dict.fromkeys(status.hard), **hard},
@@ -49,8 +50,8 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 def tracked(found: ResourceQuota) -> dict[quota.Which, None]:
     """Return the resources whose objects a quota counts, in their order."""
-    counted = (quota.tracked_by(name) for name in found.spec.hard)
-    return {which: None for which in counted if which is not None and quota.is_counted(which)}
+    counted = (which for name in found.spec.hard for which in quota.consumers(name))
+    return {which: None for which in counted if quota.is_counted(which)}
 
 
 class Charges:
@@ -73,9 +74,8 @@ class Charges:
         before = old.status.used if old is not None and old.metadata.uid == uid else {}
         last = self._last.setdefault(uid, {})
         for name, amount in new.status.used.items():
-            which = quota.tracked_by(name)
-            if which and quantity.parse(amount) > quantity.parse(before.get(name, "0")):
-                last[which] = int(new.metadata.resource_version)
+            if quantity.parse(amount) > quantity.parse(before.get(name, "0")):
+                last |= dict.fromkeys(quota.consumers(name), int(new.metadata.resource_version))
 
     def last(self, found: ResourceQuota, which: quota.Which) -> int:
         """Return the revision of the last charge for such an object; 0: none is known."""

@@ -7,9 +7,10 @@ from typing import Any
 import msgspec
 
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Service
-from pybernetes.api.resource_v1 import ResourceClaim
+from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim
 from pybernetes.client.informer import Informer
-from pybernetes.machinery import quota
+from pybernetes.machinery import device_claims, device_quota, quota
+from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
@@ -45,6 +46,13 @@ class Usages:
         """Resources that quotas limit and nobody offers yet."""
         parts.offered.add_handler(self._look_again)
 
+    @cached_property
+    def _classes(self) -> Informer[DeviceClass]:
+        """Watched once a quota counts ResourceClaims."""
+        classes = self._parts.caches.of(DeviceClass)
+        classes.add_handler(lambda old, new: self._changed(quota.DEVICE_CLAIMS, ""))
+        return classes
+
     async def follow(self, which: quota.Which) -> Informer[Any] | None:
         """Return the filled cache of a resource; None: the server has no such resource."""
         informer = self._read.get(which)
@@ -55,6 +63,8 @@ class Usages:
                 return None
             informer = self._parts.caches.of_resource(offer.resource)
         await informer.synced.wait()
+        if which == quota.DEVICE_CLAIMS:
+            await self._classes.synced.wait()
         if self._followed.get(which) is not informer:  # a definition may have come again
             self._followed[which] = informer
             informer.add_handler(lambda old, new: self._object_changed(which, old, new))
@@ -69,6 +79,10 @@ class Usages:
             if quota.is_in_scope(spec, which, {}):
                 yield from [quota.usage(which, {}, now)] * len(objects)
             return
+        if which == quota.DEVICE_CLAIMS:
+            if quota.is_in_scope(spec, which, {}):
+                yield from self._of_claims(objects, namespace, now)
+            return
         for obj in objects:
             known = self._of_object(which, obj, now)
             if quota.is_in_scope(spec, which, known.scoped):
@@ -82,6 +96,23 @@ class Usages:
             if (meta := pod.metadata).deletion_timestamp is not None and not pods.is_terminal(pod)
         ]
         return min((end for end in ends if end > now), default=None)
+
+    def _of_claims(
+        self, claims: list[ResourceClaim], namespace: str, now: datetime
+    ) -> Iterator[quota.Amounts]:
+        """Yield the usage of ResourceClaims; a pod's own usage is deducted from one of them."""
+        names = {
+            each.metadata.name: each.spec.extended_resource_name or ""
+            for each in self._classes.list()
+        }
+        owners = {pod.metadata.uid: pod for pod in self._parts.caches.pods.list(namespace)}
+        for claim in sorted(claims, key=lambda each: str(each.metadata.creation_timestamp)):
+            charged: quota.Amounts = {}
+            is_extended = claim.metadata.annotations.get(device_claims.EXTENDED_CLAIM) == "true"
+            if is_extended and (pod := owners.pop(device_claims.owner_uid(claim), None)):
+                charged = self._of_object(quota.PODS, pod, now).usage
+            own = self._of_object(quota.DEVICE_CLAIMS, claim, now).usage
+            yield device_quota.with_extended(own, names, charged)
 
     def _of_object(self, which: quota.Which, obj: Object, now: datetime) -> _Known:
         meta = obj.metadata

@@ -16,14 +16,12 @@ from pybernetes.api.resource_v1 import (
     ResourceClaim,
     ResourceClaimSpec,
 )
-from pybernetes.machinery import quantity
+from pybernetes.machinery import device_claims, quantity
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.pod_resources import Amounts
 
 IMPLICIT = "deviceclass.resource.kubernetes.io/"
 """With the name of a class behind it: a resource that needs no other name."""
-MARK = "resource.kubernetes.io/extended-resource-claim"
-"""On claims that were made for extended resources."""
 
 Mapped = ContainerExtendedResourceRequest
 
@@ -91,7 +89,7 @@ def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> Extended:
             name=claim_name(pod),
             namespace=meta.namespace,
             uid=f"extended-{meta.uid}",
-            annotations={MARK: "true"},
+            annotations={device_claims.EXTENDED_CLAIM: "true"},
             owner_references=(owner,),
         ),
         spec=ResourceClaimSpec(devices=DeviceClaim(requests=tuple(requests))),

@@ -19,7 +19,7 @@ from ..framework import NodeInfo, PodInfo
 from ..selectors import matches
 from .allocate import allocate
 from .chosen import AllocatedDevice
-from .extended import MARK, ExtendedResources, claim_name
+from .extended import ExtendedResources, claim_name
 from .needs import Needs
 from .pools import Pools
 from .requests import PendingClaim, asked
@@ -226,7 +226,7 @@ class Devices:
     def _of(self, pod: Pod) -> Iterator[ResourceClaim]:
         for key in dict.fromkeys(device_claims.claim_keys(pod)):
             claim = self.claims.get(key)
-            if claim is not None and MARK not in claim.metadata.annotations:
+            if claim is not None and device_claims.EXTENDED_CLAIM not in claim.metadata.annotations:
                 yield claim
 
     def _count(self, uid: str, given: AllocationResult | None) -> None:

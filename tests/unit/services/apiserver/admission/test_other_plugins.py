@@ -1,11 +1,13 @@
 """Plugins about ingresses, services and events; and which plugins act."""
 
+import re
 from pathlib import Path
 
 import pytest
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.resource import Json
+from pybernetes.services.apiserver.admission import selection
 from pybernetes.services.apiserver.admission.device_admins import DeviceAdmins
 from pybernetes.services.apiserver.admission.event_rate_limit import EventRateLimit
 from pybernetes.services.apiserver.admission.namespace_presence import (
@@ -121,3 +123,21 @@ async def test_devices_of_others_are_watched_only_from_namespaces_that_may() -> 
     meta = {"name": "default", "labels": labels}
     objects.put({"apiVersion": "v1", "kind": "Namespace", "metadata": meta})
     assert not await refusal(plugin, *claim, spec=spec)
+
+
+async def test_admin_access_is_not_allocated_in_a_namespace_without_the_label() -> None:
+    objects = Objects({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}})
+    plugin, claim = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
+    status = {"allocation": {"devices": {"results": [{"adminAccess": True}]}}}
+    said = await refusal(plugin, *claim, old={}, subresource="status", status=status)
+    assert "status.allocation.devices.results[0].adminAccess: Forbidden" in said
+    allocated = {"status": status}
+    assert not await refusal(plugin, *claim, old=allocated, subresource="status", status=status)
+
+
+def test_every_plugin_can_be_enabled() -> None:
+    """The chain silently drops a plugin whose name the selection does not know."""
+    sources = (path.read_text() for path in Path(selection.__file__).parent.glob("*.py"))
+    names = {name for text in sources for name in re.findall(r'^    name = "(\w+)"', text, re.M)}
+    assert "DeviceAdminAccess" in names
+    assert names <= acting(sorted(selection.OFF), ())

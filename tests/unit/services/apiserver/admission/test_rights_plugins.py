@@ -1,9 +1,12 @@
 """Plugins that ask whether somebody has the right to what a write means."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any
 
-from pybernetes.machinery.errors import Forbidden
+import pytest
+
+from pybernetes.machinery.errors import Forbidden, Invalid
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme as schemes
 from pybernetes.services.apiserver.admission.certificates import (
@@ -11,6 +14,7 @@ from pybernetes.services.apiserver.admission.certificates import (
     CertificateSigning,
     CertificateSubjectRestriction,
 )
+from pybernetes.services.apiserver.admission.claim_status import ResourceClaimStatus
 from pybernetes.services.apiserver.admission.owner_references import (
     OwnerReferencesPermissionEnforcement,
 )
@@ -108,3 +112,26 @@ async def test_who_names_an_owner_needs_the_right_to_what_follows() -> None:
     assert "you can't set finalizers on" in await refusal(plugin(), "ConfigMap", metadata=blocking)
     finalize = rule("update", "apps", "deployments/finalizers")
     assert not await refusal(plugin(finalize), "ConfigMap", metadata=blocking)
+
+
+@pytest.mark.parametrize(
+    ("name", "node", "is_allowed"),
+    [
+        ("system:serviceaccount:gpu:driver", "node-1", True),
+        ("system:serviceaccount:gpu:driver", "node-2", False),
+        ("bob", "node-1", False),
+    ],
+)
+async def test_a_driver_on_a_node_reports_on_the_devices_of_that_node_only(
+    name: str, node: str, is_allowed: bool
+) -> None:
+    allowed = rule("associated-node:update", "resource.k8s.io", "resourceclaims/driver", "gpu")
+    plugin = ResourceClaimStatus(Authorizers((Rules(allowed),)))
+    term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["node-1"]}]}
+    old = {"allocation": {"nodeSelector": {"nodeSelectorTerms": [term]}}}
+    new = {**old, "devices": [{"driver": "gpu", "pool": "a", "device": "b"}]}
+    user = User(name, (), "", (("authentication.kubernetes.io/node-name", (node,)),))
+    for before, after in ((old, new), (new, old)):
+        write = asked("ResourceClaim", "resource.k8s.io/v1", old={"status": before}, status=after)
+        with nullcontext() if is_allowed else pytest.raises(Invalid, match="arbitrary-node:update"):
+            await plugin.validate(replace(write, user=user))

@@ -82,16 +82,23 @@ def test_where_the_data_comes_from_is_said_in_both_ways() -> None:
 def test_a_bound_claim_grows_and_changes_in_nothing_else() -> None:
     stays = (
         "spec: Forbidden: spec is immutable after creation except resources.requests and "
-        "volumeAttributesClassName for bound claims"
+        "volumeAttributesClassName for bound claims\n@@ "
     )
     assert refused_update(bound(), sized("3Gi")) == []
-    assert refused_update(claim(), sized("3Gi")) == [stays]
     assert refused_update(claim(), changed(volumeName="v")) == []
-    assert refused_update(bound(), changed(volumeName="w")) == [stays]
     assert refused_update(claim(), changed(storageClassName="fast")) == []
-    assert refused_update(claim(storageClassName="slow"), changed(storageClassName="fast")) == [
-        stays
-    ]
+    for old, change, added in (
+        (claim(), sized("3Gi"), '+      "storage": "3Gi"'),
+        (bound(), changed(volumeName="w"), '+  "volumeName": "w"'),
+        (
+            claim(storageClassName="slow"),
+            changed(storageClassName="a"),
+            '+  "storageClassName": "a"',
+        ),
+    ):
+        [said] = refused_update(old, change)
+        assert said.startswith(stays)
+        assert added in said
 
 
 def test_a_growth_that_failed_can_be_taken_back() -> None:
@@ -144,7 +151,8 @@ def test_where_a_volume_lies_stays() -> None:
     assert refused_update(volume, changed(capacity={"storage": "2Gi"})) == []
     assert refused_update(volume, changed(hostPath={"path": "/other"})) == [
         "spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after "
-        "creation"
+        'creation\n@@ -1,6 +1,6 @@\n {\n   "hostPath": {\n-    "path": "/data",\n'
+        '+    "path": "/other",\n     "type": ""\n   }\n }\n'
     ]
     near = {"required": {"nodeSelectorTerms": [ON_ONE]}}
     assert refused_update(volume, changed(nodeAffinity=near)) == []

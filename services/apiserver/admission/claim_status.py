@@ -1,0 +1,95 @@
+"""Authorizes changes of a DRA ResourceClaim's status by the part that changes.
+
+Allocating needs `resourceclaims/binding`, and reporting on devices `resourceclaims/driver`.
+Source: Kubernetes pkg/registry/resource/utils.go.
+"""
+
+from pybernetes.machinery import errors
+from pybernetes.machinery.resource import Json, Resource
+from pybernetes.machinery.service_accounts import account_of
+
+from ..auth.authz import Authorizers, denied
+from ..core import trees
+from ..core.auth.grants import Access
+from ..core.auth.impersonation import NODE_NAME
+from ..core.resource import Requester
+from ..core.rules import checks
+from .chain import Attributes
+
+
+class ResourceClaimStatus:
+    """The plugin."""
+
+    name = "ResourceClaimStatus"
+
+    def __init__(self, authorizers: Authorizers) -> None:
+        self._authorizers = authorizers
+
+    def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
+        """Updates of a ResourceClaim's status."""
+        is_claim = (resource.group, resource.plural) == ("resource.k8s.io", "resourceclaims")
+        return is_claim and (verb, subresource) == ("update", "status")
+
+    async def validate(self, attributes: Attributes) -> None:
+        """Raise Invalid for each change that the user has no permission for."""
+        user, causes = attributes.user, []
+        if user is None:
+            return
+        new, old = trees.members(attributes.new, "status"), trees.members(attributes.old, "status")
+        verb = "patch" if attributes.is_patch else "update"
+        is_binding = any(new.get(part) != old.get(part) for part in ("allocation", "reservedFor"))
+        if is_binding and (why := await self._refusal(user, _access(verb, "binding"))):
+            needs = f'resource="resourceclaims/binding", verb="{verb}" permission: {why}'
+            detail = f"changing status.allocation or status.reservedFor requires {needs}"
+            causes.append(checks.forbidden("status.allocation", detail))
+        verbs = [f"arbitrary-node:{verb}"]
+        if _is_on_allocated_node(user, new):
+            verbs.insert(0, f"associated-node:{verb}")
+        for driver in _changed_drivers(new, old) if new.get("allocation") is not None else ():
+            accesses = [_access(each, "driver", attributes.namespace, driver) for each in verbs]
+            if why := await self._refusal(user, *accesses):
+                needs = f'resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" permission'
+                detail = f"changing status.devices requires {needs}: {why}"
+                causes.append(checks.forbidden("status.devices", detail))
+        if causes:
+            raise errors.invalid(attributes.resource, attributes.shown_name, causes)
+
+    def basis(self, attributes: Attributes) -> None:
+        """Permissions may change at any time."""
+
+    async def _refusal(self, user: Requester, *accesses: Access) -> str:
+        """Return why the first access is denied; empty if any of them is allowed."""
+        first = ""
+        for access in accesses:
+            verdict = await self._authorizers.judge(user, access)
+            if verdict.allowed:
+                return ""
+            first = first or denied(user, access, verdict.reason).message
+        return first
+
+
+def _access(verb: str, subresource: str, namespace: str = "", name: str = "") -> Access:
+    return Access(
+        verb=verb,
+        group="resource.k8s.io",
+        version="v1",
+        resource="resourceclaims",
+        subresource=subresource,
+        namespace=namespace,
+        name=name,
+    )
+
+
+def _changed_drivers(new: Json, old: Json) -> list[str]:
+    """Return the drivers of the entries of `devices` that were added, changed or removed."""
+    after, before = trees.items(new, "devices"), trees.items(old, "devices")
+    changed = (each for each in (*after, *before) if each not in after or each not in before)
+    return sorted({each.get("driver") or "" for each in changed})
+
+
+def _is_on_allocated_node(user: Requester, status: Json) -> bool:
+    """Return whether the user is a service account on the one node that has the devices."""
+    nodes = list(dict(user.extra).get(NODE_NAME, ()))
+    term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": nodes}]}
+    terms = trees.items(status, "allocation.nodeSelector.nodeSelectorTerms")
+    return account_of(user.name) is not None and len(nodes) == 1 and terms == [term]

@@ -1,0 +1,59 @@
+"""DRA ResourceClaims need more than RBAC on the resource for admin access and for their status."""
+
+from contextlib import closing
+from typing import Any
+
+from pybernetes.testing.api_session import MERGE, ApiSession
+from pybernetes.testing.apiserver_process import ApiServerProcess
+
+RBAC = "/apis/rbac.authorization.k8s.io/v1"
+DEVICE = {"driver": "gpu.example.com", "pool": "pool", "device": "gpu-0"}
+
+
+def claim(**exactly: Any) -> dict[str, Any]:
+    request = {"name": "one", "exactly": {"deviceClassName": "gpu", **exactly}}
+    return {"metadata": {"name": "gpu"}, "spec": {"devices": {"requests": [request]}}}
+
+
+def test_admin_access_needs_a_label_on_the_namespace(api: ApiSession, namespace: str) -> None:
+    claims = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims"
+    refused = api.refused(422, "POST", claims, claim(adminAccess=True))
+    assert "admin access to devices requires" in refused["message"]
+    labels = {"resource.kubernetes.io/admin-access": "true"}
+    api.patch(f"/api/v1/namespaces/{namespace}", {"metadata": {"labels": labels}})
+    api.post(claims, claim(adminAccess=True))
+
+
+def test_allocating_and_reporting_on_devices_need_their_own_permissions(
+    api: ApiSession, kube: ApiServerProcess, namespace: str
+) -> None:
+    claims = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims"
+    api.post(claims, claim())
+    user, status = f"system:serviceaccount:{namespace}:driver", f"{claims}/gpu/status"
+
+    def grant(verbs: str, subresource: str, *names: str) -> None:
+        metadata = {"name": f"{namespace}-{subresource}"}
+        rule = {"apiGroups": ["resource.k8s.io"], "resources": [f"resourceclaims/{subresource}"]}
+        rules = [{**rule, "verbs": verbs.split(), "resourceNames": names}]
+        api.post(f"{RBAC}/clusterroles", {"metadata": metadata, "rules": rules})
+        binding = {"metadata": metadata, "roleRef": {"kind": "ClusterRole", **metadata}}
+        subjects = [{"kind": "User", "name": user}]
+        api.post(f"{RBAC}/clusterrolebindings", {**binding, "subjects": subjects})
+
+    allocation = {
+        "status": {"allocation": {"devices": {"results": [{"request": "one", **DEVICE}]}}}
+    }
+    report = {"status": {"devices": [{**DEVICE, "data": {"ready": True}}]}}
+    with closing(ApiSession(kube, headers={"Impersonate-User": user})) as driver:
+        grant("patch update", "status")
+        refused = driver.refused(422, "PATCH", status, allocation, content_type=MERGE)
+        assert 'cannot patch resource "resourceclaims/binding"' in refused["message"]
+        grant("patch", "binding")
+        driver.patch(status, allocation)
+        refused = driver.refused(422, "PATCH", status, report, content_type=MERGE)
+        assert 'cannot arbitrary-node:patch resource "resourceclaims/driver"' in refused["message"]
+        grant("arbitrary-node:patch", "driver", DEVICE["driver"])
+        reported = driver.patch(status, report)
+        reported["status"]["devices"][0]["data"] = {"ready": False}
+        refused = driver.refused(422, "PUT", status, reported)
+        assert "cannot arbitrary-node:update" in refused["message"]
