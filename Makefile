@@ -17,6 +17,8 @@ NODES ?= 2
 RUNTIME ?= auto
 # Empty: h2 for a new cluster, otherwise what the cluster had.
 TRANSPORT ?=
+# Without root, a new cluster gets pod networks; an existing one keeps its mode.
+ROOTLESS_NETWORK ?= $(if $(wildcard $(PYBERNETES_DATA_DIR)/cluster.json),,$(if $(filter auto process,$(RUNTIME)),isolated))
 SEEDS ?= 1-10
 PODS ?= 3000
 SECONDS ?= 60
@@ -107,7 +109,8 @@ imports: setup  ## check the import layering rules
 	$(BIN)/lint-imports
 
 up: setup  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio)
-	$(BIN)/pybernetes up --stores $(STORES) --nodes $(NODES) --runtime $(RUNTIME) $(TRANSPORT:%=--transport %)
+	$(BIN)/pybernetes up --stores $(STORES) --nodes $(NODES) --runtime $(RUNTIME) $(TRANSPORT:%=--transport %) \
+		$(ROOTLESS_NETWORK:%=--rootless-network %)
 
 down: setup  ## stop the local cluster; its data is kept
 	$(BIN)/pybernetes down

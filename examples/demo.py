@@ -157,7 +157,7 @@ async def ask(url: str, times: int) -> Counter[str]:
 async def main(kubeconfig: Path) -> None:
     """Tell the story."""
     async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
-        can_mount = os.geteuid() == 0
+        can_mount = os.geteuid() == 0 or (kubeconfig.parent / "run" / "network.sock").exists()
         for each in yaml.safe_load_all(MANIFEST.read_text()):
             tree = each if can_mount else without_volumes(each)
             print(f"{tree['kind'].lower()}/{tree['metadata']['name']} {await api.apply(tree)}")

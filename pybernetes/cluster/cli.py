@@ -16,7 +16,7 @@ import pybernetes
 from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 from pybernetes.machinery.errors import ApiError
 
-from . import control, forks, leftovers, places, plan, renewal, status
+from . import control, forks, leftovers, places, plan, renewal, rootless, status
 from .spec import CONTAINERD, ClusterError, ClusterSpec, load
 from .table import table
 from .up import bring_up, prepare, purge, stop, supervise
@@ -26,7 +26,7 @@ UP_TIMEOUT_MAX_S = 10**9
 SHAPE = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
-    *("certificate_lifetime", "transport", "context"),
+    *("certificate_lifetime", "transport", "context", "rootless_network"),
 )
 
 
@@ -163,6 +163,12 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
     flag("--api-port", "PORT", "API server port (default 6443, or a free port)", int)
     flag("--pod-cidr", "CIDR", "pod IP range, a /16 (default: a free range)")
     flag("--service-cidr", "CIDR", "Service cluster IP range, a /16 (default: a free range)")
+    flag(
+        "--rootless-network",
+        "MODE",
+        "network of pods without root: host (shared with this machine; default) or isolated (one"
+        " for each pod, with cluster DNS, as root clusters always have)",
+    )
     flag("--scheduler-config", "FILE", "KubeSchedulerConfiguration; '' unsets it", _whole_path)
     flag(
         "--certificate-lifetime",
@@ -247,6 +253,8 @@ def _up(arguments: argparse.Namespace) -> int:
                 "\nThe cluster is still starting; stop it with `pybernetes down`.", file=sys.stderr
             )
         raise
+    if note := rootless.note(spec):
+        print(note)
     print(f"The cluster is up ({time.monotonic() - started_s:.2f} s). Use it with:\n")
     print(f"  export KUBECONFIG={shlex.quote(str(spec.kubeconfig))}\n  kubectl get nodes\n")
     return 0

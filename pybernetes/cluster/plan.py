@@ -30,6 +30,11 @@ COMPONENTS = {
 SIMULATED = "simulated"
 """The process of all simulated nodes."""
 
+NETWORK = "network"
+"""The process that holds a rootless cluster's namespaces. It is not a service."""
+NETWORK_FLAG = "--rootless-network"
+"""Of the services that use it."""
+
 STORE_CLIENT = "apiserver-etcd-client"
 STORE_PROBE = "healthcheck-client"
 TOLERATION_S = 5
@@ -134,6 +139,7 @@ def processes(spec: ClusterSpec) -> list[Process]:
             spec,
             "proxy",
             *proxy_flags(spec),
+            *_network(spec),
             f"--dns-address={spec.dns_address}",
             f"--cluster-domain={spec.cluster_domain}",
         ),
@@ -166,6 +172,15 @@ def proxy_flags(spec: ClusterSpec) -> tuple[str, ...]:
         f"--data-dir={spec.data_dir / 'proxy'}",
         *((f"--local-bridge={spec.bridge}",) if spec.api_address.startswith("127.") else ()),
     )
+
+
+def uses_network(process: Process) -> bool:
+    """Return whether a service needs the process NETWORK."""
+    return any(flag.startswith(f"{NETWORK_FLAG}=") for flag in process.flags)
+
+
+def _network(spec: ClusterSpec) -> tuple[str, ...]:
+    return (f"{NETWORK_FLAG}={spec.run}",) if spec.has_rootless_network else ()
 
 
 def _count(number: int) -> range:
@@ -269,6 +284,7 @@ def _nodes(spec: ClusterSpec) -> Iterator[Process]:
         listen = f"{spec.node_ip(i)}:{spec.ports[name]}"
         flags = (
             *node_flags(spec, i),
+            *_network(spec),
             f"--service-cidr={spec.service_cidr}",
             f"--dns-address={spec.dns_address}",
             f"--cluster-domain={spec.cluster_domain}",

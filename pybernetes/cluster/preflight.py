@@ -113,7 +113,13 @@ def _ports(spec: ClusterSpec, listening: Collection[str]) -> list[str]:
 
 
 def _networks(spec: ClusterSpec) -> list[str]:
-    """Find routes of others that overlap our pod and service networks."""
+    """Find what makes our pod and Service networks unusable, such as others' routes."""
+    if spec.has_rootless_network:
+        return [
+            f"--rootless-network: isolated needs CIDRs in 127/8, other than 127.0.0.0/16: {cidr}"
+            for cidr in (spec.pod_cidr, spec.service_cidr)
+            if not cidr.startswith("127.") or cidr.startswith("127.0.")
+        ]
     if not spec.privileged:
         return []
     problems = []

@@ -31,16 +31,21 @@ def load(program: str) -> ModuleType:
 
 def run(name: str, program: str, flags: Sequence[str], directory: Path, log: Path) -> int:
     """Run a program in a fresh fork; return its exit code. Does here what exec would have done."""
+    detach(directory, log)
+    sys.argv = [program, *flags]
+    set_process_title(name, " ".join(sys.argv))
+    code: int = load(program).main()
+    return code
+
+
+def detach(directory: Path, log: Path) -> None:
+    """Give a fork its own session, signal handlers, output and working directory."""
     os.setsid()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, signal.SIG_DFL)
     write_to(log)
     os.chdir(directory)
-    sys.argv = [program, *flags]
-    set_process_title(name, " ".join(sys.argv))
     gc.enable()
-    code: int = load(program).main()
-    return code
 
 
 def write_to(log: Path) -> None:

@@ -32,9 +32,10 @@ CLUSTERS = "clusters"
 RUNTIMES = ("auto", "process", "docker", "cri", "fake")
 CONTAINERD = "unix:///run/containerd/containerd.sock"
 IMAGES = ("auto", "always", "never")
+HOST, ISOLATED = ROOTLESS_NETWORKS = ("host", "isolated")
 
 CHANGEABLE = (
-    *("nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
+    *("nodes", "rootless_network", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
     *("transport", "context"),
 )
@@ -66,7 +67,7 @@ class ClusterSpec:
     """Where the API listens; with one that others reach, their nodes can join."""
     api_port: int = 6443
     privileged: bool = True
-    """Whether pods get networks of their own; without, everything lives in 127/8."""
+    """Whether root created it. Otherwise all its addresses are in 127/8."""
     pod_cidr: str = "10.244.0.0/16"
     service_cidr: str = "10.96.0.0/16"
     cluster_domain: str = "cluster.local"
@@ -86,6 +87,13 @@ class ClusterSpec:
     """Name of the context, cluster and user in its kubeconfig."""
     kind_nodes: list[dict[str, Any]] = field(default_factory=list)
     """The nodes of a cluster that `pybernetes kind` made: names, taints, port mappings."""
+    rootless_network: str = HOST
+    """Whether the pods of a cluster that is not `privileged` get network namespaces too."""
+
+    @property
+    def has_rootless_network(self) -> bool:
+        """Whether it asks for user and network namespaces of its own."""
+        return not self.privileged and self.rootless_network == ISOLATED
 
     @property
     def certificate_lifetime_s(self) -> int:
@@ -177,6 +185,7 @@ def validate(spec: ClusterSpec) -> None:
     for flag, value, known in (
         ("--runtime", spec.runtime, RUNTIMES),
         ("--images", spec.images, IMAGES),
+        ("--rootless-network", spec.rootless_network, ROOTLESS_NETWORKS),
         ("--transport", spec.transport, tuple(Pair)),
     ):
         if value not in known:
@@ -202,6 +211,8 @@ def validate(spec: ClusterSpec) -> None:
     if not spec.context:
         raise ClusterError("--context: Required value")
     _validate_lifetime(spec)
+    if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
+        raise ClusterError(f"--rootless-network: {ISOLATED} needs --runtime process")
 
 
 def _validate_lifetime(spec: ClusterSpec) -> None:

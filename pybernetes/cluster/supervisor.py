@@ -28,11 +28,11 @@ from pybernetes.component.pids import pidfd_open, thread_states
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 
-from . import cleaning, forks, leftovers, programs, shared, store_data
+from . import cleaning, forks, leftovers, programs, rootless, shared, store_data
 from .certificates import Issuing
 from .children import CHECK_INTERVAL_S, Child, Processes
 from .listeners import Listeners
-from .plan import processes
+from .plan import NETWORK, processes, uses_network
 from .renewal import Renewal
 from .spec import ClusterError, ClusterSpec, load
 
@@ -62,6 +62,8 @@ class Supervisor:
         self._must_end = False
         self._must_resize = False
         self._check_due_s = 0.0
+        self._has_network = False
+        """Whether a rootless cluster's network is watched, or known to be forbidden."""
 
     def run(self, issuing: Issuing, owner: int | None = None) -> None:
         """Start everything, keep it running until SIGTERM or `owner`'s end, end everything.
@@ -164,6 +166,8 @@ class Supervisor:
             leftovers.end([previous], 0)  # a proxy that outlived its supervisor
         leftovers.remove_marker(leftovers.pause_marker(self._spec.run, plan.name))
         try:
+            if not self._has_network and uses_network(plan):
+                self._start_network()
             sockets = self._listeners.of(plan)
         except ClusterError as error:  # somebody took a port while it was closed
             child.start(0, time.monotonic())
@@ -187,6 +191,29 @@ class Supervisor:
         ended = pidfd_open(pid)
         self._selector.register(ended, selectors.EVENT_READ, lambda _: self._reap(child, ended))
         child.start(pid, time.monotonic())
+
+    def _start_network(self) -> None:
+        """Start or adopt the holder of a rootless cluster's namespaces. Raises ClusterError."""
+        try:
+            pid = rootless.start(self._spec, lambda: self._let_go(""))
+            if pid is not None:
+                ended = pidfd_open(pid)
+                self._selector.register(
+                    ended, selectors.EVENT_READ, lambda _: self._network_ended(pid, ended)
+                )
+        except OSError as error:
+            raise ClusterError(f"cannot start the pod network: {error.strerror}") from error
+        self._has_network = True
+
+    def _network_ended(self, pid: int, ended: int) -> None:
+        """Restart the services that used it. That starts another, where they recreate the pods."""
+        self._close(ended)
+        rootless.reap(pid)
+        self._has_network = False
+        print(f"{NETWORK}: exited; restarting the proxy, the nodes and their pods", flush=True)
+        for child in self._processes.children.values():
+            if child.pid and uses_network(child.plan):
+                os.kill(child.pid, signal.SIGKILL)
 
     def _become(self, child: Child, given: Activation) -> int:
         spec, plan = self._spec, child.plan
@@ -282,7 +309,10 @@ class Supervisor:
         self._publish()
         for group in self._processes.to_stop():
             self._stop(group)
-        cleaning.clean(self._spec, lambda: self._let_go(""))
+        try:
+            cleaning.clean(self._spec, lambda: self._let_go(""))
+        finally:
+            rootless.stop(self._spec)
 
     def _stop(self, group: Sequence[Child]) -> None:
         """End some processes, and look after the others meanwhile."""

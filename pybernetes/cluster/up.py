@@ -28,6 +28,7 @@ from . import (
     store_data,
 )
 from .log_file import last_line
+from .plan import NETWORK
 from .spec import CHANGEABLE, CLUSTERS, ClusterError, ClusterSpec, load, reconcile, save, validate
 
 STOP_TIMEOUT_S = 60
@@ -55,6 +56,8 @@ def bring_up(
     saved = load(directory)
     spec = _wanted(directory, name, given, saved)
     supervisor = leftovers.locked_by(spec.run)
+    if saved and saved.has_rootless_network != spec.has_rootless_network and launch.exists(spec):
+        _refuse_too_late(spec, saved)  # also without a supervisor: pods keep their networks
     if supervisor is None or saved is None:
         was_down = not (launch.exists(spec) or leftovers.living(spec.run))
         spec, supervisor = _start(spec, saved, given, owner)
@@ -99,7 +102,8 @@ def _refuse_too_late(spec: ClusterSpec, saved: ClusterSpec) -> None:
     """Raise ClusterError for what a cluster that is up would not heed."""
     for name in CHANGEABLE:
         old, new = getattr(saved, name), getattr(spec, name)
-        if name != "nodes" and new != old:
+        is_moot = name == "rootless_network" and spec.privileged
+        if name != "nodes" and new != old and not is_moot:
             raise ClusterError(
                 f"--{name.replace('_', '-')}: Invalid value: {new}: this cluster is running with"
                 f" {old or 'none'}; run `pybernetes down`, then `up` with this flag"
@@ -113,6 +117,8 @@ def _wanted(
     context = places.context_of(directory)
     shape = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
     spec = reconcile(saved, replace(shape, **given), frozenset(given))
+    if spec.has_rootless_network and spec.runtime == "auto":
+        spec = replace(spec, runtime="process")
     validate(spec)
     preflight.check_flags(spec, given)
     return spec
@@ -181,7 +187,8 @@ def _take_over(spec: ClusterSpec) -> list[str]:
     living = leftovers.living(spec.run)
     agents = [pid for name, pid in living.items() if name.startswith("node-")]
     leftovers.end(agents, 0)  # on SIGTERM they may be configured to stop their pods
-    others = [pid for name, pid in leftovers.living(spec.run).items() if name != "proxy"]
+    kept = ("proxy", NETWORK)
+    others = [pid for name, pid in leftovers.living(spec.run).items() if name not in kept]
     leftovers.end(others, TAKEOVER_GRACE_S)
     return list(leftovers.living(spec.run))
 

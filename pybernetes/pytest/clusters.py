@@ -12,7 +12,15 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from pybernetes.cluster import faults, places
 from pybernetes.cluster.in_process import running
 from pybernetes.cluster.ports import free_port
-from pybernetes.cluster.spec import CONTEXT, IMAGES, NODES_MAX, ClusterError, ClusterSpec, load
+from pybernetes.cluster.spec import (
+    CONTEXT,
+    HOST,
+    IMAGES,
+    NODES_MAX,
+    ClusterError,
+    ClusterSpec,
+    load,
+)
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.services.nodeagent.images.folders import remove
 
@@ -279,15 +287,18 @@ class Clusters:
         images: str = "never",
         simulated_nodes: int | None = None,
         keep: str = "",
+        rootless_network: str = HOST,
     ) -> Cluster:
         """Return a new cluster of separate processes, which exit when this process does.
 
         With `keep`, it is the cluster of that name (`pybernetes list` shows it), with its original
-        settings, and stays up. Raises ClusterError with the output of `pybernetes up`.
+        settings, and stays up. `rootless_network="isolated"` gives pods their own network without
+        root too. Raises ClusterError with the output of `pybernetes up`.
         """
         data_dir = places.directory_of(keep) if keep else self._next_directory()
         where = f"--name={keep}" if keep else f"--data-dir={data_dir}"
         more = [] if keep else [f"--owner={os.getpid()}"]
+        more.append(f"--rootless-network={rootless_network}")
         if not (data_dir / "cluster.json").exists():
             more.append(f"--api-port={free_port()}")  # others may come up at the same time
             more += [f"--stores={stores}", f"--nodes={nodes}", f"--runtime={runtime}"]

@@ -14,6 +14,7 @@ import orjson
 import pytest
 
 from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.component import rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
@@ -182,8 +183,8 @@ class Namespace:
         """Return the `host:port` of a Service, once an endpoint is ready.
 
         `port` is the name or number of a port, if there are several. For a privileged port in a
-        rootless cluster, it returns the address of an endpoint. Raises AssertionError when no
-        endpoint becomes ready.
+        rootless cluster, it returns another port or the address of an endpoint. Raises
+        AssertionError when no endpoint becomes ready.
         """
         spec = (await self.get("services", service))["spec"]
         ports = [each for each in spec["ports"] if port in ("", each.get("name"), each["port"])]
@@ -198,6 +199,9 @@ class Namespace:
         if self.cluster.spec is not None:
             await self.cluster.settled(WAIT_S)  # the proxy knows them, too
         host, number = spec["clusterIP"], ports[0]["port"]
+        shape = self.cluster.spec
+        if shape and shape.has_rootless_network and not rootless_network.failure(shape.run):
+            return f"{host}:{rootless_network.port_on_host(number)}"
         if number < PORTS_OF_ROOT and not await _listens(host, number):
             subset = next(each for each in endpoints["subsets"] if each.get("addresses"))
             name = ports[0].get("name")

@@ -44,6 +44,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="use the running Pybernetes cluster of this kubeconfig instead of starting one",
     )
     group.addoption(
+        "--pyb-rootless-network",
+        choices=("host", "isolated"),
+        default="host",
+        help="network of the shared cluster's pods without root: host (default), or isolated (one"
+        " for each pod, with cluster DNS, as with root)",
+    )
+    group.addoption(
         "--pyb-failures",
         metavar="DIR",
         help="where to save objects, events and logs of failed tests (default: pytest's tmp dir)",
@@ -76,10 +83,12 @@ def pyb_cluster(pyb_factory: "Clusters", pytestconfig: pytest.Config) -> "Cluste
     kubeconfig = pytestconfig.getoption("--pyb-kubeconfig")
     if kubeconfig:
         return pyb_factory.existing(Path(kubeconfig).expanduser().absolute())
+    network = pytestconfig.getoption("--pyb-rootless-network")
     if not pytestconfig.getoption("--pyb-keep"):
-        return pyb_factory.in_processes()
+        return pyb_factory.in_processes(rootless_network=network)
     worker = getattr(pytestconfig, "workerinput", {}).get("workerid", "")
-    cluster = pyb_factory.in_processes(keep="-".join(filter(None, ("pytest", worker))))
+    name = "-".join(filter(None, ("pytest", worker)))
+    cluster = pyb_factory.in_processes(keep=name, rootless_network=network)
     pytestconfig.stash[_KEPT].append(str(cluster.kubeconfig))
     return cluster
 

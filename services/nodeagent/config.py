@@ -57,6 +57,9 @@ class Config:
         (), "mirrors to try before a registry, as docker.io=host:port"
     )
     bridge: str = option("pyb0", "bridge of the pod network; created if missing")
+    rootless_network: Path | None = option(
+        None, "run directory of a rootless cluster whose pods get their own network"
+    )
     shutdown_on_sigterm: str = option(
         "auto",
         "whether SIGTERM starts a graceful node shutdown: auto (if systemd is shutting down),"

@@ -3,6 +3,7 @@
 import asyncio
 import random
 from contextlib import AsyncExitStack, ExitStack
+from functools import partial
 
 from pybernetes.api.core_v1 import Node
 from pybernetes.api.core_v1 import Service as KubeService
@@ -14,6 +15,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Progress, serve_progress
+from pybernetes.component.rootless_network import RootlessNetwork
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.component.run import Service
@@ -35,7 +37,7 @@ from .machines import Machines
 from .metrics import ProxyMetrics
 from .service_warnings import ServiceWarnings
 from .servicer import RoutesServicer
-from .sockets import raise_descriptor_limit
+from .sockets import Network, raise_descriptor_limit
 from .syncs import Syncs
 
 FIELD_MANAGER = "kube-proxy"
@@ -55,7 +57,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     resources.push_async_callback(channel.close, None)
     client = ObjectsClient(channel, field_manager=FIELD_MANAGER, progress=progress)
     syncs, load, outliers = Syncs(clock), Load(), Outliers()
-    engine = Engine(load, outliers)
+    engine = _engine(config, load, outliers)
     log.info("file descriptor limit", limit=raise_descriptor_limit())
     informers = Informers(client, tasks, managed_fields=False)
     events = EventRecorder(client, component=FIELD_MANAGER, clock=clock, ids=SystemIds())
@@ -63,7 +65,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     rng = random.SystemRandom()
     listeners = Listeners(engine, load, outliers, rng, warnings.unbound)
     resources.callback(listeners.stop)
-    dns = _dns(config, tasks, rng)
+    dns = _dns(config, tasks, rng, engine.network)
 
     def publish(zone: Zone) -> None:
         if dns is not None:
@@ -116,11 +118,26 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     return Service(drain)
 
 
-def _dns(config: Config, tasks: asyncio.TaskGroup, rng: random.Random) -> DnsServer | None:
+def _engine(config: Config, load: Load, outliers: Outliers) -> Engine:
+    inside = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
+    if inside is None:
+        return Engine(load, outliers)
+    from .rootless import BothNetworks  # most proxies have one network
+
+    network = BothNetworks(inside)
+    engine = Engine(load, outliers, network=network)
+    network.relay_egress(engine, config.dns_address, config.dns_port)
+    return engine
+
+
+def _dns(
+    config: Config, tasks: asyncio.TaskGroup, rng: random.Random, network: Network
+) -> DnsServer | None:
     if not config.dns_address:
         return None
     resolvers = Resolvers(config.resolv_conf, ours=(config.dns_address,))
-    return DnsServer(config.dns_address, config.dns_port, resolvers, tasks, rng)
+    create = partial(network.socket_for, config.dns_address)
+    return DnsServer(config.dns_address, config.dns_port, resolvers, tasks, rng, create)
 
 
 async def _own_addresses(config: Config, tasks: asyncio.TaskGroup) -> None:

@@ -35,6 +35,9 @@ class Config:
     local_bridge: str = option(
         "", "pod bridge; if set, packets from other hosts to pod and Service IPs are dropped"
     )
+    rootless_network: Path | None = option(
+        None, "run directory of a rootless cluster whose pods get their own network"
+    )
     tls_ca: Path | None = option(
         None, "CA certificate that verifies the API server and clients (PEM)"
     )

@@ -14,7 +14,7 @@ from pybernetes.component.logs import get_logger
 from .core.balancer import Balancer, Load
 from .core.outliers import Outliers
 from .core.table import Backend
-from .sockets import connected_datagram_socket
+from .sockets import HOST, Network, connected_datagram_socket
 
 IDLE_S: Final = 60.0
 """A flow without datagrams is forgotten after this long, and its client may get another backend."""
@@ -45,7 +45,8 @@ class _Flow:
 class Datagrams:
     """Carries datagrams between clients and backends."""
 
-    def __init__(self, load: Load, outliers: Outliers) -> None:
+    def __init__(self, load: Load, outliers: Outliers, network: Network = HOST) -> None:
+        self._network = network
         self._loop = asyncio.get_running_loop()
         self._load = load
         self._outliers = outliers
@@ -133,7 +134,7 @@ class Datagrams:
         if len(self._flows) >= FLOWS_MAX:
             self._end(next(iter(self._flows.values())))
         try:
-            sock = connected_datagram_socket(*backend)
+            sock = connected_datagram_socket(self._network, *backend)
         except OSError as error:
             log.warning("cannot reach a backend", backend=backend, error=str(error))
             return None

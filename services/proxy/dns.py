@@ -22,7 +22,7 @@ from .core import resolvers, wire
 from .core.answers import Chase, Forward, chased, decide, failure
 from .core.zone import Zone
 from .datagrams import DATAGRAM_BYTES_MAX, DATAGRAMS_MAX
-from .sockets import datagram_socket, listening_socket
+from .sockets import Create, datagram_socket, host_socket, listening_socket
 
 RESOLVER_TIMEOUT_S = 2.0
 """For one resolver; then the next one is asked. The asker itself gives up after 5 s."""
@@ -80,7 +80,9 @@ class DnsServer:
         resolvers: Resolvers,
         tasks: asyncio.TaskGroup,
         rng: random.Random,
+        create: Create = host_socket,
     ) -> None:
+        self._create = create
         self.address = address
         self.port = port
         self.zone: Zone | None = None
@@ -122,10 +124,12 @@ class DnsServer:
         complained = ""
         while True:
             try:
-                tcp_sock = listening_socket(self.address, self.port)
+                tcp_sock = listening_socket(self.address, self.port, self._create)
                 try:
                     port = tcp_sock.getsockname()[1]
-                    udp_sock = datagram_socket(self.address, port, receive_bytes=RECEIVE_BYTES)
+                    udp_sock = datagram_socket(
+                        self.address, port, self._create, receive_bytes=RECEIVE_BYTES
+                    )
                 except OSError:
                     tcp_sock.close()
                     raise

@@ -26,8 +26,8 @@ from pybernetes.component.logs import get_logger
 from .core.balancer import Load
 from .core.outliers import Outliers
 from .pipes import PIPE_BYTES, Pipes
-from .sides import Chooser, Listener, Side
-from .sockets import backend_socket
+from .sides import Chooser, ChooserOf, Listener, Side
+from .sockets import HOST, Network, backend_socket
 
 CONNECT_TIMEOUT_S = 1.0
 """Silence for this long counts as a refusal, if there is somebody better to ask."""
@@ -73,7 +73,9 @@ class Engine:
         outliers: Outliers,
         *,
         connect_timeout_s: float = CONNECT_TIMEOUT_S,
+        network: Network = HOST,
     ) -> None:
+        self.network = network
         self._loop = asyncio.get_running_loop()
         self._load = load
         self._outliers = outliers
@@ -112,7 +114,11 @@ class Engine:
 
     def open(self, sock: socket.socket, chooser: Chooser) -> None:
         """Accept connections from a listening, non-blocking socket, which is ours from now on."""
-        self._listeners[sock.fileno()] = Listener(sock, chooser)
+        self.open_transparent(sock, lambda _: chooser)
+
+    def open_transparent(self, sock: socket.socket, chooser_of: ChooserOf) -> None:
+        """As `open`, with a chooser for each connection."""
+        self._listeners[sock.fileno()] = Listener(sock, chooser_of)
         self._epoll.register(sock.fileno(), IN)
 
     def close(self, sock: socket.socket) -> None:
@@ -186,7 +192,7 @@ class Engine:
                 continue  # this client is gone already; accept(2) lists a dozen reasons
             sock.setblocking(False)
             side = self._sides[sock.fileno()] = Side(sock)
-            side.chooser = listener.chooser
+            side.chooser = listener.chooser_of(sock)
             side.client_ip = address[0]
             self._idle.clear()
             self._connect(side)
@@ -217,7 +223,7 @@ class Engine:
             return
         client.tried += (backend,)
         try:
-            sock = backend_socket()
+            sock = backend_socket(self.network, backend.address)
         except OSError as error:
             log.error("cannot connect", error=str(error), sockets=len(self._sides))
             self._reset(client)

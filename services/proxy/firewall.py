@@ -14,7 +14,7 @@ import os
 import socket
 import struct
 from collections.abc import Sequence
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from pybernetes.component.logs import get_logger
@@ -59,23 +59,27 @@ def install(bridge: str, networks: Sequence[IPv4Network], *, replace: bool = Tru
     """
     table = _table(bridge)
     local = (*LOCAL_INTERFACES, bridge.encode() + b"\0")
-    rules = [_from_interface(name) + _verdict(ACCEPT) for name in local]
-    rules += [_to_network(network) + _verdict(DROP) for network in networks]
-    hook: Attributes = {1: HOOK_PREROUTING, 2: PRIORITY_RAW}
+    rules = [_from_interface(name) + verdict(ACCEPT) for name in local]
+    rules += [to_network(network) + verdict(DROP) for network in networks]
+    commit([*(deletion(table) if replace else ()), *creation(table, "filter", PRIORITY_RAW, rules)])
+
+
+def creation(table: str, kind: str, priority: int, rules: Sequence[bytes]) -> list[Message]:
+    """Return the messages that create a table with one prerouting chain."""
+    hook: Attributes = {1: HOOK_PREROUTING, 2: priority}
     messages: list[Message] = [
-        *(_deletion(table) if replace else ()),
         (NEW_TABLE, MAKE, {1: table}),
-        (NEW_CHAIN, NLM_F_CREATE, {1: table, 3: CHAIN, 4: hook, 7: "filter"}),
+        (NEW_CHAIN, NLM_F_CREATE, {1: table, 3: CHAIN, 4: hook, 7: kind}),
     ]
     for rule in rules:
         messages.append((NEW_RULE, NLM_F_CREATE | NLM_F_APPEND, {1: table, 2: CHAIN, 4: rule}))
-    _commit(messages)
+    return messages
 
 
 def remove(bridge: str) -> None:
     """Undo `install`; nothing to undo is fine. Blocks. Raises OSError."""
     try:
-        _commit(_deletion(_table(bridge)))
+        commit(deletion(_table(bridge)))
     except OSError as error:
         if error.errno not in (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL):
             raise  # those three mean a kernel without nftables, and so without the table
@@ -106,34 +110,42 @@ def _table(bridge: str) -> str:
     return f"pybernetes-{bridge}"
 
 
-def _deletion(table: str) -> list[Message]:
+def deletion(table: str) -> list[Message]:
     """Create the table first, so that deleting it succeeds whether or not it was there."""
     return [(NEW_TABLE, NLM_F_CREATE, {1: table}), (DELETE_TABLE, 0, {1: table})]
 
 
 def _from_interface(name: bytes) -> bytes:
-    return _expression("meta", {1: REGISTER, 2: META_IIFNAME}) + _equals(name)
+    return expression("meta", {1: REGISTER, 2: META_IIFNAME}) + equals(name)
 
 
-def _to_network(network: IPv4Network) -> bytes:
+def to_network(network: IPv4Network) -> bytes:
+    """Match the packets to a network."""
+    return to_addresses(network.network_address, network.netmask)
+
+
+def to_addresses(address: IPv4Address, netmask: IPv4Address) -> bytes:
+    """Match the packets whose destination has the bits of `address` that `netmask` selects."""
     field: Attributes = {1: REGISTER, 2: NETWORK_HEADER, 3: DESTINATION_OFFSET, 4: ADDRESS_BYTES}
-    mask: Attributes = {4: {1: network.netmask.packed}, 5: {1: bytes(ADDRESS_BYTES)}}
+    mask: Attributes = {4: {1: netmask.packed}, 5: {1: bytes(ADDRESS_BYTES)}}
     return (
-        _expression("payload", field)
-        + _expression("bitwise", {1: REGISTER, 2: REGISTER, 3: ADDRESS_BYTES, **mask})
-        + _equals(network.network_address.packed)
+        expression("payload", field)
+        + expression("bitwise", {1: REGISTER, 2: REGISTER, 3: ADDRESS_BYTES, **mask})
+        + equals(address.packed)
     )
 
 
-def _equals(value: bytes) -> bytes:
-    return _expression("cmp", {1: REGISTER, 2: CMP_EQUAL, 3: {1: value}})
+def equals(value: bytes) -> bytes:
+    """Match if the register has this value."""
+    return expression("cmp", {1: REGISTER, 2: CMP_EQUAL, 3: {1: value}})
 
 
-def _verdict(code: int) -> bytes:
-    return _expression("immediate", {1: VERDICT_REGISTER, 2: {2: {1: code}}})
+def verdict(code: int) -> bytes:
+    """End a rule with ACCEPT or DROP."""
+    return expression("immediate", {1: VERDICT_REGISTER, 2: {2: {1: code}}})
 
 
-def _expression(name: str, data: Attributes) -> bytes:
+def expression(name: str, data: Attributes) -> bytes:
     """Return one element of a rule's list of expressions."""
     return _encode({1: {1: name, 2: data}})
 
@@ -154,8 +166,8 @@ def _encode(attributes: Attributes) -> bytes:
     return encoded
 
 
-def _commit(messages: Sequence[Message]) -> None:
-    """Apply all changes or none. Raises OSError."""
+def commit(messages: Sequence[Message], kernel: socket.socket | None = None) -> None:
+    """Apply all changes or none, in the namespace of `kernel`, which is closed. Raises OSError."""
 
     def frame(kind: int, flags: int, family: int, body: bytes = b"") -> bytes:
         body = struct.pack(">BBH", family, 0, NFNL_SUBSYS_NFTABLES) + body
@@ -165,7 +177,8 @@ def _commit(messages: Sequence[Message]) -> None:
         frame(NFNL_SUBSYS_NFTABLES << 8 | kind, flags | NLM_F_ACK, socket.AF_INET, _encode(content))
         for kind, flags, content in messages
     )
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as kernel:
+    kernel = kernel or socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
+    with kernel:
         kernel.send(frame(BATCH_BEGIN, 0, 0) + changes + frame(BATCH_END, 0, 0))
         for _ in messages:  # the acknowledgements are queued by the time `send` returns
             response = kernel.recv(ANSWER_BYTES_MAX, socket.MSG_DONTWAIT)

@@ -19,7 +19,7 @@ from .core.outliers import Outliers
 from .core.table import UDP, Close, Front, Open, Route, Swap, Table, changes
 from .datagrams import Datagrams
 from .engine import Engine
-from .sockets import datagram_socket, listening_socket
+from .sockets import Place, datagram_socket, listening_socket
 
 RETRY_S = 1.0
 RECEIVE_BYTES = 1 << 20
@@ -32,7 +32,7 @@ log = get_logger("listeners")
 
 
 class Listeners:
-    """One socket for each front of the table that has backends."""
+    """The sockets for each front of the table that has backends."""
 
     def __init__(
         self,
@@ -46,13 +46,13 @@ class Listeners:
         """What is being served."""
         self._loop = asyncio.get_running_loop()
         self._engine = engine
-        self._datagrams = Datagrams(load, outliers)
+        self._datagrams = Datagrams(load, outliers, engine.network)
         self._load = load
         self._outliers = outliers
         self._rng = rng
         self._report = report
         self._balancers: dict[Front, Balancer] = {}
-        self._sockets: dict[Front, socket.socket] = {}
+        self._sockets: dict[Front, dict[Place, socket.socket]] = {}
         self._unbound: dict[Front, str] = {}
         self._retry: asyncio.TimerHandle | None = None
 
@@ -105,12 +105,10 @@ class Listeners:
             self._retry.cancel()
 
     def _open(self, front: Front) -> None:
-        address, port, protocol = front
         try:
-            if protocol == UDP:
-                sock = datagram_socket(address, port, receive_bytes=RECEIVE_BYTES)
-            else:
-                sock = listening_socket(address, port)
+            for place in self._engine.network.places(front):
+                if place not in self._sockets.get(front, ()):
+                    self._listen(front, place)
         except OSError as error:
             reason = error.strerror or str(error)
             if self._unbound.get(front) != reason:
@@ -118,15 +116,20 @@ class Listeners:
             self._unbound[front] = reason
             return
         self._unbound.pop(front, None)
-        self._sockets[front] = sock
-        carrier = self._datagrams if protocol == UDP else self._engine
+
+    def _listen(self, front: Front, place: Place) -> None:
+        if front.protocol == UDP:
+            sock = datagram_socket(*place, receive_bytes=RECEIVE_BYTES)
+        else:
+            sock = listening_socket(*place)
+        self._sockets.setdefault(front, {})[place] = sock
+        carrier = self._datagrams if front.protocol == UDP else self._engine
         carrier.open(sock, self._balancers[front])
 
     def _close(self, front: Front) -> None:
         del self._balancers[front]
         self._unbound.pop(front, None)
-        sock = self._sockets.pop(front, None)
-        if sock is not None:
+        for sock in self._sockets.pop(front, {}).values():
             carrier = self._datagrams if front.protocol == UDP else self._engine
             carrier.close(sock)
 

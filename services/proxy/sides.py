@@ -1,7 +1,7 @@
 """The engine's state for each socket."""
 
 import socket
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Protocol
 
 from .core.table import Backend
@@ -16,14 +16,18 @@ class Chooser(Protocol):
         ...
 
 
+ChooserOf = Callable[[socket.socket], Chooser]
+"""Returns the chooser for an accepted socket."""
+
+
 class Listener:
     """A listening socket."""
 
-    __slots__ = ("chooser", "sock")
+    __slots__ = ("chooser_of", "sock")
 
-    def __init__(self, sock: socket.socket, chooser: Chooser) -> None:
+    def __init__(self, sock: socket.socket, chooser_of: ChooserOf) -> None:
         self.sock = sock
-        self.chooser = chooser
+        self.chooser_of = chooser_of
 
 
 class Side:

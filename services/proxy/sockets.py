@@ -2,6 +2,10 @@
 
 import resource
 import socket
+from collections.abc import Callable
+from typing import NamedTuple
+
+from .core.table import Front
 
 BACKLOG = 4096
 """Clients that may wait for accept; the kernel caps it at net.core.somaxconn."""
@@ -10,12 +14,44 @@ IP_FREEBIND = 15
 """linux/in.h: bind to an address that this host does not have yet."""
 
 
-def listening_socket(address: str, port: int) -> socket.socket:
+Create = Callable[[int], socket.socket]
+"""Returns a non-blocking IPv4 socket of a type, in some network namespace."""
+
+
+def host_socket(kind: int) -> socket.socket:
+    """Return a non-blocking socket in the proxy's own network namespace."""
+    return socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+
+
+class Place(NamedTuple):
+    """Where a socket listens."""
+
+    address: str
+    port: int
+    create: Create = host_socket
+
+
+class Network:
+    """Decides in which network namespace a socket is created: here, always in the proxy's own."""
+
+    def socket_for(self, address: str, kind: int) -> socket.socket:
+        """Return a non-blocking socket that reaches `address`. Raises OSError."""
+        return host_socket(kind)
+
+    def places(self, front: Front) -> list[Place]:
+        """Return where to listen for a front."""
+        return [Place(front.address, front.port)]
+
+
+HOST = Network()
+
+
+def listening_socket(address: str, port: int, create: Create = host_socket) -> socket.socket:
     """Return a non-blocking TCP listener; its connections inherit the stream options.
 
     The address may still be missing on this host. Raises OSError when the port is taken.
     """
-    sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    sock = create(socket.SOCK_STREAM)
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
@@ -28,9 +64,11 @@ def listening_socket(address: str, port: int) -> socket.socket:
     return sock
 
 
-def datagram_socket(address: str, port: int, *, receive_bytes: int) -> socket.socket:
+def datagram_socket(
+    address: str, port: int, create: Create = host_socket, *, receive_bytes: int
+) -> socket.socket:
     """Return a non-blocking UDP socket; like `listening_socket` otherwise."""
-    sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    sock = create(socket.SOCK_DGRAM)
     try:
         sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_bytes)
@@ -41,10 +79,9 @@ def datagram_socket(address: str, port: int, *, receive_bytes: int) -> socket.so
     return sock
 
 
-def connected_datagram_socket(address: str, port: int) -> socket.socket:
+def connected_datagram_socket(network: Network, address: str, port: int) -> socket.socket:
     """Return a non-blocking UDP socket that hears of one peer only. Raises OSError."""
-    flags = socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
-    sock = socket.socket(socket.AF_INET, flags)
+    sock = network.socket_for(address, socket.SOCK_DGRAM)
     try:
         sock.connect((address, port))
     except OSError:
@@ -63,10 +100,9 @@ def is_here(address: str) -> bool:
     return True
 
 
-def backend_socket() -> socket.socket:
+def backend_socket(network: Network, address: str) -> socket.socket:
     """Return a non-blocking TCP socket to connect with."""
-    flags = socket.SOCK_STREAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
-    sock = socket.socket(socket.AF_INET, flags)
+    sock = network.socket_for(address, socket.SOCK_STREAM)
     set_stream_options(sock)
     return sock
 

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 from pybernetes.component.rpc_pair import VARIABLE, Pair
 from pybernetes.machinery import durations
 
-from .. import kubeconfig, leftovers, places, preflight, status
+from .. import kubeconfig, leftovers, places, preflight, rootless, status
 from ..spec import ClusterError, ClusterSpec, load
 from ..up import purge, stop
 from . import kubeconfigs
@@ -193,6 +193,8 @@ def _create(arguments: Arguments) -> None:
             _remove(directory)
         hint = "" if arguments.retain else "\nThe cluster was deleted; --retain keeps its logs."
         raise ClusterError(f"failed to create cluster: {error}{hint}") from error
+    if spec.has_rootless_network and (note := rootless.note(spec)):
+        _say(arguments, f"WARNING: {note}")
     flag = f" --kubeconfig {arguments.kubeconfig}" if arguments.kubeconfig else ""
     _say(arguments, f'Set kubectl context to "{spec.context}"\nYou can now use your cluster with:')
     _say(arguments, f"\nkubectl cluster-info --context {spec.context}{flag}")

@@ -11,13 +11,17 @@ from typing import Any
 from pybernetes.machinery.errors import ApiError
 
 from .. import ports, preflight
-from ..spec import LOOPBACK, ClusterError, ClusterSpec
+from ..spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpec
 from ..up import bring_up
 from . import config
 from .config import CONTROL_PLANE
 
 TAINT = f"node-role.kubernetes.io/{CONTROL_PLANE}:NoSchedule"
-SETTINGS = {"PYBERNETES_KIND_RUNTIME": "runtime", "PYBERNETES_KIND_IMAGES": "images"}
+SETTINGS = {
+    "PYBERNETES_KIND_RUNTIME": "runtime",
+    "PYBERNETES_KIND_IMAGES": "images",
+    "PYBERNETES_KIND_ROOTLESS_NETWORK": "rootless_network",
+}
 """Environment variables for flags of `pybernetes up` that kind does not have."""
 
 
@@ -36,6 +40,9 @@ def shape(name: str, cluster: config.Cluster, say: Callable[[str], None]) -> dic
     ]
     networking = cluster.networking
     port = networking.api_server_port
+    settings = {field: os.environ[each] for each, field in SETTINGS.items() if os.environ.get(each)}
+    if settings.get("runtime", "auto") in ("auto", "process"):
+        settings.setdefault("rootless_network", ISOLATED)  # as kind's pods expect
     return {
         "nodes": len(nodes),
         "kind_nodes": nodes,
@@ -43,7 +50,7 @@ def shape(name: str, cluster: config.Cluster, say: Callable[[str], None]) -> dic
         "api_address": config.api_address(networking),
         "api_port": port if port > 0 else ports.free_port(),
         **config.subnets(networking, is_privileged=preflight.is_privileged()),
-        **{field: os.environ[each] for each, field in SETTINGS.items() if os.environ.get(each)},
+        **settings,
     }
 
 

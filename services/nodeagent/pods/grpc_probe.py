@@ -8,13 +8,23 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from pybernetes.api.core_v1 import GRPCAction
 from pybernetes.component.rpc_channel import dial
 
+from .connections import SocketFor, reachable
+
 SERVING = health_pb2.HealthCheckResponse.SERVING
 
 
-async def check(action: GRPCAction, ip: str) -> str:
+async def check(socket_for: SocketFor, action: GRPCAction, ip: str) -> str:
     """Return why the service is not healthy; nothing when it is."""
     target = f"{ip}:{action.port}"
-    async with dial(target, None, keepalive=False) as channel:
+    try:
+        async with reachable(socket_for, ip, action.port) as address:
+            return await _check(action, address, target)
+    except OSError as error:
+        return f'failed to connect service "{target}": {error}'
+
+
+async def _check(action: GRPCAction, address: str, target: str) -> str:
+    async with dial(address, None, keepalive=False) as channel:
         stub: Any = health_pb2_grpc.HealthStub(channel)
         request = health_pb2.HealthCheckRequest(service=action.service or "")
         try:

@@ -36,7 +36,7 @@ async def perform(
         good, said = await prober.run(uid, container.name, hook.exec.command)
         why = "" if good else said or "command failed"
     elif hook.http_get is not None:
-        why = await _ask(container, hook.http_get, ip, tell)
+        why = await _ask(prober, container, hook.http_get, ip, tell)
     else:
         why = "invalid handler"
     if why:  # only here: what a server says may be a secret
@@ -45,16 +45,20 @@ async def perform(
 
 
 async def _ask(
-    container: Container, action: HTTPGetAction, ip: str, tell: Callable[[str, str], None]
+    prober: Prober,
+    container: Container,
+    action: HTTPGetAction,
+    ip: str,
+    tell: Callable[[str, str], None],
 ) -> str:
     """Return why nobody answered; whatever the answer is will do."""
     port = port_number(container, action.port)
     try:
-        await http_probe.get(action, ip, port, AGENT)
+        await http_probe.get(prober.socket_for, action, ip, port, AGENT)
     except http_probe.NotSecure as error:
         plain = msgspec.structs.replace(action, scheme="HTTP")
         try:
-            await http_probe.get(plain, ip, port, AGENT)
+            await http_probe.get(prober.socket_for, plain, ip, port, AGENT)
         except http_probe.ProbeError:
             return str(error)
         what = f"request to HTTPS lifecycle hook {action.host or ip}:{port} got HTTP response"

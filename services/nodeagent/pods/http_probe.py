@@ -14,6 +14,8 @@ from urllib.parse import quote, urljoin, urlsplit
 from pybernetes.api.core_v1 import HTTPGetAction
 from pybernetes.machinery.dataclass import dataclass
 
+from .connections import SocketFor, open_connection
+
 GOOD: Final = range(200, 400)
 REDIRECTS: Final = (301, 302, 303, 307, 308)
 REDIRECTS_MAX: Final = 10
@@ -62,13 +64,15 @@ def url_of(action: HTTPGetAction, ip: str, port: int) -> str:
     return f"{(action.scheme or 'HTTP').lower()}://{shown}:{port}/{path}"
 
 
-async def get(action: HTTPGetAction, ip: str, port: int, agent: str = PROBE_AGENT) -> int:
+async def get(
+    socket_for: SocketFor, action: HTTPGetAction, ip: str, port: int, agent: str = PROBE_AGENT
+) -> int:
     """Return the status of the answer, redirects to the same host followed. Raises ProbeError."""
     first = url = url_of(action, ip, port)
     headers = {"User-Agent": agent} | _headers(action, url)
     try:
         for _ in range(REDIRECTS_MAX):
-            answer = await _ask(url, headers)
+            answer = await _ask(socket_for, url, headers)
             if answer.status not in REDIRECTS or not answer.location:
                 return answer.status
             url = urljoin(url, answer.location)
@@ -93,13 +97,13 @@ def _headers(action: HTTPGetAction, url: str) -> dict[str, str]:
     return DEFAULT_HEADERS | given
 
 
-async def _ask(url: str, headers: dict[str, str]) -> Answer:
+async def _ask(socket_for: SocketFor, url: str, headers: dict[str, str]) -> Answer:
     """Ask once. Raises OSError, or ValueError for what is no HTTP."""
     to = urlsplit(url)
     port = to.port or DEFAULT_PORTS[to.scheme]
     secure = _anybody() if to.scheme == "https" else None
-    reader, writer = await asyncio.open_connection(
-        to.hostname, port, ssl=secure, limit=HEAD_BYTES_MAX
+    reader, writer = await open_connection(
+        socket_for, to.hostname or "", port, ssl=secure, limit=HEAD_BYTES_MAX
     )
     try:
         target = (to.path or "/") + (f"?{to.query}" if to.query else "")

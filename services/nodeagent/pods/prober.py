@@ -10,7 +10,7 @@ from pybernetes.component.logs import get_logger
 from ..core.pods.environment import ConfigError, probe_command
 from ..core.pods.probes import Kind, Verdict
 from ..runtime.protocol import ContainerRuntime, StartError
-from . import grpc_probe, http_probe
+from . import connections, grpc_probe, http_probe
 from .counts import Counts, probed
 
 OUTPUT_BYTES_MAX = 10 << 10
@@ -27,6 +27,7 @@ class Prober:
 
     def __init__(self, runtime: ContainerRuntime) -> None:
         self._runtime = runtime
+        self.socket_for = runtime.socket_for
         self.counts = Counts()
 
     async def perform(
@@ -43,7 +44,7 @@ class Prober:
                 if probe.tcp_socket is not None:
                     return await self._tcp(container, probe.tcp_socket, ip)
                 if probe.grpc is not None:
-                    said = await grpc_probe.check(probe.grpc, ip)
+                    said = await grpc_probe.check(self.socket_for, probe.grpc, ip)
                     return not said, said
         except ConfigError as error:
             return False, str(error)
@@ -68,7 +69,7 @@ class Prober:
     async def _http(self, container: Container, action: HTTPGetAction, ip: str) -> Result:
         port = port_number(container, action.port)
         try:
-            status = await http_probe.get(action, ip, port)
+            status = await http_probe.get(self.socket_for, action, ip, port)
         except http_probe.ProbeError as error:
             return False, str(error)
         good = status in http_probe.GOOD
@@ -77,7 +78,7 @@ class Prober:
     async def _tcp(self, container: Container, action: TCPSocketAction, ip: str) -> Result:
         host, port = action.host or ip, port_number(container, action.port)
         try:
-            _, writer = await asyncio.open_connection(host, port)
+            _, writer = await connections.open_connection(self.socket_for, host, port)
         except ConnectionRefusedError:
             return False, f"dial tcp {host}:{port}: connect: connection refused"
         except OSError as error:

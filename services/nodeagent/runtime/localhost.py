@@ -8,7 +8,7 @@ import asyncio
 import ctypes
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from ..uninterrupted import in_own_thread
@@ -20,13 +20,18 @@ CONNECT_S = 10.0
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-async def dial(namespace: Path, port: int) -> socket.socket:
-    """Connect to a port at localhost inside a namespace, IPv4 first. Raises OSError."""
+async def dial(
+    namespace: Path, port: int, create: Callable[[Path, int], socket.socket] | None = None
+) -> socket.socket:
+    """Connect to a port at localhost inside a namespace, IPv4 first. Raises OSError.
+
+    `create` replaces `socket_inside` for an agent that may not enter the namespace.
+    """
     failure = OSError("no address of localhost")
     for host, family in FAMILIES.items():
         try:
-            made = await asyncio.to_thread(in_own_thread, _socket_inside, namespace, family)
-            return await _connected(made, host, port)
+            made = await asyncio.to_thread(create or socket_inside, namespace, family)
+            return await connected(made, host, port)
         except OSError as error:
             failure = failure if host == "::1" else error
     raise failure
@@ -38,13 +43,13 @@ async def dial_first(hosts: Sequence[str], port: int) -> socket.socket:
     for host in hosts:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         try:
-            return await _connected(socket.socket(family, socket.SOCK_STREAM), host, port)
+            return await connected(socket.socket(family, socket.SOCK_STREAM), host, port)
         except OSError as error:
             failure = error if host == hosts[0] else failure
     raise failure
 
 
-async def _connected(made: socket.socket, host: str, port: int) -> socket.socket:
+async def connected(made: socket.socket, host: str, port: int) -> socket.socket:
     """Return the socket connected; close it when that fails."""
     made.setblocking(False)
     is_connected = False
@@ -58,7 +63,12 @@ async def _connected(made: socket.socket, host: str, port: int) -> socket.socket
     return made
 
 
-def _socket_inside(namespace: Path, family: socket.AddressFamily) -> socket.socket:
+def socket_inside(namespace: Path, family: int) -> socket.socket:
+    """Return a TCP socket in a network namespace. Blocks. Raises OSError."""
+    return in_own_thread(_socket_inside, namespace, family)
+
+
+def _socket_inside(namespace: Path, family: int) -> socket.socket:
     """Runs in a thread of its own, which ends in the namespace."""
     with namespace.open() as file:
         if _libc.setns(file.fileno(), CLONE_NEWNET) != 0:

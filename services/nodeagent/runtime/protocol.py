@@ -276,6 +276,10 @@ class ContainerRuntime(Protocol):
         """Join a running container's streams from now on. Raises StartError."""
         ...
 
+    async def socket_for(self, host: str) -> socket.socket | None:
+        """Return a TCP socket that can connect to `host`; None if any can. Raises OSError."""
+        return None
+
     async def dial(self, uid: str, port: int) -> socket.socket:
         """Connect to a TCP port as the pod's own programs do at localhost. Raises OSError.
 

@@ -165,6 +165,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         sandbox = (await self._runtime.inspect(uid)).sandbox
         if sandbox is None:
             raise ConnectionRefusedError("the pod has no address")
+        if made := await self._runtime.socket_for(sandbox.ip):
+            return await localhost.connected(made, sandbox.ip, start.port)
         return await localhost.dial_first((sandbox.ip,), start.port)
 
     async def _find(self, namespace: str, name: str, uid: str) -> Pod:

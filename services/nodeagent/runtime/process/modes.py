@@ -1,4 +1,4 @@
-"""The isolation that a container gets on a node whose pods share the host's network."""
+"""The isolation that a container gets on a rootless node, or in an in-process cluster."""
 
 import os
 from typing import Final
@@ -9,7 +9,7 @@ from ..protocol import BoundMount, ContainerConfig, StartError
 TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
-def mode_without_network(config: ContainerConfig, has_image: bool) -> str:
+def rootless_mode(config: ContainerConfig, *, has_own_root: bool) -> str:
     """Return `plain` where the machine's files are enough, and what can be had otherwise.
 
     Differs: a container for which they are enough goes without its account's token. Raises
@@ -18,7 +18,7 @@ def mode_without_network(config: ContainerConfig, has_image: bool) -> str:
     if config.security.privileged and not is_root():
         text = f"container {config.name} is privileged, which a rootless node does not support"
         raise StartError("CreateContainerError", text)
-    needs_files = has_image or config.security.read_only_root or bool(config.devices)
+    needs_files = has_own_root or config.security.read_only_root or bool(config.devices)
     is_other = config.user not in (None, os.getuid()) or config.group not in (None, os.getgid())
     if not (needs_files or is_other) and all(map(is_dispensable, config.mounts)):
         return "plain"

@@ -27,6 +27,7 @@ MS_BIND = 4096
 MNT_DETACH = 2
 BRIDGE_MAC, POD_MAC = b"\x02", b"\x0a\x58"
 """What MAC addresses begin with; both are locally administered."""
+LOOPBACK, NARROW_LOOPBACK = IPv4Interface("127.0.0.1/8"), IPv4Interface("127.0.0.1/16")
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -56,8 +57,22 @@ def ensure_bridge(name: str, node: IPv4Interface) -> None:
             links.add_address(index, node)
     with suppress(OSError):  # not ours to write in a container, where it hardly matters
         Path(f"/proc/sys/net/ipv4/conf/{name}/proxy_arp").write_text("1")  # for nodes elsewhere
-    if BRIDGE_FILTER.exists() and BRIDGE_FILTER.read_text().strip() == "1":
+    is_on_host = not node.ip.is_loopback  # no engine filters in a rootless cluster's namespace
+    if is_on_host and BRIDGE_FILTER.exists() and BRIDGE_FILTER.read_text().strip() == "1":
         _let_pass(name)
+
+
+def route_loopback_addresses(links: Netlink) -> None:
+    """Let this thread's new namespace use most of 127/8 on links, as a rootless cluster does.
+
+    As in Docker and containerd, every user may also listen on ports below 1024.
+    """
+    index = _there(links, "lo")
+    links.set_up(index)
+    links.remove_address(index, LOOPBACK)
+    links.add_address(index, NARROW_LOOPBACK)
+    Path("/proc/sys/net/ipv4/conf/all/route_localnet").write_text("1")
+    Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").write_text("0")
 
 
 def remove_bridge(name: str, node: IPv4Interface) -> None:
@@ -178,6 +193,8 @@ def _connect(
         outside.add_pair(interface, _there(outside, bridge), "eth0", mac, namespace.fileno())
     with Netlink() as inside:
         inside.set_up(_there(inside, "lo"))
+        if pod.ip.is_loopback:
+            route_loopback_addresses(inside)
         index = _there(inside, "eth0")
         inside.add_address(index, pod)
         inside.set_up(index)

@@ -2,8 +2,8 @@
 
 A container is a process group that a shim starts in namespaces of its own, on the layers of its
 image or over a throw-away view of the machine's files. The shim outlives the agent and records the
-exit. Without privileges there are no namespaces for the latter: pods share the machine's network
-and files, and volumes cannot be mounted.
+exit. On a rootless node pods share the host's network, unless the cluster has its own namespaces
+(`network_holder.py`).
 """
 
 import asyncio
@@ -18,6 +18,7 @@ from pathlib import Path
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.pids import end, pidfd_open
+from pybernetes.component.rootless_network import RootlessNetwork, failure
 
 from ... import log_links
 from ...cgroups.pods import PodGroups
@@ -40,7 +41,7 @@ from ..protocol import (
     Tell,
     tell_nobody,
 )
-from . import network
+from . import network, rootless
 from .attach import ProcessAttach, attach
 from .exec import ProcessExec, start_exec
 from .files import PodFiles, RunFiles
@@ -77,7 +78,11 @@ class ProcessRuntime(ContainerRuntime):
         self._clock = clock
         self._root = config.data_dir.absolute() / "pods"
         self._privileged = not config.node_ip.startswith("127.")
-        self.shares_network = not self._privileged
+        self._holder = RootlessNetwork.find(
+            config.rootless_network, config.cluster_cidr, config.service_cidr
+        )
+        self._no_holder = failure(config.rootless_network)
+        self.shares_network = not self._privileged and self._holder is None
         self._images = LocalImages(config)
         self._mounted: dict[str, dict[str, ExitStack]] = {}
         """By pod and volume, what keeps the images that are volumes."""
@@ -94,6 +99,8 @@ class ProcessRuntime(ContainerRuntime):
         if self._privileged:
             node = network.within(self._config.node_ip, self._config.cluster_cidr)
             await in_thread(network.ensure_bridge, self._config.bridge, node)
+        elif self._holder is not None:
+            await in_thread(rootless.add_node, self._holder, self._config)
         await self._images.start()
         if not is_first:
             await end_unready(self._root)
@@ -142,7 +149,12 @@ class ProcessRuntime(ContainerRuntime):
         if self._privileged:
             shared = await self._create_namespaces(files, config)
         try:
-            await in_thread(set_sysctls, files, config.sysctls)
+            if self._holder is not None and not config.host_network:
+                shared = await in_thread(
+                    rootless.add_pod, self._holder, self._config, files, config.ip
+                )
+            if config.sysctls:
+                await in_thread(set_sysctls, files, config.sysctls)
         except OSError as error:
             text = f"Failed to create pod sandbox: {error.strerror}"
             raise StartError("FailedCreatePodSandBox", text) from error
@@ -191,6 +203,9 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("CreateContainerError", "the pod sandbox no longer exists")
         target = self._running(uid, config.target).state() if config.target else None
         group = str(sandbox.get("cgroup", ""))
+        is_shared = self.shares_network and not sandbox.get("host_network")
+        if is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
+            tell("SharedHostNetwork", warning)
         with ExitStack() as held:
             image = await self._images.root_of(config, held, tell)
             target_pid = target["pid"] if target else None
@@ -254,7 +269,9 @@ class ProcessRuntime(ContainerRuntime):
     async def release_network(self, uid: str) -> None:
         """Remove the sandbox of a pod whose containers have all ended; they and their logs stay."""
         files = PodFiles(self._root / uid)
-        if files.netns.exists():
+        if self._holder is not None and files.netns.exists():
+            await in_thread(rootless.remove_pod, self._holder, files)
+        elif files.netns.exists():
             async with self._network:
                 await in_thread(network.remove_namespace, files.netns, network.interface_of(uid))
         if self._privileged:
@@ -322,12 +339,21 @@ class ProcessRuntime(ContainerRuntime):
         """Join a running container's streams from now on. Raises StartError."""
         return await attach(self._running(uid, name).path, stdin=stdin)
 
+    async def socket_for(self, host: str) -> socket.socket | None:
+        """Return a TCP socket that can connect to `host`; None if any can. Raises OSError."""
+        if self._holder is None or not self._holder.has(host):
+            return None
+        return (await in_thread(self._holder.sockets, socket.SOCK_STREAM))[0]
+
     async def dial(self, uid: str, port: int) -> socket.socket:
         """Connect to a TCP port as the pod's own programs do at localhost. Raises OSError."""
         files = PodFiles(self._root / uid)
         sandbox = files.sandbox()
         if sandbox is None:
             raise ConnectionRefusedError("the pod sandbox no longer exists")
+        if sandbox["netns"] and self._holder is not None:
+            create = partial(rootless.socket_inside, self._holder)
+            return await localhost.dial(files.netns, port, create)
         if sandbox["netns"]:
             return await localhost.dial(Path(str(sandbox["netns"])), port)
         hosts = ("127.0.0.1", "::1") if self._privileged else (str(sandbox["ip"]), "127.0.0.1")

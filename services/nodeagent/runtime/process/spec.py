@@ -11,7 +11,7 @@ from ...images.local import ImageRoot
 from ..protocol import ContainerConfig, StartError
 from .confinement import confinement
 from .host_view import host_view
-from .modes import is_dispensable, mode_without_network
+from .modes import is_dispensable, rootless_mode
 
 SHM: Final = "/dev/shm"
 SCRATCH_BYTES: Final = 1 << 30
@@ -34,7 +34,8 @@ def spec_of(
             f" set `command` of container {config.name}, or start the node with --images=auto",
         )
     has_network = not node.node_ip.startswith("127.")
-    mode = "root" if has_network else mode_without_network(config, image is not None)
+    own_root = image is not None or bool(sandbox["netns"])  # for the cluster's resolv.conf
+    mode = "root" if has_network else rootless_mode(config, has_own_root=own_root)
     mounts = config.mounts
     if mode == "plain":
         mounts = [each for each in mounts if not is_dispensable(each)]
@@ -62,6 +63,7 @@ def spec_of(
         "stdin_once": config.stdin_once,
         "target_pid": target_pid,
         **{key: sandbox.get(key) for key in ("ipcns", "userns", "host_ipc", "host_pid")},
+        "cluster_userns": sandbox.get("cluster_userns"),
         "first_user": sandbox.get("first_user", 0),
         "shm": SHM if sandbox.get("host_ipc") else sandbox.get("shm"),
         "pidns": f"/proc/{pause['first']}/ns/pid" if (pause := sandbox.get("pause")) else None,

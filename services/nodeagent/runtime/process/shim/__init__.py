@@ -8,8 +8,8 @@ up to the program), `root.py` and `host.py` (its files),
 
 A run has a directory. Its `spec.json` says all of the container:
 
-- `mode`: `root`, `user` (root of an unprivileged user namespace; the machine's network), or
-  `plain`: the host's own processes and files, without the `masked` directories.
+- `mode`: `root`, `user` (root of an unprivileged user namespace: `cluster_userns`, or a new one),
+  or `plain`: the host's own processes and files, without the `masked` directories.
 - `hidden`, `shared`, `masked`: without `layers`, the host's directories that are replaced by empty
   ones, what is visible inside these after all, and what is covered wherever it is visible. With
   `public_only`, the container reads only those host files that every user may read.

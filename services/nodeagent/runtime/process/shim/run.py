@@ -37,7 +37,9 @@ def run(directory: str, asker: socket.socket) -> int:
     listener = listen(directory)
     theirs, outputs, stdin = streams(spec)
     ours, its = socket.socketpair()
-    if spec["mode"] == "user":
+    if spec.get("cluster_userns"):
+        spec["has_others"] = users.join(spec["cluster_userns"])
+    elif spec["mode"] == "user":
         spec["has_others"] = users.enter_own()
     enter_processes(spec)
     started = now()

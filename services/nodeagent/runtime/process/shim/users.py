@@ -77,6 +77,14 @@ def enter_own() -> bool:
     return status == 0
 
 
+def join(path: str) -> bool:
+    """Join a user namespace that `enter_own` created; return whether it has more than one user."""
+    with open(path) as file:
+        call("setns", file.fileno(), CLONE_NEWUSER)
+    with open("/proc/self/uid_map") as file:
+        return len(file.readlines()) > 1
+
+
 def apart(path: str, uid: int) -> list[str] | None:
     """Return the first and the number of the ids that are set apart for a user; None: no ids."""
     names = {str(uid)}

@@ -1,0 +1,92 @@
+"""Starts and stops the process that holds a rootless cluster's pod network.
+
+Like a pod, and unlike a service, it keeps running when the supervisor is replaced.
+"""
+
+import gc
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from ipaddress import IPv4Interface
+
+from pybernetes.component.files import replace_file
+from pybernetes.component.process_title import set_process_title
+from pybernetes.component.rootless_network import FAILURE, SOCKET, failure
+
+from . import forks, leftovers, programs
+from .plan import NETWORK
+from .spec import ClusterSpec
+
+READY = b"ready"
+
+
+def note(spec: ClusterSpec) -> str:
+    """Return what the user of a running cluster must know about its pod network, if anything."""
+    if spec.privileged or not spec.nodes or spec.runtime == "fake":
+        return ""
+    shared = "Pods share the host's network and have no cluster DNS"
+    if not spec.has_rootless_network:
+        return f"{shared}; --rootless-network=isolated changes that."
+    why = failure(spec.run)
+    return why and f"{shared}: {why}."
+
+
+def start(spec: ClusterSpec, let_go: Callable[[], None]) -> int | None:
+    """Return the holder's pid, after starting it if necessary. Raises OSError.
+
+    None: the kernel does not allow its namespaces, and the run directory says why. `let_go` closes
+    in a fork what this process has open.
+    """
+    if pid := leftovers.pid_of(spec.run, NETWORK):
+        return pid
+    ours, theirs = os.pipe2(os.O_CLOEXEC)
+    with open(ours, "rb") as pipe:
+        try:
+            gc.freeze()
+            pid = forks.fork(lambda: _hold(spec, let_go, theirs))
+        finally:
+            os.close(theirs)
+        said = pipe.read()
+    if said == READY:
+        leftovers.remove_marker(spec.run / FAILURE)
+        return pid
+    code = forks.wait(pid)
+    if not said:  # it crashed or was killed, which is no reason to fall back
+        raise ChildProcessError(0, programs.last_words(spec.logs / f"{NETWORK}.log", code))
+    leftovers.forget(spec.run, NETWORK)
+    replace_file(spec.run / FAILURE, said)
+    return None
+
+
+def _hold(spec: ClusterSpec, let_go: Callable[[], None], supervisor: int) -> int:
+    from pybernetes.services.nodeagent.runtime.process import network_holder
+
+    leftovers.remember(spec.run, NETWORK, os.getpid())
+    let_go()
+    programs.detach(spec.data_dir, spec.logs / f"{NETWORK}.log")
+    set_process_title(NETWORK, f"pybernetes-network {spec.data_dir}")
+    node = IPv4Interface(f"{spec.node_ip(1)}/{spec.pod_cidr.partition('/')[2]}")
+    try:
+        listener = network_holder.create(spec.run, spec.bridge, node, spec.service_cidr)
+    except network_holder.Forbidden as error:
+        os.write(supervisor, str(error).encode())
+        return 1
+    os.write(supervisor, READY)
+    os.close(supervisor)
+    network_holder.serve(listener, spec.bridge)
+
+
+def reap(pid: int) -> None:
+    """Collect a holder that has exited, if this supervisor started it."""
+    with suppress(ChildProcessError):
+        forks.wait(pid)
+
+
+def stop(spec: ClusterSpec) -> None:
+    """End the holder, and with it the pod network."""
+    if pid := leftovers.pid_of(spec.run, NETWORK):
+        leftovers.end([pid], 0)
+        reap(pid)
+    for name in (SOCKET, FAILURE):
+        leftovers.remove_marker(spec.run / name)
+    leftovers.forget(spec.run, NETWORK)

@@ -1,0 +1,61 @@
+"""TCP connections for probes and hooks, also to pods that the agent's network does not reach."""
+
+import asyncio
+import socket
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import Any, Final
+
+from ..runtime.localhost import connected
+
+CHUNK_BYTES: Final = 64 << 10
+
+SocketFor = Callable[[str], Awaitable[socket.socket | None]]
+"""`ContainerRuntime.socket_for`."""
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+async def open_connection(socket_for: SocketFor, host: str, port: int, **options: Any) -> Streams:
+    """As `asyncio.open_connection`. Raises OSError."""
+    made = await socket_for(host)
+    if made is None:
+        return await asyncio.open_connection(host, port, **options)
+    name = host if options.get("ssl") else None
+    made = await connected(made, host, port)
+    return await asyncio.open_connection(sock=made, server_hostname=name, **options)
+
+
+@asynccontextmanager
+async def reachable(socket_for: SocketFor, host: str, port: int) -> AsyncGenerator[str, None]:
+    """Yield a `host:port` that leads to a pod's, for one connection of a client with own sockets.
+
+    Raises OSError.
+    """
+    made = await socket_for(host)
+    if made is None:
+        yield f"{host}:{port}"
+        return
+    with await connected(made, host, port) as pod, socket.create_server(("127.0.0.1", 0)) as front:
+        front.setblocking(False)
+        async with asyncio.TaskGroup() as tasks:
+            relay = tasks.create_task(_relay(front, pod))
+            yield f"127.0.0.1:{front.getsockname()[1]}"
+            relay.cancel()
+
+
+async def _relay(front: socket.socket, pod: socket.socket) -> None:
+    client, _ = await asyncio.get_running_loop().sock_accept(front)
+    with client:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(_copy(client, pod))
+            tasks.create_task(_copy(pod, client))
+
+
+async def _copy(source: socket.socket, target: socket.socket) -> None:
+    loop = asyncio.get_running_loop()
+    with suppress(OSError):  # the client reports the end of its connection
+        try:
+            while data := await loop.sock_recv(source, CHUNK_BYTES):
+                await loop.sock_sendall(target, data)
+        finally:
+            target.shutdown(socket.SHUT_WR)

@@ -1,0 +1,117 @@
+"""The process that holds a rootless cluster's user, network and mount namespaces.
+
+Inside them it has root's rights, and builds the same bridge and pod networks as a root agent. It
+does so for the agents and the proxy, which stay outside (`pybernetes.component.rootless_network`).
+Others open a pod's network namespace through /proc/PID/root, so all sandboxes end with this
+process.
+"""
+
+import errno
+import os
+import socket
+import threading
+from collections.abc import Callable
+from contextlib import ExitStack
+from ipaddress import IPv4Interface, IPv4Network
+from pathlib import Path
+from typing import Any, NoReturn
+
+import orjson
+
+from pybernetes.component import rootless_network as protocol
+from pybernetes.component.netlink import Netlink
+
+from ..localhost import socket_inside
+from . import network
+from .shim import system, users
+
+BACKLOG = 1_024
+
+_links = threading.Lock()
+"""Lets the request of an agent that was killed finish before its successor's."""
+
+
+class Forbidden(Exception):
+    """The kernel does not allow the namespaces; the text names the cause."""
+
+
+def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> socket.socket:
+    """Enter new namespaces and set them up; return the socket for `serve`.
+
+    The caller has one thread. Raises Forbidden, OSError.
+    """
+    _step("cannot create a user namespace", users.enter_own)
+    kinds = system.CLONE_NEWNET | system.CLONE_NEWNS
+    _step("cannot create a network namespace", lambda: system.call("unshare", kinds))
+    _step("cannot set up the pod network", lambda: _set_up(bridge, node, IPv4Network(services)))
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    (directory / protocol.SOCKET).unlink(missing_ok=True)
+    with protocol.socket_path(directory) as path:
+        listener.bind(path)
+    listener.listen(BACKLOG)
+    return listener
+
+
+def _step(what: str, work: Callable[[], object]) -> None:
+    try:
+        work()
+    except (OSError, system.StartError) as error:
+        cause = error.__cause__ or error
+        number = getattr(cause, "errno", None) or errno.EPERM
+        why = "a limit in /proc/sys/user is reached" if number == errno.ENOSPC else ""
+        raise Forbidden(f"{what}: {why or os.strerror(number)}") from error
+
+
+def _set_up(bridge: str, node: IPv4Interface, services: IPv4Network) -> None:
+    with Netlink() as links:
+        network.route_loopback_addresses(links)
+        links.own_network(services)
+    network.ensure_bridge(bridge, node)
+
+
+def serve(listener: socket.socket, bridge: str) -> NoReturn:
+    """Answer requests until killed. Each gets a thread: removing a link takes a while."""
+    while True:
+        client, _ = listener.accept()
+        threading.Thread(target=_answer, args=(client, bridge), daemon=True).start()
+
+
+def _answer(client: socket.socket, bridge: str) -> None:
+    with client, ExitStack() as held:
+        client.settimeout(protocol.TIMEOUT_S)
+        request = client.recv(protocol.MESSAGE_BYTES_MAX)
+        if not request:  # the client was killed
+            return
+        response: dict[str, object] = {"pid": os.getpid()}
+        try:
+            made = [held.enter_context(each) for each in _perform(orjson.loads(request), bridge)]
+        except OSError as error:
+            made, response = [], {"errno": error.errno, "strerror": error.strerror}
+        socket.send_fds(client, [orjson.dumps(response)], [each.fileno() for each in made])
+
+
+def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:
+    """Do what a client asks for; return the sockets to send to it. Raises OSError."""
+    match request:
+        case {"verb": "sockets", "family": family, "kind": kind, "protocol": number}:
+            return [socket.socket(family, kind, number) for _ in range(request["count"])]
+        case {"verb": "pod_socket", "path": path, "family": family}:
+            return [socket_inside(Path(path), family)]
+    with _links:
+        _change_links(request, bridge)
+    return []
+
+
+def _change_links(request: dict[str, Any], bridge: str) -> None:
+    match request:
+        case {"verb": "add_node", "address": address}:
+            network.ensure_bridge(bridge, IPv4Interface(address))
+        case {"verb": "add_pod", "path": path, "address": address, "interface": interface}:
+            network.remove_namespace(Path(path), interface)
+            pod = IPv4Interface(address)
+            network.create_namespace(Path(path), pod, request["gateway"], bridge, interface)
+        case {"verb": "remove_pod", "path": path, "interface": interface}:
+            network.remove_namespace(Path(path), interface)
+        case _:
+            text = "the pod network is from another version; run `pybernetes down`, then `up`"
+            raise OSError(errno.EOPNOTSUPP, text)

@@ -1,0 +1,74 @@
+"""Pod networks on a rootless node: requests to their holder, and events where there is none."""
+
+import os
+import socket
+from pathlib import Path
+from typing import Final
+
+from pybernetes.component.rootless_network import RootlessNetwork
+
+from ...config import Config
+from .files import PodFiles
+from .network import interface_of, within
+
+LOG_TAIL_BYTES: Final = 4096
+PORT_CONFLICT: Final = b"address already in use"
+SHARED: Final = (
+    "The pod shares the host's network: it has no cluster DNS, cannot reach the kubernetes"
+    " Service, and cannot listen on a port that another pod or program uses"
+)
+
+
+def add_node(holder: RootlessNetwork, node: Config) -> None:
+    """Give the bridge this node's address. Raises OSError."""
+    holder.call("add_node", address=str(within(node.node_ip, node.cluster_cidr)))
+
+
+def add_pod(holder: RootlessNetwork, node: Config, files: PodFiles, ip: str) -> dict[str, object]:
+    """Create a pod's network anew; return the namespaces for its containers. Raises OSError."""
+    path = os.path.realpath(files.netns)
+    response, _ = holder.call(
+        "add_pod",
+        path=path,
+        address=str(within(ip, node.cluster_cidr)),
+        gateway=node.node_ip,
+        interface=interface_of(files.path.name),
+    )
+    process = f"/proc/{response['pid']}"
+    return {"netns": f"{process}/root{path}", "cluster_userns": f"{process}/ns/user"}
+
+
+def remove_pod(holder: RootlessNetwork, files: PodFiles) -> None:
+    """Undo `add_pod`. Raises OSError."""
+    holder.call("remove_pod", path=str(files.netns), interface=interface_of(files.path.name))
+
+
+def socket_inside(holder: RootlessNetwork, namespace: Path, family: int) -> socket.socket:
+    """Return a TCP socket in a pod's network namespace. Raises OSError."""
+    return holder.call("pod_socket", path=str(namespace), family=family)[1][0]
+
+
+def warning(failure: str, files: PodFiles, container: str) -> str:
+    """Return the event for a container that starts on the host's network; empty for none.
+
+    `failure` says why the cluster did not get the namespaces that it asked for. A cluster that
+    did not ask is told only when the container's last run reported a port conflict.
+    """
+    if failure:
+        return f"{SHARED}. Cause: {failure}"
+    for run in files.runs(container)[-1:]:
+        if PORT_CONFLICT in _tail(run.log).lower():
+            return (
+                f"{SHARED}. Listen on the pod's IP only, or start the cluster with"
+                " `pybernetes up --rootless-network=isolated`"
+            )
+    return ""
+
+
+def _tail(log: Path) -> bytes:
+    try:
+        with log.open("rb") as file:
+            file.seek(max(0, os.fstat(file.fileno()).st_size - LOG_TAIL_BYTES))
+            return file.read()
+    except FileNotFoundError:  # it never started
+        return b""

@@ -1,0 +1,230 @@
+"""A cluster of an unprivileged user whose pods have their own network. The tests run in order."""
+
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+from urllib.request import urlopen
+
+import pytest
+
+from pybernetes.cluster import faults, leftovers
+from pybernetes.cluster.ports import free_port
+from pybernetes.cluster.spec import ClusterSpec, load
+from pybernetes.pytest import Clusters, Pyb
+from pybernetes.testing.local_cluster import PYBERNETES, run
+
+from .test_process_without_root import NOBODY, somebody
+
+pytestmark = [pytest.mark.needs("setpriv"), pytest.mark.timeout(300)]
+
+WAIT_S = 120
+SERVER = """
+import socket, threading
+def echo(udp=socket.socket(type=socket.SOCK_DGRAM)):
+    udp.bind(("", 80))
+    while True:
+        udp.sendto(*udp.recvfrom(99))
+threading.Thread(target=echo).start()
+server = socket.create_server(("", 80))
+while True:
+    with server.accept()[0] as client:
+        if client.recv(9999):
+            client.sendall(b"HTTP/1.0 200 OK\\r\\n\\r\\n" + socket.gethostname().encode())
+"""
+CLIENT = """
+import os, socket, ssl, sys
+def get(connection, path="/", token=""):
+    connection.sendall(f"GET {path} HTTP/1.1\\r\\nHost: x\\r\\nConnection: close\\r\\n"
+        f"Authorization: Bearer {token}\\r\\n\\r\\n".encode())
+    print(connection.recv(9999).split()[1].decode())
+account, name = "/var/run/secrets/kubernetes.io/serviceaccount/", "kubernetes.default.svc"
+tls = ssl.create_default_context(cafile=account + "ca.crt")
+api = tls.wrap_socket(socket.create_connection((name, 443)), server_hostname=name)
+get(api, "/api", open(account + "token").read())
+for host in ("web", sys.argv[1]):
+    get(socket.create_connection((host, 80)))
+udp = socket.socket(type=socket.SOCK_DGRAM)
+udp.sendto(b"echo", ("web", 80))
+print(udp.recv(99).decode())
+"""
+NO_USER_NAMESPACES = (
+    *("unshare", "--user", "--map-root-user", "sh", "-c"),
+    'echo 0 > /proc/sys/user/max_user_namespaces && exec setpriv --bounding-set=-all "$@"',
+    "sh",
+)
+
+
+class Rootless:
+    """The cluster, and a namespace with two replicas that listen on port 80."""
+
+    def __init__(self, home: Path) -> None:
+        self.home = home
+        self.wrapper: Sequence[str] = ()
+        self.host_port = free_port()
+        self.pyb: Pyb
+
+    def run(self, *arguments: str) -> str:
+        """Run `pybernetes` as the unprivileged user."""
+        environment = {"HOME": str(self.home), "PATH": os.environ["PATH"]}
+        where = f"--data-dir={self.home / 'data'}"
+        return run(*somebody(), *self.wrapper, PYBERNETES, *arguments, where, env=environment)
+
+    @property
+    def spec(self) -> ClusterSpec:
+        spec = load(self.home / "data")
+        assert spec is not None
+        return spec
+
+    def pods(self) -> list[Any]:
+        return list(self.pyb.list("pods", "app=web"))
+
+    def assert_pods_are_connected(self) -> None:
+        first, second = self.pods()
+        client = (sys.executable, "-IS", "-c", CLIENT, second["status"]["podIP"])
+        said = self.pyb.exec(first["metadata"]["name"], *client)
+        assert said.split() == ["200", "200", "200", "echo"]
+
+
+def web(name: str, **port: int) -> dict[str, Any]:
+    container = {
+        "name": "web",
+        "image": "python",
+        "command": [sys.executable, "-IS", "-c", SERVER],
+        "ports": [{"containerPort": 80, **port}],
+        "startupProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 1, "failureThreshold": WAIT_S},
+        "readinessProbe": {"httpGet": {"port": 80}, "periodSeconds": 1, "timeoutSeconds": WAIT_S},
+    }
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "labels": {"app": "web"}},
+        "spec": {"terminationGracePeriodSeconds": 0, "containers": [container]},
+    }
+
+
+SERVICE = """
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec:
+  type: NodePort
+  selector: {app: web}
+  ports: [{name: http, port: 80}, {name: echo, port: 80, protocol: UDP}]
+"""
+
+
+def get(address: str) -> str:
+    with urlopen(f"http://{address}/", timeout=WAIT_S) as answer:
+        return str(answer.read().decode())
+
+
+@pytest.fixture(scope="module")
+def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
+    for check in (("unshare", "--map-root-user", "--net", "true"), ("test", "-r", __file__)):
+        if subprocess.run([*somebody(), *check], check=False).returncode != 0:
+            pytest.skip("this user has no namespaces, or cannot read the tests")
+    with tempfile.TemporaryDirectory(dir="/tmp") as home:
+        if os.getuid() == 0:
+            os.chown(home, NOBODY, NOBODY)
+        found = Rootless(Path(home))
+        shape = ("--rootless-network=isolated", "--images=never", f"--api-port={free_port()}")
+        found.run("up", *shape, f"--owner={os.getpid()}")
+        try:
+            with pyb_factory.existing(found.spec.kubeconfig) as cluster:
+                found.pyb = cluster.namespace()
+                found.pyb.apply(web("a", hostPort=found.host_port), web("b"), SERVICE)
+                for name in "ab":
+                    found.pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
+                found.pyb.settle()
+                yield found
+        finally:
+            found.run("down")
+
+
+def test_pods_reach_the_api_server_services_and_each_other(rootless: Rootless) -> None:
+    rootless.assert_pods_are_connected()
+
+
+def test_the_host_reaches_services_node_ports_and_host_ports(rootless: Rootless) -> None:
+    node, service = rootless.spec.node_ip(1), rootless.pyb.get("service", "web")["spec"]
+    address = rootless.pyb.address("web", "http")
+    assert address == f"{service['clusterIP']}:64080"
+    assert {get(address), get(f"{node}:{service['ports'][0]['nodePort']}")} <= {"a", "b"}
+    assert get(f"{node}:{rootless.host_port}") == "a"
+
+
+@pytest.mark.needs("kubectl")
+def test_the_api_server_reaches_a_pod(rootless: Rootless) -> None:
+    path = f"/api/v1/namespaces/{rootless.pyb.namespace}/pods/b/proxy/"
+    assert rootless.pyb.kubectl("get", "--raw", path) == "b"
+
+
+@pytest.mark.parametrize("address", ["node", "127.1.2.3"])
+def test_a_pod_reaches_a_server_outside_the_cluster(rootless: Rootless, address: str) -> None:
+    if "cannot reach nodes" in (rootless.spec.logs / "proxy.log").read_text():
+        pytest.skip("this kernel has no NAT in nftables")
+    host = rootless.spec.node_ip(1) if address == "node" else address
+    with socket.create_server((host, 0)) as server, ThreadPoolExecutor() as threads:
+        server.settimeout(WAIT_S)
+        program = f"import socket; print(socket.create_connection({server.getsockname()}).recv(9))"
+        said = threads.submit(rootless.pyb.exec, "a", sys.executable, "-IS", "-c", program)
+        with server.accept()[0] as client:
+            client.sendall(b"hello")
+        assert said.result() == "b'hello'\n"
+
+
+def test_pods_keep_their_network_when_services_are_killed(rootless: Rootless) -> None:
+    before = [pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()]
+    for name in ("supervisor", "node-1", "proxy"):
+        faults.kill(rootless.spec, name)
+    rootless.run("up")
+    rootless.pyb.settle()
+    rootless.assert_pods_are_connected()
+    assert before == [
+        pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()
+    ]
+
+
+def test_pods_are_restarted_when_their_network_is_killed(rootless: Rootless) -> None:
+    def is_back(pod: Any) -> bool:
+        (status,) = pod["status"]["containerStatuses"]
+        return bool(status["restartCount"] and status["ready"])
+
+    leftovers.end([leftovers.living(rootless.spec.run)["network"]], 0)
+    for name in "ab":
+        rootless.pyb.wait("pod", name, is_back, timeout_s=WAIT_S)
+    rootless.run("up")  # waits for the proxy
+    rootless.pyb.settle()
+    rootless.assert_pods_are_connected()
+
+
+def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
+    def users_of(process: Path) -> str:
+        try:
+            return os.readlink(process / "ns" / "user")
+        except OSError:  # it has exited, or is another user's
+            return ""
+
+    ours = users_of(Path("/proc", str(leftovers.living(rootless.spec.run)["network"])))
+    rootless.run("down")
+    assert ours not in map(users_of, Path("/proc").glob("[0-9]*"))
+    assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []
+
+
+def test_without_user_namespaces_an_event_names_the_cause(rootless: Rootless) -> None:
+    cause = "cannot create a user namespace: a limit in /proc/sys/user is reached"
+    rootless.wrapper = NO_USER_NAMESPACES
+    assert cause in rootless.run("up", f"--owner={os.getpid()}")
+    pod = web("shared")
+    pod["spec"]["containers"] = [{"name": "sleep", "image": "busybox", "command": ["sleep", "900"]}]
+    rootless.pyb.apply(pod)
+    rootless.pyb.wait("pod", "shared", "Ready", timeout_s=WAIT_S)
+    rootless.pyb.settle()
+    events = [each for each in rootless.pyb.list("events") if each["reason"] == "SharedHostNetwork"]
+    assert {each["message"].partition(". Cause: ")[2] for each in events} == {cause}
