@@ -212,8 +212,10 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
             return ""
 
     ours = users_of(Path("/proc", str(leftovers.living(rootless.spec.run)["network"])))
+    inside = [int(each.name) for each in Path("/proc").glob("[0-9]*") if users_of(each) == ours]
+    assert len(inside) >= 5  # the holder, and each pod's shim and server
     rootless.run("down")
-    assert ours not in map(users_of, Path("/proc").glob("[0-9]*"))
+    assert [pid for pid in inside if not leftovers.wait_gone(pid, WAIT_S)] == []
     assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []
 
 

@@ -300,6 +300,8 @@ def replace_file(path: str, text: str) -> None:
     """Write a file in place of whatever was there."""
     directory = os.path.realpath(os.path.dirname(path))
     make_directory(directory)
+    if os.statvfs(directory).f_flag & os.ST_RDONLY:  # rootless, /etc with mounts below it
+        open_up(directory)
     path = f"{directory}/{os.path.basename(path)}"
     if os.path.lexists(path):
         os.unlink(path)
@@ -329,7 +331,8 @@ def open_up(directory: str) -> None:
     mount(directory, kept, None, MS_BIND | MS_REC)
     mount("tmpfs", directory, "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")
     for name in names:
-        os.symlink(f"{kept}/{name}", f"{directory}/{name}")
+        entry = f"{kept}/{name}"
+        os.symlink(os.readlink(entry) if os.path.islink(entry) else entry, f"{directory}/{name}")
 
 
 def flags_of(path: str) -> int:
