@@ -111,7 +111,7 @@ spec:
   selector:
     app: guestbook-db
   ports:
-  - port: 8080  # a rootless cluster cannot listen below 1024
+  - port: 8080  # on the host's network, only root can listen below 1024
     targetPort: http
 ---
 apiVersion: v1

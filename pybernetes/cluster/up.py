@@ -25,6 +25,7 @@ from . import (
     preflight,
     programs,
     resizing,
+    rootless,
     store_data,
 )
 from .log_file import last_line
@@ -282,6 +283,7 @@ def stop(spec: ClusterSpec, supervisor: int | None) -> None:
     was_killed = supervisor is None or leftovers.end([supervisor], STOP_TIMEOUT_S)
     if was_killed or any(spec.run.glob("*.pid")):  # otherwise it has cleaned up itself
         leftovers.end_all(spec.run, STOP_TIMEOUT_S)
+        rootless.stop(spec)
         cleaning.clean(spec)
     launch.forget(spec)
 

@@ -126,7 +126,7 @@ def _engine(config: Config, load: Load, outliers: Outliers) -> Engine:
 
     network = BothNetworks(inside)
     engine = Engine(load, outliers, network=network)
-    network.relay_egress(engine, config.dns_address, config.dns_port)
+    network.relay_egress(engine, outliers, config.dns_address, config.dns_port)
     return engine
 
 

@@ -8,6 +8,7 @@ that pods open to nodes and other machines to the proxy, which opens them again 
 import socket
 import struct
 from collections.abc import Collection
+from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
@@ -20,6 +21,7 @@ from pybernetes.component.rootless_network import (
 )
 
 from . import firewall as nft
+from .core.outliers import Outliers
 from .core.table import LOOPBACK, Backend, Front
 from .engine import Engine
 from .sockets import Network, Place, listening_socket
@@ -61,12 +63,12 @@ class BothNetworks(Network):
             self._spare[kind] = self._inside.sockets(kind, SOCKETS_MAX)
         return self._spare[kind].pop()
 
-    def relay_egress(self, engine: Engine, dns_address: str, dns_port: int) -> None:
+    def relay_egress(self, engine: Engine, outliers: Outliers, dns_address: str, dns_port: int) -> None:
         """Carry the connections that leave the pod network; log it if the kernel cannot."""
         dns = Backend(dns_address, dns_port) if dns_address else None
         try:
             listener = listening_socket(LOOPBACK, EGRESS_PORT, self._socket_inside)
-            engine.open_transparent(listener, _OriginalDestination)
+            engine.open_transparent(listener, partial(_OriginalDestination, outliers))
             (kernel,) = self._inside.sockets(
                 socket.SOCK_RAW, family=socket.AF_NETLINK, protocol=nft.NETLINK_NETFILTER
             )
@@ -82,17 +84,21 @@ class BothNetworks(Network):
 class _OriginalDestination:
     """Chooses the address that a pod connected to, before DNAT."""
 
-    def __init__(self, client: socket.socket) -> None:
+    def __init__(self, outliers: Outliers, client: socket.socket) -> None:
+        self._outliers = outliers
         self._client = client
 
     def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
         """Return it once."""
+        if tried:
+            self._outliers.worked(*tried)  # forget it: a pod may try any number of addresses
+            return None
         try:
             raw = self._client.getsockopt(socket.IPPROTO_IP, SO_ORIGINAL_DST, SOCKADDR_IN.size)
         except OSError:  # the connection is gone already
             return None
         port, address = SOCKADDR_IN.unpack(raw)
-        return None if tried else Backend(socket.inet_ntoa(address), port)
+        return Backend(socket.inet_ntoa(address), port)
 
 
 def _table(inside: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:

@@ -223,6 +223,8 @@ def test_without_user_namespaces_an_event_names_the_cause(rootless: Rootless) ->
     cause = "cannot create a user namespace: a limit in /proc/sys/user is reached"
     rootless.wrapper = NO_USER_NAMESPACES
     assert cause in rootless.run("up", f"--owner={os.getpid()}")
+    for name in "ab":  # they cannot listen on port 80 here
+        rootless.pyb.delete("pod", name)
     pod = web("shared")
     pod["spec"]["containers"] = [{"name": "sleep", "image": "busybox", "command": ["sleep", "900"]}]
     rootless.pyb.apply(pod)
