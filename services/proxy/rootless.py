@@ -63,7 +63,9 @@ class BothNetworks(Network):
             self._spare[kind] = self._inside.sockets(kind, SOCKETS_MAX)
         return self._spare[kind].pop()
 
-    def relay_egress(self, engine: Engine, outliers: Outliers, dns_address: str, dns_port: int) -> None:
+    def relay_egress(
+        self, engine: Engine, outliers: Outliers, dns_address: str, dns_port: int
+    ) -> None:
         """Carry the connections that leave the pod network; log it if the kernel cannot."""
         dns = Backend(dns_address, dns_port) if dns_address else None
         try:
