@@ -24,6 +24,8 @@ from .test_process_without_root import NOBODY, somebody
 pytestmark = [pytest.mark.needs("setpriv"), pytest.mark.timeout(300)]
 
 WAIT_S = 120
+NETWORKS = ("--pod-cidr=127.82.0.0/16", "--service-cidr=127.83.0.0/16")
+"""No other cluster takes these while this one is down."""
 SERVER = """
 import socket, threading
 def echo(udp=socket.socket(type=socket.SOCK_DGRAM)):
@@ -71,7 +73,7 @@ class Rootless:
 
     def run(self, *arguments: str) -> str:
         """Run `pybernetes` as the unprivileged user."""
-        environment = {"HOME": str(self.home), "PATH": os.environ["PATH"]}
+        environment = {**os.environ, "HOME": str(self.home), "XDG_STATE_HOME": str(self.home)}
         where = f"--data-dir={self.home / 'data'}"
         return run(*somebody(), *self.wrapper, PYBERNETES, *arguments, where, env=environment)
 
@@ -84,7 +86,13 @@ class Rootless:
     def pods(self) -> list[Any]:
         return list(self.pyb.list("pods", "app=web"))
 
+    def wait_ready(self) -> None:
+        for name in "ab":
+            self.pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
+        self.pyb.settle()
+
     def assert_pods_are_connected(self) -> None:
+        self.wait_ready()
         first, second = self.pods()
         client = (sys.executable, "-IS", "-c", CLIENT, second["status"]["podIP"])
         said = self.pyb.exec(first["metadata"]["name"], *client)
@@ -134,14 +142,12 @@ def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
             os.chown(home, NOBODY, NOBODY)
         found = Rootless(Path(home))
         shape = ("--rootless-network=isolated", "--images=never", f"--api-port={free_port()}")
-        found.run("up", *shape, f"--owner={os.getpid()}")
+        found.run("up", *shape, *NETWORKS, f"--owner={os.getpid()}")
         try:
             with pyb_factory.existing(found.spec.kubeconfig) as cluster:
                 found.pyb = cluster.namespace()
                 found.pyb.apply(web("a", hostPort=found.host_port), web("b"), SERVICE)
-                for name in "ab":
-                    found.pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
-                found.pyb.settle()
+                found.wait_ready()
                 yield found
         finally:
             found.run("down")
@@ -184,7 +190,6 @@ def test_pods_keep_their_network_when_services_are_killed(rootless: Rootless) ->
     for name in ("supervisor", "node-1", "proxy"):
         faults.kill(rootless.spec, name)
     rootless.run("up")
-    rootless.pyb.settle()
     rootless.assert_pods_are_connected()
     assert before == [
         pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()
@@ -200,7 +205,6 @@ def test_pods_are_restarted_when_their_network_is_killed(rootless: Rootless) -> 
     for name in "ab":
         rootless.pyb.wait("pod", name, is_back, timeout_s=WAIT_S)
     rootless.run("up")  # waits for the proxy
-    rootless.pyb.settle()
     rootless.assert_pods_are_connected()
 
 
