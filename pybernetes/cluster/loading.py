@@ -9,11 +9,15 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from pybernetes.api.core_v1 import Node
+from pybernetes.client import KubeconfigError, connect
+from pybernetes.machinery.errors import ApiError
 from pybernetes.services.nodeagent.core.images.manifests import ImageError
 from pybernetes.services.nodeagent.images import archives
 from pybernetes.services.nodeagent.images.store import Listed, Store
 from pybernetes.services.nodeagent.runtime.choose import resolve
 
+from . import leftovers
 from .places import expand
 from .spec import ClusterError, ClusterSpec
 
@@ -26,9 +30,13 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
 
     `name` is for an image that has none. Raises ClusterError.
     """
-    runtime = asyncio.run(resolve(spec.runtime))
-    if runtime == "docker" and _has("docker", source):
-        return [source]  # the nodes' own engine
+    runtime = asyncio.run(_runtime_of(spec))
+    if runtime == "docker":
+        _run("docker", "version")  # says why, if this shell cannot reach the nodes' engine
+        if _has("docker", source):
+            return _tagged([source], name)
+    if runtime == "cri" and name:
+        raise ClusterError("--as is not supported with the cri runtime; use `ctr images tag`")
     if runtime == "process" and spec.images == "never":
         raise ClusterError(
             "this cluster uses no images; to enable them, run `pybernetes down`, then `up"
@@ -38,7 +46,7 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
         match runtime:
             case "docker":
                 said = _run("docker", "load", "--quiet", "--input", str(archive))
-                return [line.partition(": ")[2] for line in said.splitlines()]
+                return _tagged([line.partition(": ")[2] for line in said.splitlines()], name)
             case "cri":
                 socket = spec.cri_socket.removeprefix("unix://")
                 said = _run("ctr", "-a", socket, "-n", "k8s.io", "images", "import", str(archive))
@@ -54,13 +62,33 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
 
 def images_of(spec: ClusterSpec) -> list[Listed]:
     """Return the images that the nodes of a cluster have. Raises ClusterError."""
-    runtime = asyncio.run(resolve(spec.runtime))
+    runtime = asyncio.run(_runtime_of(spec))
     if runtime != "process":
         raise ClusterError(
             f"the {runtime} runtime manages this cluster's images; use its own tool, such as"
             " `docker images` or `crictl images`"
         )
     return list(_store(spec).images())
+
+
+async def _runtime_of(spec: ClusterSpec) -> str:
+    """Return the nodes' runtime. `auto` may mean another one now than when they started."""
+    if spec.runtime != "auto" or not spec.nodes or leftovers.locked_by(spec.run) is None:
+        return await resolve(spec.runtime)
+    try:
+        async with connect(spec.kubeconfig) as client:
+            node = await client.get(Node, spec.node_name(1))
+    except (ApiError, KubeconfigError) as error:
+        raise ClusterError(f"cannot find out the nodes' runtime: {error}") from error
+    return node.status.node_info.container_runtime_version.partition("://")[0]
+
+
+def _tagged(images: list[str], name: str) -> list[str]:
+    """Give a Docker image another name, if there is one; return the names to report."""
+    if not name:
+        return images
+    _run("docker", "image", "tag", "--", images[-1], name)
+    return [name]
 
 
 def _store(spec: ClusterSpec) -> Store:
@@ -95,7 +123,7 @@ def _has(engine: str, image: str) -> bool:
     """Say whether an engine has an image."""
     if shutil.which(engine) is None:
         return False
-    command = (engine, "image", "inspect", image)
+    command = (engine, "image", "inspect", "--", image)
     return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 

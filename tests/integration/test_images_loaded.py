@@ -156,6 +156,9 @@ def test_nodes_with_an_engine_get_archives_by_it(
     try:
         assert command("load", spec, packed(docker_archive(tmp_path / "x", MADE, name), "")) == 0
         assert capsys.readouterr().out in (f"Loaded {name}\n", f"Loaded docker.io/{name}\n")
+        if runtime == "docker":
+            assert command("load", spec, name, f"--as={name}2") == 0
+            subprocess.run(["docker", "image", "rm", f"{name}2"], check=True, capture_output=True)
     finally:
         if runtime == "docker":
             subprocess.run(["docker", "image", "rm", name], check=True, capture_output=True)

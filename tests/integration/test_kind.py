@@ -105,6 +105,10 @@ def test_a_mirror_pod_shows_the_restarts_and_the_log_of_its_service(user: User) 
     listed = user.kubectl("-n kube-system get pods -o name")
     assert listed.split() == [f"pod/{name}-{NODE}" for name in names]
     pod = f"-n kube-system pod/kube-scheduler-{NODE}"
+    user.kubectl("-n kube-system create role reader --verb=get --resource=pods")
+    user.kubectl("-n kube-system create rolebinding reader --role=reader --user=bob")
+    with pytest.raises(AssertionError, match='User "bob" cannot get resource "pods'):
+        user.kubectl(f"logs {pod} --as=bob")
     with Lines(["kubectl", "logs", "--follow", *pod.split()], user.env) as lines:
         killed = user.cluster.kill("scheduler")
         lines.until(lambda line: f"pid={killed} " in line)

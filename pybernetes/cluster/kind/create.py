@@ -61,7 +61,7 @@ def _port_mappings(name: str, node: config.Node, say: Callable[[str], None]) -> 
         protocol = each.protocol.upper()
         if protocol == "SCTP":
             continue
-        if protocol == "TCP" and not ports.is_free(port, each.address):
+        if not ports.is_free(port, each.address, is_udp=protocol == "UDP"):
             say(f"WARNING: hostPort {port} is in use or needs root: {name} cannot listen there")
         else:
             say(f" • Port {each.address}:{port}/{protocol} leads to {name}:{each.container_port}")
