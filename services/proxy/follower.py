@@ -19,7 +19,7 @@ from pybernetes.machinery.node_labels import SIMULATED
 from . import snapshot
 from .core.compiler import Compiler, by_service
 from .core.host_ports import NodeClaims
-from .core.machines import external_ip
+from .core.machines import address_of, external_ip
 from .core.table import LOOPBACK, Refusal
 from .core.zone import Zone, ZoneCompiler
 from .listeners import Listeners
@@ -146,8 +146,12 @@ class Follower:
 
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
         """Nodes change with every heartbeat; only where they are and what they forward matters."""
-        if old is None or new is None or _place(old) != _place(new):
+        if old is None or new is None or _place(old) != _place(new) or self._has_arrived(new):
             self._changed.set()
+
+    def _has_arrived(self, node: Node) -> bool:
+        """Say whether a node with host ports got its address after the last look, as after `up`."""
+        return any(each not in self._unsaved.host_ports for each in claims_here([node]))
 
     def _observe(self) -> Observed:
         return Observed(
@@ -173,12 +177,7 @@ class Follower:
 
 def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:
     """Return the InternalIP (IPv4) of each node that has one."""
-    found: dict[str, str] = {}
-    for node in nodes:
-        for address in node.status.addresses:
-            if address.type == "InternalIP" and ":" not in address.address:
-                found.setdefault(node.metadata.name, address.address)
-    return found
+    return {node.metadata.name: ip for node in nodes if (ip := address_of(node, "InternalIP"))}
 
 
 def machine(nodes: Iterable[Node]) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ Machines have to be neighbours: no router between them knows of pods.
 """
 
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
 
 from pybernetes.api.core_v1 import Node
@@ -23,8 +24,16 @@ class Changes:
 
 def external_ip(node: Node) -> str:
     """Return the address of a node's machine; empty: there is but one machine."""
-    addresses = (each.address for each in node.status.addresses if each.type == "ExternalIP")
-    return next(addresses, "")
+    return address_of(node, "ExternalIP")
+
+
+def address_of(node: Node, kind: str) -> str:
+    """Return a node's first IPv4 address of a type, or "". The API accepts any text there."""
+    for each in node.status.addresses:
+        if each.type == kind:
+            with suppress(ValueError):
+                return str(IPv4Address(each.address))
+    return ""
 
 
 def routes(nodes: Iterable[Node], here: Collection[str]) -> Routes:

@@ -1,24 +1,32 @@
 """What makes the proxy look at everything again: its tables are counted."""
 
 import asyncio
+import os
 import random
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from typing import Any
 
+import msgspec
+import pytest
+
 from pybernetes.api.core_v1 import Node
-from pybernetes.client.informer import Informers
+from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.ports import free_port
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.progress import Progress
 from pybernetes.component.rpc_channel import dial
+from pybernetes.machinery import host_ports
 from pybernetes.services.proxy.core.balancer import Load
 from pybernetes.services.proxy.core.compiler import Compiler
 from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.zone import ZoneCompiler
 from pybernetes.services.proxy.engine import Engine
-from pybernetes.services.proxy.follower import MACHINES, Follower
+from pybernetes.services.proxy.follower import MACHINES, Follower, machine, node_addresses
 from pybernetes.services.proxy.listeners import Listeners
 from pybernetes.services.proxy.syncs import Syncs
+from pybernetes.testing.local_cluster import run
 from pybernetes.testing.objects import FakeObjects
 
 
@@ -35,13 +43,15 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.005)
 
 
-async def test_heartbeats_and_simulated_nodes_bring_no_new_table() -> None:
+@asynccontextmanager
+async def following(
+    fake: FakeObjects,
+) -> AsyncIterator[tuple[Follower, Listeners, Informer[Node]]]:
     load, outliers, progress = Load(), Outliers(), Progress()
     engine = Engine(load, outliers)
     listeners = Listeners(engine, load, outliers, random.Random(1), lambda *_: None)
-    async with FakeObjects() as fake, dial(fake.target, None) as channel:
+    async with dial(fake.target, None) as channel:
         client = ObjectsClient(channel, field_manager="test", progress=progress)
-        fake.put(Node, node("real", "127.0.0.2", "2026-01-01T00:00:00Z"))
         async with asyncio.TaskGroup() as tasks:
             informers = Informers(client, tasks)
             zones = ZoneCompiler("cluster.local", "127.0.0.1")
@@ -58,8 +68,18 @@ async def test_heartbeats_and_simulated_nodes_bring_no_new_table() -> None:
             )
             nodes = informers.of(Node, label_selector=MACHINES)
             informers.start()
-            following = tasks.create_task(follower.run())
+            running = tasks.create_task(follower.run())
             await follower.synced.wait()
+            yield follower, listeners, nodes
+            running.cancel()
+            informers.stop()
+    listeners.stop()
+
+
+async def test_heartbeats_and_simulated_nodes_bring_no_new_table() -> None:
+    async with FakeObjects() as fake:
+        fake.put(Node, node("real", "127.0.0.2", "2026-01-01T00:00:00Z"))
+        async with following(fake) as (follower, listeners, nodes):
             before = listeners.table.version
             for second in range(5):
                 beat = f"2026-01-01T00:00:1{second}Z"
@@ -69,6 +89,36 @@ async def test_heartbeats_and_simulated_nodes_bring_no_new_table() -> None:
             assert ([*follower.left()], listeners.table.version) == ([], before)
             fake.put(Node, node("real", "127.0.0.3", "2026-01-01T00:00:20Z"))
             await until(lambda: listeners.table.version == before + 1)
-            following.cancel()
-            informers.stop()
-    listeners.stop()
+
+
+def test_node_addresses_that_are_not_ipv4_are_ignored() -> None:
+    addresses = [
+        {"type": kind, "address": address}
+        for kind in ("InternalIP", "ExternalIP")
+        for address in ("x y", "fd00::1")
+    ]
+    odd = {"metadata": {"name": "odd"}, "status": {"addresses": addresses}}
+    nodes = msgspec.convert([odd, node("real", "127.0.0.2", "2026-01-01T00:00:00Z")], list[Node])
+    assert (node_addresses(nodes), machine(nodes)) == ({"real": "127.0.0.2"}, ("127.0.0.1",))
+
+
+@pytest.mark.needs("root", "ip")
+async def test_host_ports_are_served_once_their_node_has_its_address() -> None:
+    address = f"198.18.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+    claim = host_ports.Claim("default/web", "uid", free_port(), "127.0.0.1:1", address, "UDP")
+
+    def claiming(beat: str) -> dict[str, Any]:
+        tree = node("late", address, beat)
+        tree["metadata"]["annotations"] = {host_ports.ANNOTATION: host_ports.encode([claim])}
+        return tree
+
+    async with FakeObjects() as fake:
+        fake.put(Node, claiming("2026-01-01T00:00:00Z"))
+        async with following(fake) as (_, listeners, _):
+            assert not listeners.table.routes
+            run("ip", "address", "add", address, "dev", "lo")
+            try:
+                fake.put(Node, claiming("2026-01-01T00:00:01Z"))
+                await until(lambda: bool(listeners.table.routes))
+            finally:
+                run("ip", "address", "delete", f"{address}/32", "dev", "lo")
