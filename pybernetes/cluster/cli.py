@@ -208,12 +208,12 @@ def _seconds(text: str) -> float:
 
 def _whole_path(text: str) -> str:
     """Return where a file is, whoever looks from where; empty for none."""
-    return text and str(places.expand(text).resolve())
+    return text and str(places.resolve(text))
 
 
 def _directory(arguments: argparse.Namespace) -> Path:
     if arguments.data_dir is not None:
-        return places.expand(arguments.data_dir).resolve()
+        return places.resolve(arguments.data_dir)
     return places.directory_of(arguments.name or places.DEFAULT)
 
 
@@ -377,6 +377,8 @@ def _kubeconfig(arguments: argparse.Namespace) -> int:
 def _token(arguments: argparse.Namespace) -> int:
     import asyncio
 
+    from pybernetes.client import KubeconfigError
+
     from .joining import invite
 
     spec = _running(arguments)
@@ -384,6 +386,8 @@ def _token(arguments: argparse.Namespace) -> int:
         invitation = asyncio.run(invite(spec))
     except ApiError as error:
         raise ClusterError(error.message) from error
+    except KubeconfigError as error:
+        raise ClusterError(f"{error}; `pybernetes kubeconfig` prints a new one") from error
     print(invitation, end="")
     return 0
 

@@ -12,12 +12,13 @@ from pathlib import Path
 
 import orjson
 
-from pybernetes.component.config import environment_prefix
+from pybernetes.component.config import environment_prefix, variable_of
 from pybernetes.component.files import replace_file
 from pybernetes.component.pids import start_time, told
 from pybernetes.component.rpc_pair import VARIABLE
 from pybernetes.machinery.dataclass import dataclass
 
+from .plan import processes
 from .programs import MODULES
 from .spec import ClusterError, ClusterSpec
 
@@ -61,6 +62,16 @@ def _sources(directory: str) -> Iterator[tuple[str, int, int]]:
 def settings_of(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that configure services."""
     return {name: value for name, value in environ.items() if name.startswith(PREFIXES)}
+
+
+def overridden(spec: ClusterSpec, environ: Mapping[str, str]) -> list[str]:
+    """Return the variables that have no effect, because the cluster sets their flags."""
+    fixed = {
+        variable_of(environment_prefix(process.program), flag.partition("=")[0])
+        for process in processes(spec)
+        for flag in process.flags
+    }
+    return sorted(fixed & environ.keys())
 
 
 def record(spec: ClusterSpec, owner: int | None) -> None:

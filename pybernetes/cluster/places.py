@@ -42,7 +42,7 @@ class Found:
 def home() -> Path:
     """Return the home directory: $PYBERNETES_DATA_DIR or ~/.pybernetes."""
     given = os.environ.get("PYBERNETES_DATA_DIR")
-    return expand(given).resolve() if given else expand("~/.pybernetes")
+    return resolve(given) if given else expand("~/.pybernetes")
 
 
 def expand(path: str | Path) -> Path:
@@ -51,6 +51,11 @@ def expand(path: str | Path) -> Path:
         return Path(path).expanduser()
     except RuntimeError as error:
         raise ClusterError(f"{path}: cannot determine the home directory") from error
+
+
+def resolve(path: str | Path) -> Path:
+    """Return the real path of what a user typed; a symlink loop is reported when it is opened."""
+    return Path(os.path.realpath(expand(path)))
 
 
 def directory_of(name: str) -> Path:

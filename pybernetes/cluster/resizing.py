@@ -36,12 +36,14 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
         return
     import asyncio  # most calls of `up` need none
 
+    from pybernetes.client import KubeconfigError
+
     cleaning.clean_nodes(spec, numbers)
     try:
         asyncio.run(_forget(spec, [spec.node_name(number) for number in numbers]))
-    except ApiError as error:
+    except (ApiError, KubeconfigError) as error:
         raise ClusterError(
-            f"cannot delete the Node objects of the removed nodes: {error.message}"
+            f"cannot delete the Node objects of the removed nodes: {error}"
         ) from error
 
 

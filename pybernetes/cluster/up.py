@@ -157,6 +157,8 @@ def prepare(
         spec = replace(spec, api_port=ports.free_port())
     spec = replace(spec, ports=ports.choose(spec, listening))
     preflight.check(spec, listening)
+    for name in launch.overridden(spec, os.environ):
+        print(f"Warning: {name} is ignored: `pybernetes up` sets this flag", file=sys.stderr)
     spec.data_dir.chmod(0o700)  # it may have been made by hand
     if spec != saved:
         save(spec)

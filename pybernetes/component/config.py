@@ -2,6 +2,7 @@
 
 import argparse
 import dataclasses
+import math
 import types
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
@@ -21,12 +22,21 @@ class ConfigError(ValueError):
     """The program was started with settings that make no sense; the text says which."""
 
 
-def option(default: T, help: str, *, secret: bool = False, alias: str = "") -> T:
+def option(
+    default: T,
+    help: str,
+    *,
+    secret: bool = False,
+    alias: str = "",
+    minimum: float = -math.inf,
+    maximum: float = math.inf,
+) -> T:
     """Declare a setting; `dataclasses.MISSING` as its default makes it required.
 
     A secret one is never printed. `alias` is a second flag, with a variable of its own.
+    `minimum` and `maximum` are for numbers.
     """
-    metadata = {"help": help, "secret": secret, "alias": alias}
+    metadata = {"help": help, "secret": secret, "alias": alias, "range": (minimum, maximum)}
     field: Any = dataclasses.field(default=default, metadata=metadata)
     return cast("T", field)
 
@@ -50,7 +60,8 @@ def flags_of(field: dataclasses.Field[Any]) -> list[str]:
     return list(filter(None, ("--" + field.name.replace("_", "-"), field.metadata["alias"])))
 
 
-def _variable(prefix: str, flag: str) -> str:
+def variable_of(prefix: str, flag: str) -> str:
+    """Return the environment variable of a flag."""
     return prefix + flag.removeprefix("--").replace("-", "_").upper()
 
 
@@ -62,7 +73,7 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
     declared: Any = config
     fields = dataclasses.fields(declared)
     prefix = environment_prefix(program)
-    variables = {each.name: [_variable(prefix, x) for x in flags_of(each)] for each in fields}
+    variables = {each.name: [variable_of(prefix, x) for x in flags_of(each)] for each in fields}
     _refuse_unknown_environment(prefix, {x for each in variables.values() for x in each}, environ)
     given = _plain(argv, {field.name for field in fields})
     if given is None:
@@ -78,6 +89,7 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
             text, source = environ[found[0]], found[0]
         if text is not None:
             values[field.name] = _convert(field.type, text, source)
+            _check_range(values[field.name], field.metadata["range"], source)
             if field.name.endswith("listen") or field.name == "apiserver":
                 check_address(text, source)
         elif field.default is dataclasses.MISSING:
@@ -196,6 +208,16 @@ def check_address(text: str, source: str) -> None:
     is_valid = has_port and port.isdecimal() and int(port) < 1 << 16
     if text and not text.startswith("unix:") and not is_valid:
         raise ConfigError(f"{source}: Invalid value: {text!r}: must be host:port")
+
+
+def _check_range(value: object, limits: tuple[float, float], source: str) -> None:
+    minimum, maximum = limits
+    if not isinstance(value, int | float) or minimum <= value <= maximum:
+        return
+    rule = "a number"  # NaN
+    if value < minimum or value > maximum:
+        rule = f"at least {minimum}" if value < minimum else f"at most {maximum}"
+    raise ConfigError(f"{source}: Invalid value: {value}: must be {rule}")
 
 
 def _convert(hint: Any, text: str, source: str) -> Any:

@@ -94,12 +94,16 @@ class Config(FlowControlOptions):
         "127.0.0.1", "endpoint IP of the `kubernetes` Service; empty means no endpoint"
     )
     default_toleration_s: int = option(
-        300, "default tolerationSeconds for the not-ready and unreachable node taints"
+        300, "default tolerationSeconds for the not-ready and unreachable node taints", minimum=0
     )
     controlled_pod_toleration_s: int | None = option(
-        None, "--default-toleration-s for pods that have a controller; if unset, the same value"
+        None,
+        "--default-toleration-s for pods that have a controller; if unset, the same value",
+        minimum=0,
     )
-    advertise_port: int = option(PORT, "endpoint port of the `kubernetes` Service")
+    advertise_port: int = option(
+        PORT, "endpoint port of the `kubernetes` Service", minimum=0, maximum=65535
+    )
     component_endpoints: tuple[str, ...] = option(
         (), "components to publish as Services for monitoring, as NAME=ADDRESS:PORT"
     )
@@ -107,7 +111,7 @@ class Config(FlowControlOptions):
         True, "list the built-in metrics.k8s.io API in discovery, which `kubectl top` needs"
     )
     compaction_interval_s: float = option(
-        300.0, "seconds between compactions of the store's history; 0 disables them"
+        300.0, "seconds between compactions of the store's history; 0 disables them", minimum=0
     )
     etcd_compaction_interval: str = option(
         "", "overrides --compaction-interval-s with a duration, such as 5m"
@@ -127,6 +131,9 @@ class Config(FlowControlOptions):
             if "," in self.service_cidr:
                 raise ValueError("dual-stack is not supported; give one range")
             ipaddress.ip_network(self.service_cidr)
+        if self.advertise_address:
+            with checking("--advertise-address", self.advertise_address):
+                ipaddress.ip_address(self.advertise_address)
         acting(self.enable_admission_plugins, self.disable_admission_plugins)
         endpoints_of(self.component_endpoints)
         if not self.etcd_servers:

@@ -1,8 +1,9 @@
 """Flags of pybernetes-nodeagent."""
 
+from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
-from pybernetes.component.config import option
+from pybernetes.component.config import checking, option
 from pybernetes.machinery.dataclass import dataclass
 
 from .core.images import sources
@@ -23,7 +24,7 @@ class Config:
     )
     provider_id: str = option("", "spec.providerID of the Node")
     node_status_max_images: int = option(
-        50, "maximum number of images in the Node's status; -1 means all"
+        50, "maximum number of images in the Node's status; -1 means all", minimum=-1
     )
     pod_cidr: str = option("10.244.1.0/24", "IP range of this node's pods")
     cluster_cidr: str = option("10.244.0.0/16", "IP range of all pods")
@@ -65,7 +66,9 @@ class Config:
         "whether SIGTERM starts a graceful node shutdown: auto (if systemd is shutting down),"
         " always or never",
     )
-    heartbeat_s: float = option(10.0, "seconds between renewals of the node's Lease")
+    heartbeat_s: float = option(
+        10.0, "seconds between renewals of the node's Lease", minimum=0.01, maximum=86_400
+    )
     config: Path | None = option(
         None, "KubeletConfiguration file: eviction, reserved resources, logs, images"
     )
@@ -87,6 +90,19 @@ class Config:
         if self.shutdown_on_sigterm not in ("auto", "always", "never"):
             value = self.shutdown_on_sigterm
             raise ValueError(f'--shutdown-on-sigterm: Unsupported value: "{value}"')
+        for flag, text, parse in (
+            ("--node-ip", self.node_ip, IPv4Address),
+            ("--external-ip", self.external_ip, IPv4Address),
+            ("--dns-address", self.dns_address, IPv4Address),
+            ("--pod-cidr", self.pod_cidr, IPv4Network),
+            ("--cluster-cidr", self.cluster_cidr, IPv4Network),
+            ("--service-cidr", self.service_cidr, IPv4Network),
+        ):
+            if text:
+                with checking(flag, text):
+                    parse(text)
+        if self.pod_manifest_path and self.pod_manifest_path.is_file():
+            raise ValueError(f"--pod-manifest-path: {self.pod_manifest_path} is not a directory")
         sources.mirrors(self.registry_mirrors)
         if self.images not in sources.MODES:
             known = ", ".join(f'"{each}"' for each in sources.MODES)

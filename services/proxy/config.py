@@ -26,7 +26,9 @@ class Config:
         "10.96.0.0/16", "IP range of Services; within 127.0.0.0/8 when rootless"
     )
     dns_address: str = option("10.96.0.10", "IP address of cluster DNS; empty disables DNS")
-    dns_port: int = option(53, "UDP and TCP port of cluster DNS; 0 picks a free port")
+    dns_port: int = option(
+        53, "UDP and TCP port of cluster DNS; 0 picks a free port", minimum=0, maximum=65535
+    )
     cluster_domain: str = option("cluster.local", "DNS domain of the cluster")
     resolv_conf: Path = option(
         Path("/etc/resolv.conf"), "resolv.conf with the upstream DNS servers"
@@ -51,6 +53,8 @@ class Config:
         """Refuse addresses that are none: ValueError."""
         with checking("--service-cidr", self.service_cidr):
             ipaddress.IPv4Network(self.service_cidr)
+        with checking("--cluster-cidr", self.cluster_cidr):
+            ipaddress.IPv4Network(self.cluster_cidr)
         if len(self.local_bridge.encode()) > INTERFACE_NAME_BYTES_MAX:
             raise ValueError(f"--local-bridge: {self.local_bridge!r} is not an interface name")
         if self.dns_address:

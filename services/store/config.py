@@ -49,12 +49,14 @@ class Config:
     watch_progress_notify_interval: str = option(
         "5s", "interval of progress notifications on idle watches"
     )
-    auth_token_ttl: int = option(300, "seconds after which an unused auth token expires")
+    auth_token_ttl: int = option(300, "seconds after which an unused auth token expires", minimum=0)
     quota_backend_bytes: int = option(
         0, "size limit for keys and their history; 0 means 2 GiB, negative means no limit"
     )
     max_request_bytes: int = option(REQUEST_BYTES_MAX, "maximum size of a request")
-    max_txn_ops: int = option(TXN_OPERATIONS_MAX, "maximum number of operations in a transaction")
+    max_txn_ops: int = option(
+        TXN_OPERATIONS_MAX, "maximum number of operations in a transaction", minimum=0
+    )
     unsafe_no_fsync: bool = option(
         False, "disable fsync; a host crash can lose acknowledged writes"
     )
@@ -89,7 +91,10 @@ class Config:
 
     def compaction(self) -> Compaction:
         """Return which history goes by itself."""
-        return compaction(self.auto_compaction_mode, self.auto_compaction_retention)
+        try:
+            return compaction(self.auto_compaction_mode, self.auto_compaction_retention)
+        except OverflowError:
+            raise ValueError("--auto-compaction-retention: Invalid value: too large") from None
 
     def progress_s(self) -> float:
         """Return the interval of progress notifications."""

@@ -46,6 +46,13 @@ def test_a_timeout_must_be_a_duration(seconds: str, capsys: pytest.CaptureFixtur
     assert "--timeout: must be a number of seconds" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize("flag", ["--data-dir", "--scheduler-config"])
+def test_a_symlink_loop_is_named(flag: str, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("loop").symlink_to("loop")
+    assert main(["up", flag, "loop"]) == 1
+    assert "Too many levels of symbolic links" in capsys.readouterr().err
+
+
 def test_a_value_of_the_wrong_type_in_cluster_json_is_named(
     home: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

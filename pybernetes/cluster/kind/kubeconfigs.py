@@ -86,7 +86,7 @@ def read(path: Path) -> Json:
 
 def _write(path: Path, tree: Json) -> None:
     """Replace a file, keeping its mode, its owner and a symbolic link to it."""
-    real = path.resolve()
+    real = Path(os.path.realpath(path))
     before = real.stat() if real.exists() else None
     replace_file(real, _encode(tree))
     if before is not None:

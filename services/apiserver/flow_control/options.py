@@ -16,9 +16,13 @@ class FlowControlOptions(AuditOptions):
         " in-flight limits are rejected",
     )
     max_requests_inflight: int = option(
-        400, "maximum concurrent read requests; Priority and Fairness uses the sum of both limits"
+        400,
+        "maximum concurrent read requests; Priority and Fairness uses the sum of both limits",
+        minimum=0,
     )
-    max_mutating_requests_inflight: int = option(200, "maximum concurrent mutating requests")
+    max_mutating_requests_inflight: int = option(
+        200, "maximum concurrent mutating requests", minimum=0
+    )
 
     @property
     def seats(self) -> int:

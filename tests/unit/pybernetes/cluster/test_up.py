@@ -1,13 +1,14 @@
-"""What `up` concludes from a supervisor's status lines."""
+"""What `up` reports: crash loops, and settings without effect."""
 
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 import orjson
 import pytest
 
-from pybernetes.cluster import control
+from pybernetes.cluster import control, launch, plan
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.cluster.up import ATTEMPTS_MAX, _wait_ready
 
@@ -29,3 +30,10 @@ def test_up_gives_up_on_a_process_that_crashes_after_being_ready(tmp_path: Path)
         threads.submit(crash_loop, listener)
         with pytest.raises(ClusterError, match="node-1 failed to start: exited with 1"):
             _wait_ready(spec, 60, 0)
+
+
+def test_variables_for_flags_that_the_cluster_sets_are_named(tmp_path: Path) -> None:
+    spec = ClusterSpec(data_dir=tmp_path)
+    spec = replace(spec, ports=dict.fromkeys(plan.listeners(spec), 1))
+    environ = {"PYBERNETES_NODEAGENT_HEARTBEAT_S": "1", "PYBERNETES_NODEAGENT_CONFIG": "a.yaml"}
+    assert launch.overridden(spec, environ) == ["PYBERNETES_NODEAGENT_HEARTBEAT_S"]

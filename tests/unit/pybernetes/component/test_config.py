@@ -15,7 +15,7 @@ class Config:
 
     listen: str = option("127.0.0.1:1", "where")
     name: str = option(dataclasses.MISSING, "who")  # type: ignore[arg-type]
-    count: int = option(3, "how many")
+    count: int = option(3, "how many", minimum=0, maximum=9)
     delay_s: float = option(0.5, "how long")
     leader_elect: bool = option(True, "whether")
     tls_ca: Path | None = option(None, "whom to trust")
@@ -47,6 +47,9 @@ def test_every_type_is_read() -> None:
     [
         ((), {}, "--name: Required value"),
         (("--name=a", "--count=x"), {}, "--count: Invalid value: 'x': must be an integer"),
+        (("--name=a", "--count=-1"), {}, "--count: Invalid value: -1: must be at least 0"),
+        (("--name=a", "--count=10"), {}, "--count: Invalid value: 10: must be at most 9"),
+        (("--name=a", "--delay-s=nan"), {}, "--delay-s: Invalid value: nan: must be a number"),
         (("--name=a", "--leader-elect=maybe"), {}, "--leader-elect: Invalid value: 'maybe'"),
         (("--name=a", "--unknown=1"), {}, "unrecognized arguments: --unknown=1"),
         (("--name=a",), {"PYBERNETES_TEST_COUTN": "1"}, "PYBERNETES_TEST_COUTN: unknown setting"),

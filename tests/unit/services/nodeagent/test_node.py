@@ -226,6 +226,8 @@ def test_taints_are_written_as_kubectl_writes_them() -> None:
     [
         ("--node-labels=node-role.kubernetes.io/control-plane=", "must begin with one of"),
         ("--node-labels=node-restriction.kubernetes.io/x=y", "must begin with one of"),
+        ("--node-ip=host", "--node-ip: Invalid value: 'host'"),
+        ("--heartbeat-s=0", "--heartbeat-s: Invalid value: 0.0: must be at least 0.01"),
         ("--node-labels=a=b c", "--node-labels: Invalid value: 'a=b c'"),
         ("--register-with-taints=a=b", "the effect must be one of"),
         ("--register-with-taints=a:NoSchedule,a=b:NoSchedule", "duplicate taint key and effect"),
