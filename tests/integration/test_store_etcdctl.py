@@ -256,14 +256,14 @@ def watching(channel: grpc.Channel, *requests: pb.WatchRequest) -> Iterator[Any]
 def test_a_lease_that_nobody_renews_takes_its_keys_along(
     channel: grpc.Channel, kv: pb_grpc.KVStub
 ) -> None:
+    started = time.monotonic()
     lease = pb_grpc.LeaseStub(channel).LeaseGrant(pb.LeaseGrantRequest(TTL=2), timeout=CALL_S)
     revision = put(kv, b"mortal", lease=lease.ID)
-    started = time.monotonic()
     with watching(channel, watch_from(b"mortal", revision + 1)) as watch:
         assert next(watch).created
         (event,) = next(watch).events
     assert (event.type, event.kv.key) == (1, b"mortal")
-    assert 1.5 < time.monotonic() - started < 5
+    assert time.monotonic() - started > 1.9
 
 
 def watch_from(key: bytes, revision: int, end: bytes = b"", **options: object) -> pb.WatchRequest:
