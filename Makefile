@@ -17,8 +17,8 @@ NODES ?= 2
 RUNTIME ?= auto
 # Empty: h2 for a new cluster, otherwise what the cluster had.
 TRANSPORT ?=
-# Without root, a new cluster gets pod networks; an existing one keeps its mode.
-ROOTLESS_NETWORK ?= $(if $(wildcard $(PYBERNETES_DATA_DIR)/cluster.json),,$(if $(filter auto process,$(RUNTIME)),isolated))
+# Empty: host for a new cluster, otherwise what the cluster had.
+ROOTLESS_NETWORK ?=
 SEEDS ?= 1-10
 PODS ?= 3000
 SECONDS ?= 60
@@ -108,7 +108,7 @@ simulation: setup  ## run deterministic simulations of the store, one per seed (
 imports: setup  ## check the import layering rules
 	$(BIN)/lint-imports
 
-up: setup  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio)
+up: setup  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio ROOTLESS_NETWORK=host|isolated)
 	$(BIN)/pybernetes up --stores $(STORES) --nodes $(NODES) --runtime $(RUNTIME) $(TRANSPORT:%=--transport %) \
 		$(ROOTLESS_NETWORK:%=--rootless-network %)
 
