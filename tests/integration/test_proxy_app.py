@@ -239,7 +239,9 @@ async def test_a_truncated_table_and_a_full_disk_do_not_stop_the_proxy(
         assert await greeting(CLUSTER_IP, proxy.port) == b"pod-1"
 
 
-async def test_after_a_kill_the_proxy_binds_its_ports_again(fake: FakeObjects, proxy: Proxy) -> None:
+async def test_after_a_kill_the_proxy_binds_its_ports_again(
+    fake: FakeObjects, proxy: Proxy
+) -> None:
     async with backend(b"pod-1") as one, AsyncExitStack() as clients:
         put_service(fake, proxy.port, free_port())
         put_endpoints(fake, one)
