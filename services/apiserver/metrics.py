@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from pybernetes.component.metrics import counter, labelled, labelled_histogram
+from pybernetes.component.metrics import labelled, labelled_histogram
 from pybernetes.machinery.resource import Resource
 
 from .admission.webhook_metrics import WebhookMetrics
@@ -62,9 +62,6 @@ class ApiServerMetrics:
             self._apiservices(),
         )
         yield from flow_control.collect(self._flow_control)
-        for outcome in ("mismatch", "panic"):  # the e2e suite requires them to be present and 0
-            name = f"apiserver_validation_declarative_validation_{outcome}_total"
-            yield counter(name, "Always 0: each validation rule has one implementation.", 0)
         values = [self._version[_camel(name)] for name in _BUILD_LABELS]
         yield labelled(
             "kubernetes_build_info", "Version and build information.", _BUILD_LABELS, [(values, 1)]
