@@ -31,6 +31,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
         self.published: list[v1_pb2.NodePublishVolumeRequest] = []
         self.staged: set[str] = set()
         self.sizes: dict[str, int] = {}
+        self.volumes_max = 9
         self._folder = folder
         self._features = tuple(features)
 
@@ -40,7 +41,7 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
         """Call the node by the name of its folder."""
         topology = v1_pb2.Topology(segments={f"{self.name}/node": "here"})
         return v1_pb2.NodeGetInfoResponse(
-            node_id="here", max_volumes_per_node=9, accessible_topology=topology
+            node_id="here", max_volumes_per_node=self.volumes_max, accessible_topology=topology
         )
 
     async def NodeGetCapabilities(

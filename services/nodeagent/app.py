@@ -92,8 +92,7 @@ async def start(
     sources.on_change = volumes.on_change = devices.on_change = manager.on_provided
     plugins = Plugins(config, {csi.TYPE: volumes.drivers, dra.TYPE: devices.drivers})
     await runtime.start(manager.on_change)
-    server = RpcServer(config.listen, credentials.serving)
-    serve_progress(progress, server)
+    serve_progress(progress, server := RpcServer(config.listen, credentials.serving))
     statistics = Statistics(config, runtime, groups, manager.pods, clock, manager.observed)
     images = ImageGarbage(config, settings, runtime, clock)
     evictions = Evictions(config, settings, statistics, images, manager.workers, recorder, clock)
@@ -107,6 +106,7 @@ async def start(
     tasks.create_task(local_volumes.run(), name="local-volumes")
     tasks.create_task(plugins.run(), name="plugins")
     tasks.create_task(devices.run(), name="devices")
+    tasks.create_task(volumes.drivers.run(informers), name="csi-limits")
     host_ports = HostPorts(manager.pods, addresses, shares_network=runtime.shares_network)
     if extension is not None:
         host_ports.fixed = extension.host_ports

@@ -217,6 +217,22 @@ async def test_who_is_attached_types_and_reads_and_leaves_it_running(bench: Benc
     assert (await bench.runtime.inspect(bench.uid)).running()
 
 
+async def test_the_end_of_input_detaches_and_leaves_stdin_open(bench: Bench) -> None:
+    await bench.sandbox()
+    if bench.runtime.name == "fake":
+        pytest.skip("nothing is attached to what only pretends")
+    await bench.begin("answers")
+    session = await bench.runtime.attach(bench.uid, "main", stdin=True)
+    try:
+        await session.write(b"abc\n")
+        assert await heard(session, b"abc\n")
+        await session.close_stdin()
+        assert await heard(session, b"nothing") == b""
+    finally:
+        await session.close()
+    assert (await bench.runtime.inspect(bench.uid)).running()
+
+
 async def test_nobody_is_attached_to_what_does_not_run(bench: Bench) -> None:
     await bench.sandbox()
     await bench.begin("says")

@@ -8,7 +8,7 @@ import errno
 import hashlib
 import os
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,7 +20,7 @@ from ..core.node.report import memory_of
 from ..core.node.settings import Settings
 from ..core.pods.admission import is_over
 from ..core.pods.observed import ContainerRun, Limits
-from ..core.pods.resize import held
+from ..core.pods.resize import held, is_pending
 from ..core.resources.allocatable import reserved
 from ..core.resources.files import Usage
 from ..core.resources.groups import (
@@ -70,8 +70,8 @@ class PodGroups:
         self._period_us = round(settings.cpu_quota_period * _MICROS)
         self._pids = max(0, settings.pod_pids_limit)
         self._said: dict[str, Values] = {}
-        self._followed: dict[str, int] = {}
-        """The generations of pods whose groups are up to date."""
+        self._followed: dict[str, tuple[int, bool]] = {}
+        """The generations of pods whose groups are up to date, and whether a resize waited."""
         self._settings = settings
         self.machine_bytes = memory_of(MEMINFO.read_text()).total_kib * KIB
         self.memory_bytes = self.machine_bytes - int(reserved("memory", settings))
@@ -109,6 +109,9 @@ class PodGroups:
         if self._hierarchy is None or self.why_not:
             return
         values = pod_values(pod, self._pids, self._period_us)
+        usage = self.usage_of_pod(pod) if values.memory_bytes else None
+        if usage and (values.memory_bytes or 0) <= usage.working_set_bytes:
+            values = replace(values, memory_bytes=None)  # cgroup v2 would kill the containers
         try:
             self._hierarchy.change(f"{self._root}/{pod_path(pod)}", values)
         except FileNotFoundError:
@@ -164,12 +167,12 @@ class PodGroups:
 
     def _follow_all(self, pods: Sequence[Pod]) -> None:
         """Bring those up to date that have changed since we last looked, or while nobody did."""
-        seen = {each.metadata.uid: each.metadata.generation for each in pods}
+        seen = {each.metadata.uid: (each.metadata.generation, is_pending(each)) for each in pods}
         if seen == self._followed:
             return
         self._weigh(pods)
         for pod in pods:
-            if self._followed.get(pod.metadata.uid) != pod.metadata.generation:
+            if self._followed.get(pod.metadata.uid) != seen[pod.metadata.uid]:
                 self.follow(held(pod))
         self._followed = seen
 

@@ -57,6 +57,7 @@ class Counts:
         self._starts = Timings(LONG_S)
         self._probes: Counter[tuple[str, ...]] = Counter()
         self._probe_times = Timings(SHORT_S)
+        self._terminations: Counter[tuple[str, ...]] = Counter()
 
     @contextmanager
     def operation(self, name: str) -> Iterator[None]:
@@ -78,6 +79,10 @@ class Counts:
     def started(self, took_s: float) -> None:
         """Count a pod that runs, so long after it was seen first."""
         self._starts.add((), took_s)
+
+    def terminated(self, runs: Iterable[tuple[str, str, str]]) -> None:
+        """Count runs of containers that ended, by type, exit code and reason."""
+        self._terminations.update(runs)
 
     def probed(self, which: Probed, uid: str, took_s: float, *, good: bool) -> None:
         """Count a probe."""
@@ -104,6 +109,12 @@ class Counts:
         errors = self._errors.items()
         yield labelled(
             f"{operations}_errors_total", "Failed container runtime operations.", by_type, errors
+        )
+        yield labelled(
+            "kubelet_terminated_containers_total",
+            "Container terminations.",
+            ("container_type", "exit_code", "reason"),
+            self._terminations.items(),
         )
         for name, help, labels, timings in (
             (

@@ -8,6 +8,7 @@ import asyncio
 import os
 import ssl
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 from urllib.parse import quote, urljoin, urlsplit
 
@@ -17,6 +18,8 @@ from pybernetes.machinery.dataclass import dataclass
 from .connections import SocketFor, open_connection
 
 GOOD: Final = range(200, 400)
+WARNING: Final = range(300, 400)
+"""A redirect that is not followed is a success, with a warning."""
 REDIRECTS: Final = (301, 302, 303, 307, 308)
 REDIRECTS_MAX: Final = 10
 FINAL: Final = 200
@@ -54,6 +57,9 @@ class Answer:
     location: str
     body_bytes: int | None
     """None: as many as come."""
+    is_chunked: bool = False
+    body: bytes = b""
+    """Its beginning."""
 
 
 def url_of(action: HTTPGetAction, ip: str, port: int) -> str:
@@ -66,18 +72,18 @@ def url_of(action: HTTPGetAction, ip: str, port: int) -> str:
 
 async def get(
     socket_for: SocketFor, action: HTTPGetAction, ip: str, port: int, agent: str = PROBE_AGENT
-) -> int:
-    """Return the status of the answer, redirects to the same host followed. Raises ProbeError."""
+) -> Answer:
+    """Return the answer, redirects to the same host followed. Raises ProbeError."""
     first = url = url_of(action, ip, port)
     headers = {"User-Agent": agent} | _headers(action, url)
     try:
         for _ in range(REDIRECTS_MAX):
             answer = await _ask(socket_for, url, headers)
             if answer.status not in REDIRECTS or not answer.location:
-                return answer.status
+                return answer
             url = urljoin(url, answer.location)
             if urlsplit(url).hostname != urlsplit(first).hostname:
-                return answer.status
+                return answer
     except ssl.SSLError as error:
         what = NotSecure if error.reason in PLAIN_ANSWERS else ProbeError
         raise what(f'Get "{url}": {_why(error, url)}') from error
@@ -114,7 +120,9 @@ async def _ask(socket_for: SocketFor, url: str, headers: dict[str, str]) -> Answ
         while answer.status < FINAL:
             answer = _answer(await reader.readuntil(END_OF_HEAD))
         with suppress(OSError):  # it has told us what we wanted to know
-            await _read_body(reader, answer.body_bytes)
+            body = await _read_body(reader, answer.body_bytes)
+            if answer.status in WARNING:
+                answer = replace(answer, body=_unchunked(body) if answer.is_chunked else body)
         return answer
     finally:
         await _close(writer)
@@ -130,15 +138,25 @@ async def _close(writer: asyncio.StreamWriter) -> None:
             writer.transport.abort()
 
 
-async def _read_body(reader: asyncio.StreamReader, size: int | None) -> None:
+async def _read_body(reader: asyncio.StreamReader, size: int | None) -> bytes:
     """Read a body to its end, if that is not too far."""
     left = BODY_BYTES_MAX if size is None else min(size, BODY_BYTES_MAX)
     data = b""
     while len(data) < left and not (size is None and data.endswith(LAST_CHUNK)):
         more = await reader.read(left)
         if not more:
-            return
+            break
         data += more
+    return data
+
+
+def _unchunked(data: bytes) -> bytes:
+    body = b""
+    with suppress(ValueError):  # it was cut off
+        while size := int(data.partition(b"\r\n")[0], 16):
+            data = data.partition(b"\r\n")[2]
+            body, data = body + data[:size], data[size + 2 :] if size > 0 else b""
+    return body
 
 
 def _answer(head: bytes) -> Answer:
@@ -151,7 +169,8 @@ def _answer(head: bytes) -> Answer:
         name, _, value = line.partition(":")
         fields.setdefault(name.lower(), value.strip())
     size = "0" if int(status[:3]) in BODILESS else fields.get("content-length")
-    return Answer(int(status[:3]), fields.get("location", ""), None if size is None else int(size))
+    location, is_chunked = fields.get("location", ""), fields.get("transfer-encoding") == "chunked"
+    return Answer(int(status[:3]), location, None if size is None else int(size), is_chunked)
 
 
 def _anybody() -> ssl.SSLContext:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import Pod, PodSpec
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
@@ -12,9 +12,10 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
 from ..core.pods import admission
+from ..core.pods.deferred import deferral, granted
 from ..core.pods.mirrors import is_mirror, is_static
 from ..core.pods.observed import Observed
-from ..core.pods.resize import is_pending, wants_more
+from ..core.pods.resize import wants_more
 from ..extension import Extension
 from .actions import PodActions
 from .worker import PodWorker
@@ -53,6 +54,10 @@ class PodManager:
         self._swept_at_s: float | None = None
         self._static: dict[str, Pod] = {}
         """Static pods that are wanted, by their uids."""
+        self._granted: dict[str, PodSpec] = {}
+        """By uid, the resizes that were accepted and are not in the pod's status yet."""
+        self._deferred: dict[str, None] = {}
+        """The uids of pods whose resize waits, oldest first."""
         self._adopted = False
         self.known = asyncio.Event()
         """Set once the API server has told which pods there are."""
@@ -203,6 +208,7 @@ class PodManager:
                 self._begin(new)
             else:
                 worker.update(new)
+        self._retry_deferred()  # the pod may have finished, or shrunk
 
     def _begin(self, pod: Pod) -> None:
         uid = pod.metadata.uid
@@ -227,13 +233,23 @@ class PodManager:
 
     def _lack(self, pod: Pod) -> str:
         """Say what there is too little of for the resources that a running pod wants now."""
+        uid, why = pod.metadata.uid, ""
         if not wants_more(pod):
-            return ""
-        uid = pod.metadata.uid
-        others = [each for each in self._admitted() if each.metadata.uid != uid]
-        beside = [each for each in others if not admission.is_over(each)]
-        found = admission.lack(pod, beside, self.host())
-        return found.message if found else ""
+            self._granted.pop(uid, None)
+        elif self._granted.get(uid) != pod.spec:
+            others = (each for each in self._admitted() if each.metadata.uid != uid)
+            why = deferral(pod, others, self.host(), [*self._deferred])
+            if not why:
+                self._granted[uid] = pod.spec
+        if why:
+            self._deferred.setdefault(uid)
+        else:
+            self._deferred.pop(uid, None)
+        return why
+
+    def _retry_deferred(self) -> None:
+        for uid in self._deferred:
+            self.on_change(uid)
 
     def _admitted(self) -> Iterator[Pod]:
         """Yield the pods that run here, or are about to."""
@@ -243,16 +259,21 @@ class PodManager:
                 continue
             worker = self._workers.get(pod.metadata.uid)
             if admission.is_admitted(pod) or (worker is not None and worker.refusal is None):
-                yield pod
+                newest = worker.pod if worker else pod
+                yield (
+                    granted(newest)
+                    if self._granted.get(pod.metadata.uid) == newest.spec
+                    else newest
+                )
 
     async def _work(self, uid: str, worker: PodWorker) -> None:
         try:
             await worker.run()
         finally:
             self._workers.pop(uid, None)
-            for each in self._workers.values():
-                if is_pending(each.pod):  # there may be enough for it now
-                    each.poke()
+            self._granted.pop(uid, None)
+            self._deferred.pop(uid, None)
+            self._retry_deferred()
             self._match_static()
             self._progress.moved()
 

@@ -69,11 +69,14 @@ class Prober:
     async def _http(self, container: Container, action: HTTPGetAction, ip: str) -> Result:
         port = port_number(container, action.port)
         try:
-            status = await http_probe.get(self.socket_for, action, ip, port)
+            answer = await http_probe.get(self.socket_for, action, ip, port)
         except http_probe.ProbeError as error:
             return False, str(error)
-        good = status in http_probe.GOOD
-        return good, "" if good else f"HTTP probe failed with statuscode: {status}"
+        if answer.status in http_probe.WARNING:
+            body = answer.body.decode(errors="replace")
+            return True, f"Probe terminated redirects, Response body: {body}"
+        good = answer.status in http_probe.GOOD
+        return good, "" if good else f"HTTP probe failed with statuscode: {answer.status}"
 
     async def _tcp(self, container: Container, action: TCPSocketAction, ip: str) -> Result:
         host, port = action.host or ip, port_number(container, action.port)
@@ -110,6 +113,7 @@ async def probe_for_ever(
     ip: str,
     known: Verdict,
     tell: Callable[[Kind, Verdict, str], None],
+    warn: Callable[[Kind, str], None] = lambda _kind, _text: None,
 ) -> None:
     """Probe again and again; `tell` each verdict, with what a failure said.
 
@@ -125,6 +129,8 @@ async def probe_for_ever(
             counts.probed(which, uid, perf_counter() - began_s, good=good)
             verdict = verdict.seen(probe, success=good)
             tell(kind, verdict, "" if good else said)
+            if good and said and probe.http_get is not None:
+                warn(kind, said)
             if kind is Kind.STARTUP and verdict.good:
                 return
             await asyncio.sleep(probe.period_seconds or 10)

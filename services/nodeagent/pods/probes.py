@@ -104,10 +104,7 @@ class PodProbes:
             known.verdicts[kind] = verdict
             probe = of(container)[kind]
             if said:
-                text = f"{kind.value} probe failed: {said}"
-                listed = "initContainers" if container in pod.spec.init_containers else "containers"
-                path = f"spec.{listed}{{{container.name}}}"
-                self._recorder.event(pod, "Warning", "Unhealthy", text, field_path=path)
+                self._warn(pod, container, "Unhealthy", f"{kind.value} probe failed: {said}")
             if turned or (kind is Kind.STARTUP and verdict.has_failed(probe)):
                 self._changed()
 
@@ -116,6 +113,11 @@ class PodProbes:
             work = self._run(known, pod, container, kind, ip, tell)
             known.tasks.append(self.tasks.create_task(work, name=f"{kind.value}-{container.name}"))
         return known
+
+    def _warn(self, pod: Pod, container: Container, reason: str, text: str) -> None:
+        listed = "initContainers" if container in pod.spec.init_containers else "containers"
+        path = f"spec.{listed}{{{container.name}}}"
+        self._recorder.event(pod, "Warning", reason, text, field_path=path)
 
     async def _run(
         self,
@@ -135,7 +137,11 @@ class PodProbes:
         verdict = known.verdicts.get(kind, initial(kind))
         if kind is Kind.STARTUP and verdict.good:
             return
-        await probe_for_ever(self._prober, pod, container, kind, probe, ip, verdict, tell)
+
+        def warn(kind: Kind, said: str) -> None:
+            self._warn(pod, container, "ProbeWarning", f"{kind.value} probe warning: {said}")
+
+        await probe_for_ever(self._prober, pod, container, kind, probe, ip, verdict, tell, warn)
 
 
 def _needs_startup_check(

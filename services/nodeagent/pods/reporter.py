@@ -13,7 +13,7 @@ from ..core.pods.container_status import Report
 from ..core.pods.mirrors import mirror_of, mirrors
 from ..core.pods.plan import Inputs, Plan
 from ..core.pods.resize import news, resize
-from ..core.pods.status import difference, guard_phase, status
+from ..core.pods.status import difference, guard_phase, status, terminations
 from . import termination
 from .actions import PodActions
 from .users import users
@@ -51,7 +51,9 @@ class Reporter:
         )
         for type_, reason, message in news(pod, wanted):
             self._actions.event(pod, "", type_, reason, message)
-        return await self.tell(pod, wanted)
+        written = await self.tell(pod, wanted)
+        self._actions.prober.counts.terminated(terminations(pod.status, written.status))
+        return written
 
     async def tell(self, pod: Pod, wanted: PodStatus) -> Pod:
         """Write a status if it changed; return the pod. Raises Conflict if `pod` is stale."""

@@ -254,7 +254,7 @@ class PodWorker:
     async def _pass(self) -> Plan | None:
         if self.refusal is not None and not (is_over(self._pod) or _grace(self._pod)[0]):
             await self._refuse(self.refusal)
-            return Plan()
+            return None if is_over(self._pod) and self.observed else Plan()  # clean up what began
         seen = await self._look()
         plan = decide(seen)
         if not plan.steps and self._probes.take_new_starts():
@@ -295,6 +295,8 @@ class PodWorker:
         telling = self._probes.tasks.create_task(self._tell_meanwhile(), name="telling")
         try:
             await self._perform_all(plan, observed)
+        except Rejected as error:
+            self.refusal = Refusal(error.reason, str(error))
         finally:
             telling.cancel()
 
@@ -343,8 +345,6 @@ class PodWorker:
                     self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
                 try:
                     await self._actions.create_sandbox(self._pod)
-                except Rejected as error:
-                    self.refusal = Refusal("UnexpectedAdmissionError", str(error))
                 except StartError as error:
                     self._note("", error)
                 else:

@@ -42,7 +42,11 @@ class StartError(Exception):
 
 
 class Rejected(Exception):
-    """A pod cannot have its devices, and fails before it starts."""
+    """A pod cannot have its devices or volumes on this node, and fails before it starts."""
+
+    def __init__(self, message: str, reason: str = "UnexpectedAdmissionError") -> None:
+        super().__init__(message)
+        self.reason = reason
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

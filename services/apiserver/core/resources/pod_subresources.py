@@ -112,8 +112,6 @@ def _moved(new: Json, old: Json) -> Causes:
 def _removed(new: Json, old: Json, listed: str) -> Causes:
     before = trees.items(old, f"spec.{listed}")
     for index, (path, now) in enumerate(trees.indexed(new, f"spec.{listed}")):
-        if listed == "initContainers" and now.get("restartPolicy") != "Always":
-            continue
         for kind in ("requests", "limits"):
             had = trees.members(before[index], f"resources.{kind}")
             if had.keys() - trees.members(now, f"resources.{kind}").keys():
@@ -123,17 +121,14 @@ def _removed(new: Json, old: Json, listed: str) -> Causes:
 
 def _changed(new: Json, old: Json, listed: str) -> Causes:
     before = trees.items(old, f"spec.{listed}")
-    for now, then in zip(trees.items(new, f"spec.{listed}"), before, strict=True):
+    for (path, now), then in zip(trees.indexed(new, f"spec.{listed}"), before, strict=True):
+        if _fixed(now) == _fixed(then):
+            continue
         if listed == "containers":
-            if _fixed(now) != _fixed(then):
-                yield checks.forbidden("spec", "only cpu and memory resources are mutable")
-        elif now.get("restartPolicy") == "Always":
-            if _fixed(now) != _fixed(then):
-                text = "only cpu and memory resources for sidecar containers are mutable"
-                yield checks.forbidden("spec", text)
-        elif now != then:
-            text = "resources for non-sidecar init containers are immutable"
-            yield checks.forbidden("spec", text)
+            yield checks.forbidden("spec", "only cpu and memory resources are mutable")
+        else:
+            text = "only cpu and memory resources for init or sidecar containers are mutable"
+            yield checks.forbidden(path, text)
 
 
 def _fixed(container: Json) -> Json:

@@ -83,7 +83,7 @@ def given(pod: Pod) -> Pod:
         return msgspec.structs.replace(container, resources=resources)
 
     whole, seen = pod.spec.resources, pod.status
-    if whole and seen.resources and seen.allocated_resources != whole.requests:
+    if whole and whole.requests and seen.resources and seen.allocated_resources != whole.requests:
         whole = msgspec.structs.replace(seen.resources, requests=seen.allocated_resources)
     spec = msgspec.structs.replace(
         pod.spec,
@@ -174,6 +174,8 @@ def news(pod: Pod, wanted: PodStatus) -> Iterator[tuple[str, str, str]]:
         and told[each.name].allocated_resources != each.allocated_resources
         for each in (*wanted.init_container_statuses, *wanted.container_statuses)
     )
+    if pod.status.resources is not None:
+        is_new = is_new or pod.status.allocated_resources != wanted.allocated_resources
     if is_new and pending is None:
         yield "Normal", "ResizeStarted", _summary(pod, "Pod resize started")
     if IN_PROGRESS not in now and pending is None and (is_new or IN_PROGRESS in before):

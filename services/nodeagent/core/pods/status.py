@@ -3,11 +3,21 @@
 Source: kubelet, pkg/kubelet/kubelet_pods.go (generateAPIPodStatus, getPhase).
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from decimal import Decimal
 
 import msgspec
 
-from pybernetes.api.core_v1 import ContainerStatus, HostIP, Pod, PodIP, PodStatus
+from pybernetes.api.core_v1 import (
+    ContainerStateTerminated,
+    ContainerStatus,
+    HostIP,
+    Pod,
+    PodIP,
+    PodStatus,
+)
+from pybernetes.machinery import quantity
+from pybernetes.machinery.pod_resources import CPU, requested
 from pybernetes.machinery.resource import Json
 
 from ..volumes.ephemeral import ephemeral
@@ -32,7 +42,7 @@ def status(report: Report) -> PodStatus:
     )
     phase = pod.status.phase if is_over(pod) else plan.terminal or _phase(pod, mains)
     ip = seen.observed.sandbox.ip if seen.observed.sandbox else pod.status.pod_ip
-    whole = pod.status.resources if report.resize.pending else pod.spec.resources
+    is_resizing = report.resize.pending or report.resize.changes
     return PodStatus(
         observed_generation=pod.metadata.generation,
         phase=phase,
@@ -51,9 +61,24 @@ def status(report: Report) -> PodStatus:
             for each in sorted(ephemeral(pod), key=lambda each: each.name)
         ),
         qos_class=qos_class(pod),
-        resources=whole,
-        allocated_resources=whole.requests if whole else {},
+        resources=pod.status.resources if is_resizing else pod.spec.resources,
+        allocated_resources=(
+            pod.status.allocated_resources if report.resize.pending else _allocated(pod)
+        ),
     )
+
+
+def _allocated(pod: Pod) -> dict[str, str]:
+    """Return the requests of a whole pod: its own, or those of its containers together."""
+    if pod.spec.resources and pod.spec.resources.requests:
+        return pod.spec.resources.requests
+    every = (*pod.spec.init_containers, *pod.spec.containers)
+    like = {name: text for each in every for name, text in each.resources.requests.items()}
+    amounts = requested(pod.spec) if like else {}
+    return {
+        name: quantity.spelled_like(Decimal(amounts[name]) / (1000 if name == CPU else 1), text)
+        for name, text in like.items()
+    }
 
 
 def _phase(pod: Pod, mains: Sequence[ContainerStatus]) -> str:
@@ -62,6 +87,28 @@ def _phase(pod: Pod, mains: Sequence[ContainerStatus]) -> str:
         return pod.status.phase or "Pending"
     never_ran = any(not each.container_id for each in mains)
     return "Pending" if never_ran else "Running"
+
+
+def terminations(before: PodStatus, after: PodStatus) -> Iterator[tuple[str, str, str]]:
+    """Yield type, exit code and reason of each run whose end only `after` shows."""
+    for kind, old, new in (
+        ("init_container", before.init_container_statuses, after.init_container_statuses),
+        ("container", before.container_statuses, after.container_statuses),
+        (
+            "ephemeral_container",
+            before.ephemeral_container_statuses,
+            after.ephemeral_container_statuses,
+        ),
+    ):
+        known = _ended(old)
+        for id, each in _ended(new).items():
+            if id not in known:
+                yield kind, str(each.exit_code), each.reason
+
+
+def _ended(statuses: Sequence[ContainerStatus]) -> dict[str, ContainerStateTerminated]:
+    states = (state.terminated for each in statuses for state in (each.last_state, each.state))
+    return {each.container_id: each for each in states if each is not None}
 
 
 def difference(pod: Pod, wanted: PodStatus) -> Json | None:

@@ -7,11 +7,13 @@ import hashlib
 from collections.abc import Iterable
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.api.storage_v1 import CSIDriver, CSINodeDriver, VolumeNodeResources
+from pybernetes.api.storage_v1 import CSIDriver, CSINodeDriver, VolumeError, VolumeNodeResources
 from pybernetes.machinery.resource import Json
 
 from .kinds import Csi
 
+_RESOURCE_EXHAUSTED = 8
+"""A gRPC status code."""
 _PREFIX = "csi.storage.k8s.io/"
 TOKENS = f"{_PREFIX}serviceAccount.tokens"
 """Under which a driver gets tokens of the pod's service account."""
@@ -60,6 +62,16 @@ def gives_group(volume: Csi, driver: CSIDriver | None) -> bool:
 def is_attached_first(volume: Csi, driver: CSIDriver | None) -> bool:
     """Whether somebody attaches a volume to its node before it is mounted there."""
     return bool(volume.volume) and (driver is None or driver.spec.attach_required is not False)
+
+
+def update_period_s(driver: CSIDriver | None) -> int:
+    """Return how often a driver is asked how many volumes the node can take; 0: only once."""
+    return (driver.spec.node_allocatable_update_period_seconds if driver else 0) or 0
+
+
+def is_limit_exceeded(error: VolumeError, driver: CSIDriver | None) -> bool:
+    """Whether a pod fails because its node can attach no more volumes."""
+    return error.error_code == _RESOURCE_EXHAUSTED and update_period_s(driver) > 0
 
 
 def attachment_of(volume: Csi, node: str) -> str:

@@ -27,7 +27,7 @@ class ProcessAttach:
             await self._tell(STDIN, data[start : start + CHUNK_BYTES])
 
     async def close_stdin(self) -> None:
-        """End its standard input, if its spec has `stdinOnce`."""
+        """End its standard input, if its spec has `stdinOnce`; otherwise detach."""
         await self._tell(CLOSE, b"")
 
     def resize(self, width: int, height: int) -> None:

@@ -34,6 +34,7 @@ from ...core.volumes import csi
 from ...core.volumes.kinds import Csi
 from ...core.volumes.written import TOKEN_LIFETIME_S
 from ...pods.tokens import request
+from ...runtime.protocol import Rejected
 from ...uninterrupted import in_thread
 from .. import files, mounting, ownership
 from .capability import Feature, capability
@@ -204,6 +205,10 @@ class CsiMounter:
             raise ConfigError(text)
         if not found.status.attached:
             error = found.status.attach_error
+            if error and csi.is_limit_exceeded(error, about):
+                await self._registry.refresh(volume.driver)  # so that no other pod is sent here
+                text = f"Node has reached its volume attachment limit: {error.message}"
+                raise Rejected(text, "VolumeAttachmentLimitExceeded")
             text = f"volume {volume.handle} is not attached yet"
             raise ConfigError(error.message if error and error.message else text)
         said: Mapping[str, str] = found.status.attachment_metadata

@@ -3,26 +3,32 @@
 Source: kubelet, pkg/volume/csi/nodeinfomanager.
 """
 
+import asyncio
 import json
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final
 
 import msgspec
 
 from pybernetes.api.core_v1 import Node
-from pybernetes.api.storage_v1 import CSINode
+from pybernetes.api.storage_v1 import CSIDriver, CSINode
+from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.rpc.csi import registration_pb2 as pb
 from pybernetes.rpc.csi.v1_pb2 import NodeGetInfoResponse
 
 from ...config import Config
 from ...core.pods.environment import ConfigError
-from ...core.volumes.csi import listed
+from ...core.volumes.csi import listed, update_period_s
 from .driver import Driver
 
 TYPE: Final = "CSIPlugin"
 NODE_IDS: Final = "csi.volume.kubernetes.io/nodeid"
+
+log = get_logger("csi")
 
 
 class Registry:
@@ -35,6 +41,40 @@ class Registry:
         """Told the name of each driver that comes."""
         self._drivers: Sequence[Driver] = ()
         self._about: dict[Driver, NodeGetInfoResponse] = {}
+        self._changed = asyncio.Event()
+
+    async def run(self, informers: Informers) -> None:
+        """Update each driver's allocatable count as often as its CSIDriver asks, for ever."""
+        await self._changed.wait()  # a node without drivers watches nothing
+        objects = informers.of(CSIDriver)
+        objects.add_handler(lambda _old, _new: self._changed.set())
+        loop = asyncio.get_running_loop()
+        asked_s: dict[Driver, float] = {}
+        while True:
+            self._changed.clear()
+            asked_s = {each: asked_s.get(each, loop.time()) for each in self._drivers}
+            periods_s = {each: update_period_s(objects.get("", each.name)) for each in asked_s}
+            due_s = {each: asked_s[each] + s for each, s in periods_s.items() if s}
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(min(due_s.values(), default=None)):
+                    await self._changed.wait()
+            for driver, at_s in due_s.items():
+                if at_s <= loop.time():
+                    await self.refresh(driver.name)
+                    asked_s[driver] = loop.time()
+
+    async def refresh(self, name: str) -> None:
+        """Ask a driver again how many volumes the node can take, and publish a change."""
+        driver = self.find(name)
+        if driver is None:
+            return
+        try:
+            count = (await driver.info()).max_volumes_per_node
+            if driver in self._about:  # its identity must stay as it is
+                self._about[driver].max_volumes_per_node = count
+                await self._tell()
+        except (ConfigError, errors.ApiError) as error:
+            log.warning("cannot update the allocatable volume count", driver=name, why=str(error))
 
     def find(self, name: str) -> Driver | None:
         """Return a driver by its name; None while it is not there."""
@@ -61,6 +101,7 @@ class Registry:
         self._about = {each: self._about[each] for each in plugins}
         for driver in new:
             self.on_driver(driver.name)
+            self._changed.set()
         await self._tell()
 
     async def _tell(self) -> None:

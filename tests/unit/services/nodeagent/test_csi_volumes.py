@@ -12,6 +12,7 @@ import pytest
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret
 from pybernetes.api.storage_v1 import CSIDriver, CSINode, CSINodeDriver, VolumeAttachment
 from pybernetes.client.events import EventRecorder
+from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
@@ -20,6 +21,7 @@ from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
 from pybernetes.services.nodeagent.node.plugins import Plugins, folder_of
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
+from pybernetes.services.nodeagent.runtime.protocol import Rejected
 from pybernetes.services.nodeagent.volumes.csi.mounter import in_use
 from pybernetes.services.nodeagent.volumes.csi.registry import TYPE
 from pybernetes.services.nodeagent.volumes.pods import PodVolumes
@@ -45,7 +47,7 @@ class Bench:
         self.disks = folder / "disks"
         self.disks.mkdir()
         client = ObjectsClient(channel, field_manager="test", timeout_s=5)
-        clock = SystemClock()
+        self.client, clock = client, SystemClock()
         recorder = EventRecorder(client, component="test", clock=clock, ids=SystemIds())
         runtime = FakeRuntime(self.config, clock)
         self.volumes = PodVolumes(self.config, client, runtime, recorder)
@@ -83,6 +85,9 @@ async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
             async with asyncio.TaskGroup() as tasks:
                 plugins = Plugins(made.config, {TYPE: made.volumes.drivers})
                 tasks.create_task(plugins.run())
+                informers = Informers(made.client, tasks)
+                informers.start()
+                tasks.create_task(made.volumes.drivers.run(informers))
                 await made.until(made.socket.parent.is_dir)
                 yield made
                 raise _End
@@ -125,6 +130,27 @@ async def test_a_driver_is_known_for_as_long_as_its_socket_is_there(bench: Bench
         await bench.bind(pod("a", CLAIM), claimed())
     async with csi_driver.running(bench.driver, bench.socket):
         assert await bench.woken.get() == "a"
+
+
+async def test_the_allocatable_count_follows_a_driver_that_asks_for_it(bench: Bench) -> None:
+    def counts() -> list[int | None]:
+        return [each.allocatable.count for each in bench.drivers() if each.allocatable]
+
+    about = {"attacher": NAME, "nodeName": "n", "source": {"persistentVolumeName": "pv"}}
+    status = {"attached": False, "attachError": {"message": "full", "errorCode": 8}}
+    attachment = {"metadata": {"name": ATTACHMENT}, "spec": about, "status": status}
+    bench.fake.put(VolumeAttachment, attachment)
+    async with csi_driver.running(bench.driver, bench.socket):
+        await bench.until(lambda: counts() == [9])
+        with pytest.raises(NotMounted, match="full"):
+            await bench.bind(pod("a", CLAIM), claimed())
+        bench.driver.volumes_max = 3
+        spec = {"nodeAllocatableUpdatePeriodSeconds": 1}
+        bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": spec})
+        await bench.until(lambda: counts() == [3])
+        with pytest.raises(Rejected, match="volume attachment limit: full") as caught:
+            await bench.bind(pod("a", CLAIM), claimed())
+        assert caught.value.reason == "VolumeAttachmentLimitExceeded"
 
 
 async def test_a_volume_is_staged_once_and_published_for_each_pod(bench: Bench) -> None:

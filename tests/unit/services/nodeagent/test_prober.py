@@ -53,14 +53,14 @@ async def probe(tree: Json, timeout_s: float = 5) -> tuple[bool, str]:
     [
         (200, ""),
         (204, ""),
-        (399, ""),
+        (399, "Probe terminated redirects, Response body: "),
         (400, "HTTP probe failed with statuscode: 400"),
         (500, "HTTP probe failed with statuscode: 500"),
     ],
 )
 async def test_the_status_decides(status: int, said: str) -> None:
     async with answering(f"HTTP/1.1 {status} Whatever\r\n".encode() + EMPTY) as (port, _):
-        assert await probe({"httpGet": {"port": port, "path": "/"}}) == (not said, said)
+        assert await probe({"httpGet": {"port": port, "path": "/"}}) == (status < 400, said)
 
 
 async def test_the_request_is_the_kubelets_with_what_the_probe_adds() -> None:
@@ -89,9 +89,12 @@ async def test_a_redirect_is_followed_on_the_same_host_only() -> None:
             "HTTP probe failed with statuscode: 404",
         )
     assert asked[1].startswith("GET /there HTTP/1.1")
-    away = b"HTTP/1.1 302 Found\r\nLocation: http://example.com/\r\n" + EMPTY
-    async with answering(away) as (port, _):
-        assert await probe({"httpGet": {"port": port}}) == (True, "")
+    away = b"HTTP/1.1 302 Found\r\nLocation: http://example.com/\r\n"
+    chunked = b"Transfer-Encoding: chunked\r\n\r\n2\r\nFo\r\n3\r\nund\r\n0\r\n\r\n"
+    for rest in (b"Content-Length: 5\r\n\r\nFound", chunked):
+        async with answering(away + rest) as (port, _):
+            warning = "Probe terminated redirects, Response body: Found"
+            assert await probe({"httpGet": {"port": port}}) == (True, warning)
     async with answering(*[here] * 10) as (port, _):
         good, said = await probe({"httpGet": {"port": port}})
         assert not good

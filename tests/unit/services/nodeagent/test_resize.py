@@ -7,9 +7,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import Pod, PodStatus
+from pybernetes.services.nodeagent.core.pods.admission import Host
 from pybernetes.services.nodeagent.core.pods.container_status import Report
 from pybernetes.services.nodeagent.core.pods.decide import decide
+from pybernetes.services.nodeagent.core.pods.deferred import deferral, granted
 from pybernetes.services.nodeagent.core.pods.observed import (
     ContainerRun,
     Limits,
@@ -33,7 +35,7 @@ from pybernetes.services.nodeagent.core.pods.resize import (
     wants_more,
 )
 from pybernetes.services.nodeagent.core.pods.restarts import Failure
-from pybernetes.services.nodeagent.core.pods.status import status
+from pybernetes.services.nodeagent.core.pods.status import status, terminations
 from pybernetes.services.nodeagent.core.resources.oom import oom_score
 from pybernetes.testing.builders import pod_tree
 
@@ -191,6 +193,57 @@ def test_what_the_node_has_not_is_waited_for_and_the_old_kept() -> None:
     pending = msgspec.convert(msgspec.to_builtins(wanting) | {"status": tree}, Pod)
     assert limits_of(held(pending), held(pending).spec.containers[0]) == Limits(0, 0, 100)
     assert [reason for _, reason, _ in news(wanting, pending.status)] == ["ResizeDeferred"]
+
+
+def growing(uid: str, **spec: Any) -> Pod:
+    """A pod that has 100m of CPU and wants 600m."""
+    tree = msgspec.to_builtins(given_less())
+    tree["metadata"]["uid"] = uid
+    tree["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "600m"}}
+    return msgspec.convert(tree | {"spec": tree["spec"] | spec}, Pod)
+
+
+def test_free_resources_go_to_one_resize_by_priority_then_age() -> None:
+    host = Host(allocatable={"cpu": 1000, "memory": 1 << 30, "pods": 10})
+
+    def fitting(*pods: Pod) -> list[str]:
+        return [
+            each.metadata.uid
+            for each in pods
+            if not deferral(each, [one for one in pods if one is not each], host, ["b", "a"])
+        ]
+
+    a, b = growing("a"), growing("b")
+    assert fitting(a, b, growing("new")) == ["b"]
+    assert fitting(a, b, growing("urgent", priority=1)) == ["urgent"]
+    assert fitting(granted(a), b) == ["a"]
+    assert fitting(a, growing("huge", priority=1, overhead={"memory": "2Gi"})) == ["a"]
+
+
+def test_a_pod_shows_its_old_resources_until_they_are_changed() -> None:
+    old, new = ({"requests": each, "limits": each} for each in ({"cpu": "1"}, {"cpu": "2"}))
+    tree = msgspec.to_builtins(pod({}))
+    tree["spec"]["resources"], tree["status"]["resources"] = new, old
+    resized = msgspec.convert(tree, Pod)
+    during = told(seen(resized, run(limits=Limits(1000, 0, 1000))))
+    assert (during["resources"], during["allocatedResources"]) == (old, {"cpu": "2"})
+    assert told(seen(resized, run(limits=Limits(2000, 0, 2000))))["resources"] == new
+
+
+def test_a_pod_without_resources_of_its_own_is_allocated_those_of_its_containers() -> None:
+    each = {"image": "app", "resources": {"requests": {"cpu": "750m", "memory": "512Mi"}}}
+    tree = pod_tree(containers=[each | {"name": "a"}, each | {"name": "b"}])
+    found = told(seen(msgspec.convert(tree, Pod)))["allocatedResources"]
+    assert found == {"cpu": "1500m", "memory": "1Gi"}
+
+
+def test_the_end_of_a_run_is_counted_once() -> None:
+    running, ended = (
+        msgspec.convert(told(seen(pod({}), run(ended=is_over))), PodStatus)
+        for is_over in (False, True)
+    )
+    assert [*terminations(running, ended)] == [("container", "0", "Completed")]
+    assert [*terminations(ended, ended)] == []
 
 
 def test_who_wants_less_asks_nobody() -> None:

@@ -18,7 +18,8 @@ from .types import Spec, Streams
 
 STDIN, STDOUT, STDERR, RESIZE, HELLO, CLOSE = 0, 1, 2, 4, 5, 255
 """HELLO opens with b"1" by whom standard input will come, b"0" by who only listens; CLOSE: no more
-input comes; RESIZE: rows and columns, two bytes each."""
+input comes, which detaches the client unless it closes the container's stdin;
+RESIZE: rows and columns, two bytes each."""
 HEAD = struct.Struct(">BI")
 SIZE = struct.Struct(">HH")
 READ_BYTES = 65536
@@ -210,8 +211,11 @@ class Console:
         elif kind == STDIN and client.types and not self.is_closing:
             self.typed += content
             self.feed()
-        elif kind == CLOSE:
-            self.finish_input(client)
+        elif kind == CLOSE and client.types and self.stdin is not None:
+            if self.stdin_once and self.terminal is None:
+                self.finish_input(client)  # it stays, to see how the container reacts
+            else:
+                client.connection.shutdown(socket.SHUT_RD)  # it is dropped at the next read
         elif kind == RESIZE and self.terminal in self.outputs and len(content) == SIZE.size:
             resize(self.terminal, *SIZE.unpack(content))
 

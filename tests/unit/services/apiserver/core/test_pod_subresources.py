@@ -83,6 +83,10 @@ def test_a_resize_changes_resources_and_nothing_else() -> None:
     assert {**new["spec"], "containers": []} == {**old["spec"], "containers": []}
 
 
+LARGER = {**RESOURCES, "requests": {**RESOURCES["requests"], "cpu": "700m"}}
+WITH_DISK = {**RESOURCES, "requests": {**RESOURCES["requests"], "ephemeral-storage": "1Gi"}}
+
+
 @pytest.mark.parametrize(
     ("spec", "change", "said"),
     [
@@ -100,8 +104,10 @@ def test_a_resize_changes_resources_and_nothing_else() -> None:
             "spec.containers: Forbidden: containers may not be added or removed on resize",
         ]),
         ({"initContainers": [SIDECAR]}, resized(RESOURCES, "initContainers"), []),
-        ({"initContainers": [{**MAIN, "name": "a"}]}, resized({}, "initContainers"), [
-            "spec: Forbidden: resources for non-sidecar init containers are immutable",
+        ({"initContainers": [{**MAIN, "name": "a"}]}, resized(LARGER, "initContainers"), []),
+        ({"initContainers": [{**MAIN, "name": "a"}]}, resized(WITH_DISK, "initContainers"), [
+            "spec.initContainers[0]: Forbidden: only cpu and memory resources for init or sidecar "
+            "containers are mutable",
         ]),
         ({"os": {"name": "windows"}}, resized(RESOURCES), [
             "[]: Forbidden: windows pods cannot be resized",

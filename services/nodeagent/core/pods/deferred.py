@@ -1,0 +1,40 @@
+"""Decides which pending resizes get the free resources of a node. Pure.
+
+Source: kubelet, pkg/kubelet/allocation/allocation_manager.go (sortPendingResizes).
+"""
+
+from collections.abc import Iterable, Sequence
+
+import msgspec
+
+from pybernetes.api.core_v1 import Pod, PodStatus
+
+from .admission import Host, is_over, lack
+from .qos import qos_class
+from .resize import wants_more
+
+
+def granted(pod: Pod) -> Pod:
+    """Return a pod that counts with the requests of its spec, whatever its status still shows."""
+    return msgspec.structs.replace(pod, status=PodStatus(phase=pod.status.phase))
+
+
+def deferral(pod: Pod, others: Iterable[Pod], host: Host, queue: Sequence[str]) -> str:
+    """Return why a pod's resize must wait; empty if it fits.
+
+    Resizes that fit go first by priority, then if Guaranteed, then by their place in `queue`.
+    """
+    places = {uid: place for place, uid in enumerate(queue)}
+
+    def rank(each: Pod) -> tuple[int, bool, int]:
+        place = places.get(each.metadata.uid, len(queue))
+        return -(each.spec.priority or 0), qos_class(each) != "Guaranteed", place
+
+    beside = {each.metadata.uid: each for each in others if not is_over(each)}
+    waiting = (each for each in beside.values() if not each.metadata.deletion_timestamp)
+    for each in sorted(filter(wants_more, waiting), key=rank):
+        rest = [pod, *(other for other in beside.values() if other is not each)]
+        if rank(each) < rank(pod) and lack(each, rest, host) is None:
+            beside[each.metadata.uid] = granted(each)
+    found = lack(pod, [*beside.values()], host)
+    return found.message if found else ""
