@@ -69,12 +69,14 @@ class Reporter:
         since = now
         for condition in pod.status.conditions:
             if condition.type == "PodScheduled" and condition.status == "False":
-                if (condition.reason, condition.message) == (reason, message):
+                said = condition.reason, condition.message, condition.observed_generation
+                if said == (reason, message, pod.metadata.generation):
                     return {}
                 since = condition.last_transition_time or now
         wanted = {
             "type": "PodScheduled",
             "status": "False",
+            "observedGeneration": pod.metadata.generation,
             "reason": reason,
             "message": message,
             "lastTransitionTime": timestamps.format(since),
