@@ -98,6 +98,8 @@ def test_a_cluster_lives_on_containerd(containerd: str, kubectl: None, tmp_path:
         cluster.kubectl("create", "-f", "-", stdin=json.dumps(pod))
         cluster.kubectl("wait", "--for=condition=Ready", "pod/web", "--timeout=60s")
         assert cluster.kubectl("logs", "web") == "hello\n"
+        [listed] = (tmp_path / "cluster/nodes/node-1/log/containers").glob("web_default_main-*.log")
+        assert listed.read_text().endswith(" stdout F hello\n")
         assert cluster.kubectl("exec", "web", "--", "sh", "-c", "echo $HOSTNAME") == "web\n"
         version = "jsonpath={.items[0].status.nodeInfo.containerRuntimeVersion}"
         assert cluster.kubectl("get", "nodes", "-o", version).startswith("containerd://")

@@ -141,6 +141,9 @@ async def test_a_pod_that_fits_nowhere_says_why_and_is_placed_once_there_is_room
         (condition,) = fake.get(Pod, "second", "default").status.conditions
         assert (condition.type, condition.status) == ("PodScheduled", "False")
         assert (condition.reason, condition.message) == ("Unschedulable", why)
+        assert (
+            condition.observed_generation == fake.get(Pod, "second", "default").metadata.generation
+        )
         fake.remove(Pod, "first", "default")
         await until(fake, lambda: place(fake, "second") == "node-0")
 
