@@ -122,7 +122,11 @@ def _files(settings: Config) -> Iterator[str]:
     for line in Path("/proc/self/mountinfo").read_text().splitlines():
         if str(settings.data_dir) in line:
             yield f"mount {line.split()[4]}"
+    logs = settings.data_dir / "log"
+    yield from (f"log link {each}" for each in logs.glob("*/*"))
     for top in settings.data_dir.glob("*/*"):  # in the folders for pods, volumes and Docker's
+        if top.parent == logs:
+            continue
         for folder, _, files in os.walk(top):
             yield from (f"file {folder}/{file}" for file in ("", *files))
 

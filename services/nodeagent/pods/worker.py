@@ -19,7 +19,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.backoff import doubled_s
 from pybernetes.machinery.errors import ApiError, Conflict
 
-from ..core.pods.admission import Refusal, is_over, is_refused, refused
+from ..core.pods.admission import Refusal, is_admitted, is_over, is_refused, refused
 from ..core.pods.decide import decide
 from ..core.pods.events import events_of
 from ..core.pods.mirrors import is_static
@@ -254,7 +254,7 @@ class PodWorker:
     async def _pass(self) -> Plan | None:
         if self.refusal is not None and not (is_over(self._pod) or _grace(self._pod)[0]):
             await self._refuse(self.refusal)
-            return None if is_over(self._pod) and self.observed else Plan()  # clean up what began
+            return Plan()
         seen = await self._look()
         plan = decide(seen)
         if not plan.steps and self._probes.take_new_starts():
@@ -296,7 +296,11 @@ class PodWorker:
         try:
             await self._perform_all(plan, observed)
         except Rejected as error:
-            self.refusal = Refusal(error.reason, str(error))
+            if observed.sandbox is None and not is_admitted(self._pod):
+                self.refusal = Refusal(error.reason, str(error))
+            else:  # there is something to clean up, or containers are shown as waiting
+                self._ending = PodFailure(error.reason, f"Pod was rejected: {error}")
+                self._actions.event(self._pod, "", "Warning", error.reason, str(error))
         finally:
             telling.cancel()
 
