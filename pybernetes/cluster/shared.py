@@ -1,9 +1,13 @@
-"""Preloads modules and data before the services are forked, so that they share the memory."""
+"""Preloads modules and data before the services are forked, so that they share the memory.
+
+Starting the store and the API server earlier would cost 5 MiB: loading more afterwards writes to
+pages that they share.
+"""
 
 import importlib
 import ssl
+from collections.abc import Iterable
 from contextlib import suppress
-from functools import cache
 from pathlib import Path
 
 import msgspec
@@ -14,18 +18,18 @@ from pybernetes.component.rpc_pair import Pair, chosen_pair
 
 from . import programs
 
-SERVERS = ("pybernetes-store", "pybernetes-apiserver")
-"""They start first, while the others load. Loaded together, they share more pages."""
-CLIENTS = tuple(f"pybernetes-{each}" for each in ("scheduler", "controller", "nodeagent", "proxy"))
-"""The other programs of every cluster."""
 
-
-def load(program: str) -> None:
-    """Import what a program needs, so that forks of this process need not."""
-    _load_servers()
-    if program not in SERVERS:
-        _load_clients()
+def load(names: Iterable[str]) -> None:
+    """Import what some programs need, so that forks of this process need not."""
+    if chosen_pair() is Pair.H2:
+        transport.load()
+    for program in names:
         programs.load(program)
+    importlib.import_module("pybernetes.schema.scheme").load()
+    importlib.import_module("encodings.idna")  # which any host name needs
+    for kind in msgspec.Struct.__subclasses__():
+        if hasattr(kind, "resource"):
+            msgspec.json.Decoder(kind)  # what it finds out stays with the types
 
 
 def prepare_fork(ca: Path) -> None:
@@ -33,22 +37,3 @@ def prepare_fork(ca: Path) -> None:
     with suppress(OSError):  # the service will report it
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(ca)  # OpenSSL builds tables
     unused_memory.fill_gaps()
-
-
-@cache
-def _load_servers() -> None:
-    if chosen_pair() is Pair.H2:
-        transport.load()
-    for program in SERVERS:
-        programs.load(program)
-    importlib.import_module("pybernetes.schema.scheme").load()
-    importlib.import_module("encodings.idna")  # which any host name needs
-
-
-@cache
-def _load_clients() -> None:
-    for program in CLIENTS:
-        programs.load(program)
-    for kind in msgspec.Struct.__subclasses__():
-        if hasattr(kind, "resource"):
-            msgspec.json.Decoder(kind)  # what it finds out stays with the types

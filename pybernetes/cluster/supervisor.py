@@ -79,10 +79,10 @@ class Supervisor:
         self._control.setblocking(False)
         self._selector.register(self._control, selectors.EVENT_READ, self._accept)
         *others, last = self._processes.to_start()
+        shared.load(child.plan.program for child in (*others, last))
+        issuing.wait_for_services()
+        shared.prepare_fork(self._spec.pki / "ca.crt")
         for child in others:
-            shared.load(child.plan.program)
-            issuing.wait_for_services()
-            shared.prepare_fork(self._spec.pki / "ca.crt")
             self._start(child)
             self._turn(0)
         try:

@@ -7,7 +7,7 @@ import pytest
 
 CLI = "import pybernetes.cluster.cli"
 CERTIFICATES = "import pybernetes.cluster.pki, pybernetes.cluster.kubeconfig"
-SUPERVISOR = "from pybernetes.cluster import shared; shared.load('pybernetes-proxy')"
+SUPERVISOR = "from pybernetes.cluster import programs, shared; shared.load(programs.MODULES)"
 
 
 @pytest.mark.parametrize(
