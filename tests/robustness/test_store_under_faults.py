@@ -58,7 +58,7 @@ async def test_our_store_keeps_every_promise(
 
 @pytest.mark.timeout(150)
 async def test_a_single_member_keeps_every_promise(tmp_path: Path) -> None:
-    seconds = 4 * SECONDS  # it is down for most of them where processes start slowly
+    seconds = 2 * SECONDS  # it is down for most of them where processes start slowly
     await judge(Plan(members=1, seconds=seconds, faults=("kill", "pause", "term")), tmp_path)
 
 

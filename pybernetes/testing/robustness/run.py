@@ -32,6 +32,10 @@ START_S = 40.0
 RECOVER_S = 40.0
 """After the last fault: longer than any election, restart or connection's back-off."""
 
+LONE_BURST_S = 1.0
+"""A single member recovers after each such burst of faults, or a slow machine would never see it
+serve."""
+
 AGREE_S = 20.0
 POLL_S = 0.1
 LEADER_S = 0.5
@@ -179,10 +183,13 @@ async def _stress(plan: Plan, field: Field, endpoints: Sequence[Endpoint], seen:
     ]
     async with _meanwhile(watching):
         async with _meanwhile(asking):
-            await faults.break_things(field, time.monotonic() + plan.seconds)
-            await faults.mend(field)
-            field.note("all is mended")
-            await _until_served(field.members, endpoints, RECOVER_S)
+            until_s = time.monotonic() + plan.seconds
+            burst_s = LONE_BURST_S if plan.members == 1 else plan.seconds
+            while (now_s := time.monotonic()) < until_s:
+                await faults.break_things(field, min(now_s + burst_s, until_s))
+                await faults.mend(field)
+                field.note("all is mended")
+                await _until_served(field.members, endpoints, RECOVER_S)
         await faults.mend(field)  # whoever ended last
         await _until_served(field.members, endpoints, RECOVER_S)
         if lingers:
