@@ -81,6 +81,14 @@ def _group(item: pytest.Item) -> str:
     return str(item.path.relative_to(TESTS))
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
+    """Stop a large cluster after its last test: even idle, it takes 5% of a core."""
+    group = _group(item)
+    if nextitem and group.startswith("cluster ") and _group(nextitem) != group:
+        item.session._setupstate.teardown_exact(None)  # pytest has no scope for a group
+
+
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """Add up how long each group takes, and note unmet requirements."""
     _seconds[dict(report.user_properties)["group"]] += report.duration

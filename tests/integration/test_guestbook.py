@@ -18,12 +18,15 @@ from pybernetes.testing.traffic import Traffic
 MANIFEST = Path(__file__).parents[2] / "examples" / "guestbook.yaml"
 
 pytestmark = pytest.mark.timeout(240)
+on_one_runtime = pytest.mark.parametrize("cluster", ["process"], indirect=True)
+"""For tests of the control plane, to which the runtime makes no difference."""
 
 
 @pytest.fixture
 def guestbook(cluster: LocalCluster) -> LocalCluster:
     """The guestbook as the example has it, whatever an earlier test did to it."""
-    cluster.kubectl("apply", "-f", str(MANIFEST))
+    # Reading the OpenAPI documents takes kubectl four times as long as the rest.
+    cluster.kubectl("apply", "-f", str(MANIFEST), "--validate=false", "--openapi-patch=false")
     for name in ("statefulset/guestbook-db", "deployment/guestbook"):
         cluster.kubectl("rollout", "status", name, "--timeout=90s")
     return cluster
@@ -108,6 +111,7 @@ def test_pods_find_services_by_name(guestbook: LocalCluster) -> None:
     assert set(re.findall(r"guestbook-[a-z0-9-]+", said)) == names(guestbook)
 
 
+@on_one_runtime
 def test_pods_spread_over_both_nodes(guestbook: LocalCluster) -> None:
     assert {pod["spec"]["nodeName"] for pod in pods(guestbook)} == {"node-1", "node-2"}
 
@@ -163,6 +167,7 @@ def test_a_new_version_rolls_out_with_no_failed_request(guestbook: LocalCluster)
     assert json.loads(get(service_url(guestbook)))["version"] == "2"
 
 
+@on_one_runtime
 def test_a_broken_version_stalls_without_hurting_and_is_undone(guestbook: LocalCluster) -> None:
     good = names(guestbook)
     with Traffic(service_url(guestbook)) as traffic:
@@ -190,6 +195,7 @@ def test_scaling_to_twenty_and_back(guestbook: LocalCluster) -> None:
     assert len(names(guestbook)) == 3
 
 
+@on_one_runtime
 def test_kubectl_shows_what_it_shows_of_kubernetes(guestbook: LocalCluster) -> None:
     pod = sorted(names(guestbook))[0]
     wide = guestbook.kubectl("get", "pods", "-l", "app=guestbook", "-o", "wide")
@@ -215,6 +221,7 @@ def run_failing(cluster: LocalCluster, *arguments: str) -> int:
     ).returncode
 
 
+@on_one_runtime
 def test_every_component_is_healthy(cluster: LocalCluster) -> None:
     told = cluster.kubectl("get", "componentstatuses", "--no-headers")
     lines = [line.split() for line in told.splitlines()]
@@ -222,6 +229,7 @@ def test_every_component_is_healthy(cluster: LocalCluster) -> None:
     assert lines == [[name, "Healthy", "ok"] for name in names]
 
 
+@on_one_runtime
 def test_deleting_a_namespace_deletes_what_is_in_it(cluster: LocalCluster) -> None:
     cluster.kubectl("create", "namespace", "passing")
     cluster.kubectl("apply", "-n", "passing", "-f", str(MANIFEST.with_name("sleeper.yaml")))
@@ -231,6 +239,7 @@ def test_deleting_a_namespace_deletes_what_is_in_it(cluster: LocalCluster) -> No
     assert "passing" not in cluster.kubectl("get", "namespaces", "-o", "name")
 
 
+@on_one_runtime
 def test_a_namespace_keeps_all_else_until_its_pods_are_gone(cluster: LocalCluster) -> None:
     """As Kubernetes' conformance suite: "namespace deletion should delete pod first"."""
     held = {
@@ -279,6 +288,7 @@ def store_leader(cluster: LocalCluster) -> str:
     raise AssertionError(f"no leader among {said}")
 
 
+@on_one_runtime
 @pytest.mark.parametrize("victim", ["store", "apiserver", "scheduler", "controller", "proxy"])
 def test_writes_and_rollouts_go_on_when_one_is_killed(guestbook: LocalCluster, victim: str) -> None:
     """Acknowledged writes are all there, a rollout goes on, running pods are not disturbed."""
