@@ -130,12 +130,12 @@ FRESH = ("memory", "restart")
 """These want a store of their own."""
 
 
-def compare(servers: list[Servers], name: str, members: int, quick: bool) -> None:
+def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds: int) -> None:
     """Measure all in turns; print the best of each, and the ratio of ours to etcd's."""
     section = SECTIONS[name]
     for clients in section.clients:
         best: dict[str, Figure] = {}
-        for _ in range(1 if quick else section.rounds):
+        for _ in range(rounds or (1 if quick else section.rounds)):
             for server in servers:
                 figure = uvloop.run(section.measure(server, clients, quick))
                 if server.name not in best or figure.rate > best[server.name].rate:
@@ -171,6 +171,7 @@ def main() -> None:
     parser.add_argument("--only", default=",".join([*SECTIONS, "snapshot"]))
     parser.add_argument("--members", default="1,3")
     parser.add_argument("--quick", action="store_true", help="one short round")
+    parser.add_argument("--rounds", type=int, default=0, help="more rounds for a noisy machine")
     parser.add_argument("--baseline", type=Path, help="another checkout to compare with")
     arguments = parser.parse_args()
     if arguments.baseline and not (arguments.baseline / "pybernetes/services/store").is_dir():
@@ -196,7 +197,7 @@ def main() -> None:
                     stores.append(ours(Path(place), members, arguments.baseline, "baseline"))
                 servers = [stack.enter_context(store) for store in stores]
                 for name in group:
-                    compare(servers, name, members, arguments.quick)
+                    compare(servers, name, members, arguments.quick, arguments.rounds)
     if "snapshot" in only:
         with tempfile.TemporaryDirectory(dir=Path.cwd(), prefix=".bench-") as place:
             snapshots(Path(place))
