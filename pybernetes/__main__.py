@@ -1,5 +1,6 @@
 """Start `pybernetes`."""
 
+import gc
 from collections.abc import Sequence
 
 from pybernetes.cluster import bytecode
@@ -10,6 +11,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     bytecode.cache_if_missing()
     from pybernetes.cluster import cli
 
+    gc.freeze()  # so that Python does not search the modules for garbage when it exits
     return cli.main(argv)
 
 

@@ -1,7 +1,6 @@
 """Preloads modules and data before the services are forked, so that they share the memory.
 
-Starting the store and the API server earlier would cost 5 MiB: loading more afterwards writes to
-pages that they share.
+Each round of loading after a fork costs 2 to 3 MiB, because it writes to shared pages.
 """
 
 import importlib
@@ -25,7 +24,8 @@ def load(names: Iterable[str]) -> None:
         transport.load()
     for program in names:
         programs.load(program)
-    importlib.import_module("pybernetes.schema.scheme").load()
+        if program == "pybernetes-apiserver":
+            importlib.import_module("pybernetes.schema.scheme").load()
     importlib.import_module("encodings.idna")  # which any host name needs
     for kind in msgspec.Struct.__subclasses__():
         if hasattr(kind, "resource"):

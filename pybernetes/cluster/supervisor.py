@@ -79,12 +79,15 @@ class Supervisor:
         self._control.setblocking(False)
         self._selector.register(self._control, selectors.EVENT_READ, self._accept)
         *others, last = self._processes.to_start()
-        shared.load(child.plan.program for child in (*others, last))
-        issuing.wait_for_services()
-        shared.prepare_fork(self._spec.pki / "ca.crt")
-        for child in others:
-            self._start(child)
-            self._turn(0)
+        stores, rest = others[: self._spec.stores], others[self._spec.stores :]
+        # The stores recover and elect a leader while the other programs load.
+        for group, loaded in ((stores, stores), (rest, [*rest, last])):
+            shared.load(child.plan.program for child in loaded)
+            issuing.wait_for_services()
+            shared.prepare_fork(self._spec.pki / "ca.crt")
+            for child in group:
+                self._start(child)
+                self._turn(0)
         try:
             issuing.wait()  # before the last one, so that a ready cluster has its kubeconfig
         except ClusterError:

@@ -8,20 +8,17 @@ import hashlib
 import os
 import stat
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from pybernetes.component.logs import get_logger
-
-from ..config import Config
+if TYPE_CHECKING:  # `pybernetes up` reads the registry before it loads anything slow
+    from ..config import Config
 
 MARKER: Final = ".hidden-from-pods"
 """Marks a registered directory. Without it or a CA key, its link is out of date."""
 MODE: Final = 0o700
 
-log = get_logger("private-dirs")
 
-
-def protect(config: Config) -> None:
+def protect(config: "Config") -> None:
     """Create the node's data directory for its owner only, and register what is private."""
     config.data_dir.mkdir(parents=True, exist_ok=True, mode=MODE)
     found = config.data_dir.stat()
@@ -31,7 +28,7 @@ def protect(config: Config) -> None:
         register(directory)
 
 
-def own(config: Config) -> list[Path]:
+def own(config: "Config") -> list[Path]:
     """Return the directories of this node's cluster if that is on this machine, else its own."""
     data_dir = config.data_dir.resolve()
     cluster = data_dir.parent.parent
@@ -55,7 +52,9 @@ def register(directory: Path) -> None:
     except FileExistsError:  # by another node of the cluster, or an earlier start
         return
     except OSError as error:
-        log.warning(
+        from pybernetes.component.logs import get_logger
+
+        get_logger("private-dirs").warning(
             "cannot hide the directory from pods of other clusters",
             path=str(directory),
             why=str(error),

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-CLI = "import pybernetes.cluster.cli"
+CLI = "from pybernetes.cluster import cli, places; places.networks_last_used()"
 CERTIFICATES = "import pybernetes.cluster.pki, pybernetes.cluster.kubeconfig"
 SUPERVISOR = "from pybernetes.cluster import programs, shared; shared.load(programs.MODULES)"
 
