@@ -37,6 +37,7 @@ class DeviceAdmins:
         path = next(_asking(attributes), None)
         if path is None:
             return
+        await self._caches.fresh()  # the label may have been set or removed just now
         found = await namespace_of(self._caches, attributes.namespace)
         if trees.labels_of(found or {}).get(LABEL) != "true":
             whose = "label on the containing namespace"
