@@ -22,7 +22,6 @@ from pybernetes.testing.pod_bench import SLEEP, PodBench, container
 from pybernetes.testing.ports import free_network
 
 GPU = "example.com/gpu"
-NETWORK = free_network()
 MESSAGE = "/dev/termination-log"
 
 
@@ -104,7 +103,7 @@ def health(pod: Pod) -> dict[str, str]:
 
 @pytest.mark.needs("root")
 async def test_pods_get_the_devices_of_a_plugin(tmp_path: Path) -> None:
-    async with pod_bench.running(tmp_path, NETWORK, "process") as node:
+    async with pod_bench.running(tmp_path, free_network(), "process") as node:
         async with registered(node.config.data_dir) as plugin:
             await node.until(lambda: counts(node) == ("3", "3"))
             node.run("first", containers=[wanting(2)])
@@ -115,6 +114,11 @@ async def test_pods_get_the_devices_of_a_plugin(tmp_path: Path) -> None:
             await node.until(lambda: node.pod("greedy").status.phase == "Failed")
             assert node.pod("greedy").status.reason == "UnexpectedAdmissionError"
             assert f"{GPU}. Requested: 2, Available: 1" in node.pod("greedy").status.message
+
+            # It never gets a sandbox, and "next" needs its device.
+            stuck = {"runtimeClassName": "unknown", "activeDeadlineSeconds": 1}
+            node.run("stuck", containers=[wanting(1)], **stuck)
+            await node.until(lambda: node.pod("stuck").status.reason == "DeadlineExceeded")
 
             plugin.lists.put_nowait({"a": "Healthy", "b": "Healthy", "c": "Unhealthy"})
             await node.until(lambda: counts(node) == ("3", "2"))

@@ -269,13 +269,17 @@ class PodActions:
             await self.volumes.release(pod.metadata.uid)
         except OSError as error:  # a driver is away; the pod's deletion will wait for it
             self.recorder.event(pod, "Warning", "FailedMount", error.strerror or str(error))
-        try:
-            await self.devices.release(pod.metadata.uid)
-        except env.ConfigError as error:  # likewise
-            text = f"Failed to unprepare dynamic resources: {error}"
-            self.recorder.event(pod, "Warning", "FailedPrepareDynamicResources", text)
+        await self.release_devices(pod)
         await self.runtime.release_network(pod.metadata.uid)
         self.addresses.give_back(pod.metadata.uid)
+
+    async def release_devices(self, pod: Pod) -> None:
+        """Take the devices from a pod that is over, if it has any."""
+        try:
+            await self.devices.release(pod.metadata.uid)
+        except env.ConfigError as error:  # a driver is away; the pod's deletion will wait for it
+            text = f"Failed to unprepare dynamic resources: {error}"
+            self.recorder.event(pod, "Warning", "FailedPrepareDynamicResources", text)
 
     async def pods(self) -> set[str]:
         """Return the uids of all pods of which anything is left on this node."""

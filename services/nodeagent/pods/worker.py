@@ -269,6 +269,8 @@ class PodWorker:
             await self._perform_and_tell(plan, seen.observed)
         if not plan.steps and seen.observed.running() and self._pod.spec.volumes:
             await self._actions.refresh_volumes(self._pod, _ip(seen.observed))
+        if plan.terminal and not plan.finished and seen.observed.sandbox is None:
+            await self._actions.release_devices(self._pod)  # they come before the sandbox
         if plan.finished:  # and what was begun of the pod, and never observed?
             await self._actions.remove(self._pod)
             if not self._vanished:
