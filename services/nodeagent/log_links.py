@@ -24,8 +24,8 @@ log = get_logger("log-links")
 
 
 def root_of(data_dir: Path) -> Path:
-    """Return the node's own /var/log."""
-    return data_dir.absolute() / "log"
+    """Return the node's own /var/log, without symlinks."""
+    return data_dir.resolve() / "log"
 
 
 def link_of(data_dir: Path, pod: ObjectMeta, container: str, attempt: int) -> Path:
@@ -46,8 +46,9 @@ def add(link: Path, container_id: str) -> None:
 def _add(link: Path, container_id: str) -> None:
     root, folder = link.parents[3], link.parent
     namespace, pod, _ = folder.parent.name.split("_", 2)
-    folder.mkdir(parents=True, exist_ok=True)
-    (root / CONTAINERS).mkdir(exist_ok=True)
+    for each in (folder, root / CONTAINERS):
+        _refuse_symlinks(each)
+        each.mkdir(parents=True, exist_ok=True)
     for old in folder.glob(f"*{SUFFIX}"):
         if old.stem != str(int(link.stem) - 1):
             _unlist(root, old)
@@ -61,10 +62,17 @@ def _add(link: Path, container_id: str) -> None:
 def renew(link: Path, file: Path, *, symbolic: bool = False) -> None:
     """Point a run's link at the file that the runtime writes now."""
     try:
+        _refuse_symlinks(link.parent)
         link.unlink(missing_ok=True)
         (os.symlink if symbolic else os.link)(file, link)
     except OSError as error:
         log.warning("cannot link a container's log", path=str(link), why=str(error))
+
+
+def _refuse_symlinks(folder: Path) -> None:
+    """Raise OSError if a pod that mounts /var/log has redirected a directory."""
+    if os.path.realpath(folder) != str(folder):
+        raise OSError(f"{folder} leads through a symlink")
 
 
 def find(data_dir: Path, uid: str, container: str, attempt: int) -> list[Path]:

@@ -41,6 +41,19 @@ def test_the_last_two_runs_are_listed_until_their_pod_is_removed(tmp_path: Path)
     assert list((tmp_path / "log").iterdir()) == []
 
 
+def test_a_symlink_that_a_pod_planted_is_not_followed(tmp_path: Path) -> None:
+    outside = tmp_path / "outside" / "main"
+    outside.mkdir(parents=True)
+    (outside / "0.log").write_text("kept")
+    (tmp_path / "log" / "pods").mkdir(parents=True)
+    (tmp_path / "log" / "pods" / "shop_web_u1").symlink_to(outside.parent)
+    log = started(tmp_path)
+    log.file.close()
+    log_links.renew(Path(log.link), Path(log.path))
+    log_links.remove(tmp_path, "u1")
+    assert {each.name: each.read_text() for each in outside.iterdir()} == {"0.log": "kept"}
+
+
 def test_the_longest_pod_name_is_cut_to_fit(tmp_path: Path) -> None:
     started(tmp_path, name="a" * 253).file.close()
     assert [each.exists() for each in listed(tmp_path)] == [True]
