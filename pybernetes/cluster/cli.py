@@ -115,7 +115,7 @@ def build_parser() -> argparse.ArgumentParser:
         help="Docker or Podman image, `docker save` archive, or OCI layout (directory or tar file)",
     )
     loading.add_argument(
-        "--as", dest="tag", default="", metavar="NAME", help="name for an untagged image"
+        "--as", dest="tag", default="", metavar="NAME", help="name for the image; not with CRI"
     )
     of_one("images", _images, "List the images of a cluster that uses the process runtime.")
     showing = of_one("status", _status, "Show the state of a cluster's processes.")

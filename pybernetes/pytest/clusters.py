@@ -298,11 +298,11 @@ class Clusters:
         data_dir = places.directory_of(keep) if keep else self._next_directory()
         where = f"--name={keep}" if keep else f"--data-dir={data_dir}"
         more = [] if keep else [f"--owner={os.getpid()}"]
-        more.append(f"--rootless-network={rootless_network}")
         if not (data_dir / "cluster.json").exists():
             more.append(f"--api-port={free_port()}")  # others may come up at the same time
             more += [f"--stores={stores}", f"--nodes={nodes}", f"--runtime={runtime}"]
             more += [f"--images={images}", f"--context={CONTEXT}"]
+            more.append(f"--rootless-network={rootless_network}")
             if simulated_nodes is not None:
                 more.append(f"--simulated-nodes={simulated_nodes}")
         faults.run("up", where, f"--timeout={UP_TIMEOUT_S}", *more)
