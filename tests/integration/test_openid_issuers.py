@@ -186,3 +186,10 @@ async def test_groups_may_be_a_distributed_claim(
             await groups(access_token)
     with pytest.raises(Unauthorized, match="not in _claim_sources"):
         await groups("own", source="two")
+
+
+def test_an_oidc_flag_without_an_issuer_is_refused() -> None:
+    options = AuthenticationOptions(oidc_groups_claim="groups")
+    assert options.knows_others
+    with pytest.raises(ValueError, match="oidc-issuer-url and oidc-client-id must be specified"):
+        others(options, SystemClock(), US, AsyncExitStack())

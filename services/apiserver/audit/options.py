@@ -17,10 +17,14 @@ class AuditOptions(EncryptionOptions):
     )
     audit_log_path: str = option("", "audit log file (JSON lines); - means stdout")
     audit_log_maxsize: int = option(
-        100, "size in megabytes at which the audit log is rotated; 0 means never"
+        100, "size in megabytes at which the audit log is rotated; 0 means never", minimum=0
     )
-    audit_log_maxage: int = option(366, "days to keep rotated audit logs; 0 means no limit")
-    audit_log_maxbackup: int = option(100, "number of rotated audit logs to keep; 0 means all")
+    audit_log_maxage: int = option(
+        366, "days to keep rotated audit logs; 0 means no limit", minimum=0
+    )
+    audit_log_maxbackup: int = option(
+        100, "number of rotated audit logs to keep; 0 means all", minimum=0
+    )
     audit_log_compress: bool = option(False, "compress rotated audit logs with gzip")
     audit_webhook_config_file: Path | None = option(None, "kubeconfig file of the audit webhook")
     audit_webhook_batch_buffer_size: int = option(10_000, "maximum number of buffered audit events")

@@ -85,7 +85,7 @@ def _of_file(
 
 def _of_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> list[Issuer]:
     url, audience = options.oidc_issuer_url, options.oidc_client_id
-    if bool(url) != bool(audience):
+    if options.has_oidc_flags and not (url and audience):
         raise ValueError(
             "oidc-issuer-url and oidc-client-id must be specified together when any oidc-* flags "
             "are set"

@@ -1,5 +1,6 @@
 """Authentication settings, named as kube-apiserver's flags."""
 
+from dataclasses import fields
 from pathlib import Path
 
 from pybernetes.component.config import option
@@ -70,11 +71,16 @@ class AuthenticationOptions:
     )
 
     @property
+    def has_oidc_flags(self) -> bool:
+        """Whether any --oidc-* flag differs from its default."""
+        oidc = (each for each in fields(self) if each.name.startswith("oidc_"))
+        return any(getattr(self, each.name) != each.default for each in oidc)
+
+    @property
     def knows_others(self) -> bool:
         """Whether anybody but us issues tokens, or files say more of callers."""
         return bool(
             self.authentication_config
-            or self.oidc_issuer_url
-            or self.oidc_client_id
+            or self.has_oidc_flags
             or self.authentication_token_webhook_config_file
         )
