@@ -79,9 +79,11 @@ class Supervisor:
         self._control.setblocking(False)
         self._selector.register(self._control, selectors.EVENT_READ, self._accept)
         *others, last = self._processes.to_start()
-        stores, rest = others[: self._spec.stores], others[self._spec.stores :]
-        # The stores recover and elect a leader while the other programs load.
-        for group, loaded in ((stores, stores), (rest, [*rest, last])):
+        # What takes longest runs while the other programs load: the stores' election, or with a
+        # single store the API server's bootstrap.
+        count = max(self._spec.stores, 2)
+        early, rest = others[:count], others[count:]
+        for group, loaded in ((early, early), (rest, [*rest, last])):
             shared.load(child.plan.program for child in loaded)
             issuing.wait_for_services()
             shared.prepare_fork(self._spec.pki / "ca.crt")
