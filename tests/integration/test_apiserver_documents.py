@@ -140,10 +140,12 @@ def test_legacy_discovery_comes_as_protobuf_and_yaml(api: ApiServerProcess) -> N
 
 def test_health_says_what_it_looked_at(api: ApiServerProcess) -> None:
     assert get(api, "/livez/ping")[1] == b"ok"
-    assert get(api, "/livez?verbose")[1].decode().splitlines() == [
+    lines = get(api, "/livez?verbose")[1].decode().splitlines()
+    assert [line for line in lines if not line.startswith("[+]poststarthook/")] == [
         "[+]ping ok",
         "[+]log ok",
         "[+]etcd ok",
+        "[+]autoregister-completion ok",
         "livez check passed",
     ]
     assert get(api, "/readyz/none")[0].status == 404
