@@ -204,14 +204,26 @@ async def heard(session: Any, wanted: bytes) -> bytes:
     return said
 
 
+async def type_until_answered(session: Any) -> bytes:
+    """Return the answer to a line of input.
+
+    containerd connects stdin before stdout and signals neither, so an early answer can be lost.
+    """
+    async with asyncio.TaskGroup() as tasks:
+        listening = tasks.create_task(heard(session, b"abc\n"))
+        while not listening.done():
+            await session.write(b"abc\n")
+            await asyncio.wait([listening], timeout=1)
+    return listening.result()
+
+
 async def test_who_is_attached_types_and_reads_and_leaves_it_running(bench: Bench) -> None:
     await bench.sandbox()
     await bench.begin("answers")
     for _ in range(2):
         session = await bench.runtime.attach(bench.uid, "main", stdin=True)
         try:
-            await session.write(b"abc\n")
-            assert await heard(session, b"abc\n")
+            assert b"abc\n" in await type_until_answered(session)
         finally:
             await session.close()
     assert (await bench.runtime.inspect(bench.uid)).running()
@@ -224,10 +236,10 @@ async def test_the_end_of_input_detaches_and_leaves_stdin_open(bench: Bench) -> 
     await bench.begin("answers")
     session = await bench.runtime.attach(bench.uid, "main", stdin=True)
     try:
-        await session.write(b"abc\n")
-        assert await heard(session, b"abc\n")
+        answer = await type_until_answered(session)
+        assert b"abc\n" in answer
         await session.close_stdin()
-        assert await heard(session, b"nothing") == b""
+        assert set((await heard(session, b"nothing")).split()) <= set(answer.split())
     finally:
         await session.close()
     assert (await bench.runtime.inspect(bench.uid)).running()
