@@ -1,0 +1,162 @@
+"""The routing model that Ingress and Gateway API objects compile to, and the gateway serves.
+
+It names Services, not endpoints, so a rollout does not change it. Host names are lower case.
+"""
+
+from typing import Literal, NamedTuple
+
+from pybernetes.machinery.dataclass import dataclass
+
+Headers = tuple[tuple[str, str], ...]
+
+
+class ServicePortRef(NamedTuple):
+    """A port of a Service, by the name that its EndpointSlices give it."""
+
+    namespace: str
+    name: str
+    port_name: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HeaderChanges:
+    """Changes to the headers of a request or response."""
+
+    set: Headers = ()
+    add: Headers = ()
+    remove: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Target:
+    """One weighted backend of a rule."""
+
+    service: ServicePortRef | None
+    """None: the reference is invalid, and its share of requests gets `Rule.invalid_status`."""
+    weight: int = 1
+    protocol: Literal["http", "https", "h2c", "h2"] = "http"
+    """Certificates of `https` and `h2` backends are not verified, as in ingress-nginx."""
+    request_headers: HeaderChanges | None = None
+    response_headers: HeaderChanges | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ValueMatch:
+    """A condition on a header or query parameter."""
+
+    name: str
+    value: str
+    is_regex: bool = False
+    """RE2 syntax; it must match the whole value."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Match:
+    """Conditions on a request; all must hold."""
+
+    path: str = "/"
+    path_type: Literal["exact", "prefix", "regex"] = "prefix"
+    """A prefix matches whole segments. A regex (RE2) is anchored at the start only."""
+    method: str = ""
+    headers: tuple[ValueMatch, ...] = ()
+    query: tuple[ValueMatch, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PathChange:
+    """A new path, for a rewrite or a redirect."""
+
+    kind: Literal["full", "prefix", "template"]
+    """`prefix` replaces the matched prefix. A `template` has $1 to $9 for the regex's groups."""
+    value: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Redirect:
+    """A redirect. Empty parts are taken from the request; the port by Gateway API's rules."""
+
+    status: int = 302
+    scheme: str = ""
+    hostname: str = ""
+    port: int = 0
+    path: PathChange | None = None
+    location: str = ""
+    """A complete URL, instead of the parts."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rule:
+    """What happens to matching requests: a fixed status, a redirect, or forwarding."""
+
+    owner: str
+    """Such as `Ingress default/shop`, for logs and metrics."""
+    match: Match = Match()
+    status: int = 0
+    """If set, respond with it: the route is closed or broken."""
+    redirect: Redirect | None = None
+    targets: tuple[Target, ...] = ()
+    invalid_status: int = 500
+    """For an invalid target, or if no target has a weight. A Service without endpoints is 503."""
+    rewrite_host: str = ""
+    rewrite_path: PathChange | None = None
+    request_headers: HeaderChanges | None = None
+    response_headers: HeaderChanges | None = None
+    mirrors: tuple[tuple[Target, float], ...] = ()
+    """Backends that get a copy of this fraction of the requests."""
+    body_bytes_max: int = 0
+    """Larger request bodies get 413. Zero means no limit, here and in the timeouts."""
+    request_timeout_s: float = 0
+    """For the whole exchange."""
+    connect_timeout_s: float = 5
+    read_timeout_s: float = 0
+    send_timeout_s: float = 0
+    """The longest pause while reading from, or writing to, the backend."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Certificate:
+    """A certificate chain and its key, in PEM; known to be valid and to belong together."""
+
+    chain: bytes
+    key: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VirtualHost:
+    """The rules of one host name, in order of precedence: the first match wins."""
+
+    hostname: str
+    """A name, `*.suffix`, or empty for any host."""
+    rules: tuple[Rule, ...] = ()
+    is_one_label: bool = False
+    """The `*` stands for exactly one label (Ingress), not for one or more (Gateway API)."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Listener:
+    """The part of a port that serves one host name, selected by SNI, or by Host without TLS.
+
+    A request goes to the most specific of its virtual hosts that has a matching rule; else 404.
+    """
+
+    hostname: str = ""
+    """As of a virtual host. The most specific listener of a port takes the request."""
+    hosts: tuple[VirtualHost, ...] = ()
+    certificates: tuple[tuple[str, Certificate], ...] = ()
+    """By SNI host name, which may be a wildcard; the empty name is the default."""
+    passthrough: tuple[tuple[str, tuple[Target, ...]], ...] = ()
+    """By SNI host name: backends that get the TCP stream (TLSRoute). If the listener has
+    certificates, TLS is terminated first."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Port:
+    """One TCP port of a Gateway, or of the Ingress controller."""
+
+    owner: str
+    number: int
+    """The port that clients of the Service use."""
+    addresses: tuple[tuple[str, int], ...]
+    """Where to listen."""
+    is_tls: bool = False
+    listeners: tuple[Listener, ...] = ()
