@@ -24,7 +24,7 @@ MAKE: Final = NLM_F_CREATE | NLM_F_EXCL
 
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MASTER, IFLA_LINKINFO, IFLA_NET_NS_FD = 1, 3, 10, 18, 28
 IFLA_INFO_KIND, IFLA_INFO_DATA = 1, 2
-VETH_INFO_PEER = 1
+VETH_INFO_PEER, IFLA_BR_NF_CALL_IPTABLES = 1, 36
 IFA_ADDRESS, IFA_LOCAL = 1, 2
 RTA_DST, RTA_OIF, RTA_GATEWAY = 1, 4, 5
 """Attributes."""
@@ -97,6 +97,11 @@ class Netlink:
         """Make a bridge. Raises FileExistsError."""
         body = _text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
         self._do(RTM_NEWLINK, MAKE, _link() + body + _kind("bridge"))
+
+    def filter_bridge(self, index: int) -> None:
+        """Pass a bridge's IPv4 packets through netfilter, if the kernel has br_netfilter."""
+        option = attribute(IFLA_BR_NF_CALL_IPTABLES, b"\1")
+        self._do(RTM_NEWLINK, 0, _link(index) + _kind("bridge", option))
 
     def add_pair(
         self, name: str, bridge: int, peer: str, hardware_address: bytes, namespace: int
@@ -190,7 +195,7 @@ class Netlink:
         self._socket.send(NLMSGHDR.pack(size, kind, flags | NLM_F_REQUEST, 0, 0) + body)
         found: list[bytes] = []
         while True:
-            for told, answer in _messages(self._socket.recv(ANSWER_BYTES_MAX)):
+            for told, answer in messages_in(self._socket.recv(ANSWER_BYTES_MAX)):
                 if told == NLMSG_ERROR:
                     (code,) = NLMSGERR.unpack_from(answer)
                     if code:
@@ -202,7 +207,7 @@ class Netlink:
                 return found
 
 
-def _messages(data: bytes) -> Iterator[tuple[int, bytes]]:
+def messages_in(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield kind and content of each message in what was received."""
     while data:
         size, kind, _, _, _ = NLMSGHDR.unpack_from(data)

@@ -7,9 +7,10 @@ from ipaddress import IPv4Network
 from pybernetes.component.config import ConfigError, parse
 from pybernetes.component.run import run
 
-from . import anyip, firewall, machines, snapshot
+from . import anyip, machines, snapshot
 from .app import start
-from .config import Config, protected_networks, told
+from .config import Config, told
+from .firewall import Firewall
 
 PROGRAM = "pybernetes-proxy"
 
@@ -28,8 +29,7 @@ def main() -> int:
         anyip.remove(config.service_cidr)
         if anyip.is_needed(config.service_cidr):
             machines.apply({}, IPv4Network(config.cluster_cidr))
-        if protected_networks(config):
-            firewall.remove(config.local_bridge)
+        Firewall(config).remove()
         return 0
     return run(PROGRAM, Config, start)
 

@@ -4,6 +4,7 @@ import asyncio
 import random
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
+from ipaddress import IPv4Network
 
 from pybernetes.api.core_v1 import Node
 from pybernetes.api.core_v1 import Service as KubeService
@@ -22,8 +23,9 @@ from pybernetes.component.run import Service
 from pybernetes.component.status_server import StatusServer
 from pybernetes.component.tls import tls_files
 
-from . import anyip, firewall
-from .config import Config, joined, protected_networks
+from . import anyip
+from .client_addresses import ClientAddresses
+from .config import Config, has_host_bridge, joined
 from .core.balancer import Load
 from .core.compiler import Compiler
 from .core.outliers import Outliers
@@ -31,13 +33,14 @@ from .core.table import PROTOCOLS, Front
 from .core.zone import Zone, ZoneCompiler
 from .dns import DnsServer, Resolvers
 from .engine import Engine
+from .firewall import Firewall
 from .follower import MACHINES, Follower
 from .listeners import Listeners
 from .machines import Machines
 from .metrics import ProxyMetrics
 from .service_warnings import ServiceWarnings
 from .servicer import RoutesServicer
-from .sockets import Network, raise_descriptor_limit
+from .sockets import Network, is_here, raise_descriptor_limit
 from .syncs import Syncs
 
 FIELD_MANAGER = "kube-proxy"
@@ -91,7 +94,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     await status.start(is_serving=False)
     if dns is not None:
         tasks.create_task(dns.run(), name="dns")
-    await _own_addresses(config, tasks)
+    firewall = Firewall(config)
+    tasks.create_task(firewall.run(), name="firewall")
+    await _own_addresses(config)
 
     async def announce() -> None:
         await follower.synced.wait()
@@ -99,7 +104,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         log.info("synced", listeners=len(listeners.table.routes))
 
     if anyip.is_needed(config.service_cidr):
-        elsewhere = Machines(informers.of(Node, label_selector=MACHINES), config.cluster_cidr)
+        nodes = informers.of(Node, label_selector=MACHINES)
+        elsewhere = Machines(nodes, config.cluster_cidr, engine.network.clients)
         tasks.create_task(elsewhere.run(), name="machines")
     if config.kubeconfig is not None and tls is not None:
         from .renewal import renew  # only on a joined machine
@@ -121,7 +127,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
 def _engine(config: Config, load: Load, outliers: Outliers) -> Engine:
     inside = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
     if inside is None:
-        return Engine(load, outliers)
+        pods = IPv4Network(config.cluster_cidr)
+        clients = ClientAddresses(pods, is_here) if has_host_bridge(config) else None
+        return Engine(load, outliers, network=Network(clients))
     from .rootless import BothNetworks  # most proxies have one network
 
     network = BothNetworks(inside)
@@ -140,10 +148,8 @@ def _dns(
     return DnsServer(config.dns_address, config.dns_port, resolvers, tasks, rng, create)
 
 
-async def _own_addresses(config: Config, tasks: asyncio.TaskGroup) -> None:
+async def _own_addresses(config: Config) -> None:
     """Make cluster IPs local; without the right to, say what that means and serve the rest."""
-    if networks := protected_networks(config):
-        tasks.create_task(firewall.keep(config.local_bridge, networks), name="firewall")
     service_cidr = config.service_cidr
     try:
         await asyncio.to_thread(anyip.install, service_cidr)

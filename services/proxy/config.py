@@ -37,6 +37,9 @@ class Config:
     local_bridge: str = option(
         "", "pod bridge; if set, packets from other hosts to pod and Service IPs are dropped"
     )
+    no_masquerade: tuple[str, ...] = option(
+        (), "comma-separated CIDRs that see pod IPs as the source, instead of this machine's"
+    )
     rootless_network: Path | None = option(
         None, "run directory of a rootless cluster whose pods get their own network"
     )
@@ -55,11 +58,20 @@ class Config:
             ipaddress.IPv4Network(self.service_cidr)
         with checking("--cluster-cidr", self.cluster_cidr):
             ipaddress.IPv4Network(self.cluster_cidr)
+        for cidr in self.no_masquerade:
+            with checking("--no-masquerade", cidr):
+                ipaddress.IPv4Network(cidr)
         if len(self.local_bridge.encode()) > INTERFACE_NAME_BYTES_MAX:
             raise ValueError(f"--local-bridge: {self.local_bridge!r} is not an interface name")
         if self.dns_address:
             with checking("--dns-address", self.dns_address):
                 ipaddress.IPv4Address(self.dns_address)
+
+
+def has_host_bridge(config: Config) -> bool:
+    """Return whether pods are on a bridge in the host's namespace, as in a root cluster."""
+    networks = (config.cluster_cidr, config.service_cidr)
+    return not any(ipaddress.IPv4Network(each).is_loopback for each in networks)
 
 
 def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:

@@ -13,10 +13,10 @@ from pybernetes.component.logs import get_logger
 
 from .core.balancer import Balancer, Load
 from .core.outliers import Outliers
-from .core.table import Backend
+from .core.table import UDP, Backend
 from .sockets import HOST, Network, connected_datagram_socket
 
-IDLE_S: Final = 60.0
+IDLE_S: Final = 120.0
 """A flow without datagrams is forgotten after this long, and its client may get another backend."""
 SWEEP_S: Final = 10.0
 FLOWS_MAX: Final = 8_192
@@ -128,13 +128,13 @@ class Datagrams:
                 self._touch(flow)
                 return flow
             self._end(flow)
-        backend = balancer.pick(client[0], self._loop.time())
+        backend = self._network.pick(balancer, client[0], self._loop.time(), protocol=UDP)
         if backend is None:
             return None
         if len(self._flows) >= FLOWS_MAX:
             self._end(next(iter(self._flows.values())))
         try:
-            sock = connected_datagram_socket(self._network, *backend)
+            sock = connected_datagram_socket(self._network, backend, client[0])
         except OSError as error:
             log.warning("cannot reach a backend", backend=backend, error=str(error))
             return None

@@ -215,7 +215,7 @@ class Engine:
         now_s = self._loop.time()
         backend = None
         if len(client.tried) < TRIES_MAX:
-            backend = client.chooser.pick(client.client_ip, now_s, client.tried)
+            backend = self.network.pick(client.chooser, client.client_ip, now_s, client.tried)
             if backend is None:
                 backend, client.silent = client.silent, None
         if backend is None:
@@ -223,7 +223,7 @@ class Engine:
             return
         client.tried += (backend,)
         try:
-            sock = backend_socket(self.network, backend.address)
+            sock = backend_socket(self.network, backend.address, client.client_ip)
         except OSError as error:
             log.error("cannot connect", error=str(error), sockets=len(self._sides))
             self._reset(client)
@@ -291,7 +291,7 @@ class Engine:
     def _has_better(self, client: Side, now_s: float) -> bool:
         """Tell whether a client that waits could go to a backend of good repute."""
         assert client.chooser is not None
-        other = client.chooser.pick(client.client_ip, now_s, client.tried)
+        other = self.network.pick(client.chooser, client.client_ip, now_s, client.tried)
         return other is not None and not self._outliers.rests(other, now_s)
 
     # -- how bytes move

@@ -20,18 +20,19 @@ from pybernetes.component.rootless_network import (
     port_on_host,
 )
 
-from . import firewall as nft
+from .client_addresses import ClientAddresses
+from .core import firewall, nft
 from .core.outliers import Outliers
 from .core.table import LOOPBACK, Backend, Front
 from .engine import Engine
+from .firewall import is_bridge_filtered
+from .nftables import NETLINK_NETFILTER, Nftables
 from .sockets import Network, Place, listening_socket
 
 TABLE: Final = "egress"
 EGRESS_PORT: Final = 15_001
 """On 127.0.0.1 beside the bridge, where nothing else listens."""
 DNS_PORT: Final = 53
-PRIORITY_DNAT, META_L4PROTO, TRANSPORT_HEADER, PORT_OFFSET = -100, 16, 2, 2
-NAT_DNAT, PORT_REGISTER = 1, 2
 SO_ORIGINAL_DST: Final = 80
 SOCKADDR_IN: Final = struct.Struct(">2xH4s8x")
 
@@ -42,6 +43,8 @@ class BothNetworks(Network):
     """The host's network and the pod network."""
 
     def __init__(self, inside: RootlessNetwork) -> None:
+        super().__init__(ClientAddresses(inside.pods, lambda ip: not _is_pod(inside, ip)))
+        self.nftables: Nftables = Nftables(self._netfilter_socket)
         self._inside = inside
         self._spare: dict[int, list[socket.socket]] = {}
 
@@ -58,6 +61,9 @@ class BothNetworks(Network):
         on_host = super().places(front._replace(port=port_on_host(front.port)))
         return [Place(front.address, front.port, self._socket_inside), *on_host]
 
+    def _netfilter_socket(self) -> socket.socket:
+        return self._inside.sockets(socket.SOCK_RAW, 1, socket.AF_NETLINK, NETLINK_NETFILTER)[0]
+
     def _socket_inside(self, kind: int) -> socket.socket:
         if not self._spare.get(kind):  # one request to the holder serves many connections
             self._spare[kind] = self._inside.sockets(kind, SOCKETS_MAX)
@@ -71,16 +77,19 @@ class BothNetworks(Network):
         try:
             listener = listening_socket(LOOPBACK, EGRESS_PORT, self._socket_inside)
             engine.open_transparent(listener, partial(_OriginalDestination, outliers))
-            (kernel,) = self._inside.sockets(
-                socket.SOCK_RAW, family=socket.AF_NETLINK, protocol=nft.NETLINK_NETFILTER
-            )
-            nft.commit(_table(self._inside, dns), kernel)
+            self.nftables.commit(_table(self._inside, dns))
+            if is_bridge_filtered():
+                self.nftables.commit(firewall.nat(self._inside.pods, (), keeps_clients=True))
         except OSError as error:
             log.error(
                 "pods cannot reach nodes or other machines",
                 error=str(error),
                 hint="this needs a kernel with nf_tables and NAT",
             )
+
+
+def _is_pod(inside: RootlessNetwork, address: str) -> bool:
+    return inside.has(address) and IPv4Address(address) in inside.pods
 
 
 class _OriginalDestination:
@@ -104,36 +113,24 @@ class _OriginalDestination:
 
 
 def _table(inside: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
-    """Return the DNAT table. Questions to other DNS servers go to ours, which forwards them."""
-    to_proxy = _protocol(socket.IPPROTO_TCP) + _dnat(Backend(LOOPBACK, EGRESS_PORT))
-    last_byte = IPv4Network("0.0.0.0/24").hostmask
-    to_node = nft.to_addresses(
-        inside.pods.network_address + NODE_HOST_NUMBER, inside.pods.netmask + int(last_byte)
-    )
+    """Return the DNAT table. Queries to other DNS servers go to ours, which forwards them."""
+    to_proxy = nft.protocol(socket.IPPROTO_TCP) + nft.dnat(IPv4Address(LOOPBACK), EGRESS_PORT)
+    node_mask = inside.pods.netmask + int(IPv4Network("0.0.0.0/24").hostmask)
+    first_node = inside.pods.network_address + NODE_HOST_NUMBER
     rules = [
-        to_node + to_proxy,
+        nft.destination()
+        + nft.masked(node_mask.packed)
+        + nft.compare(first_node.packed)
+        + to_proxy,
         *(
-            nft.to_network(each) + nft.verdict(nft.ACCEPT)
+            nft.destination() + nft.within(each) + nft.verdict(nft.ACCEPT)
             for each in (inside.pods, inside.services)
         ),
         to_proxy,
     ]
     if dns is not None:
-        port = nft.expression(
-            "payload", {1: nft.REGISTER, 2: TRANSPORT_HEADER, 3: PORT_OFFSET, 4: 2}
-        )
-        is_dns = _protocol(socket.IPPROTO_UDP) + port + nft.equals(DNS_PORT.to_bytes(2))
-        rules.append(is_dns + _dnat(dns))
-    return [*nft.deletion(TABLE), *nft.creation(TABLE, "nat", PRIORITY_DNAT, rules)]
-
-
-def _protocol(number: int) -> bytes:
-    return nft.expression("meta", {1: nft.REGISTER, 2: META_L4PROTO}) + nft.equals(bytes([number]))
-
-
-def _dnat(to: Backend) -> bytes:
-    return (
-        nft.expression("immediate", {1: nft.REGISTER, 2: {1: socket.inet_aton(to.address)}})
-        + nft.expression("immediate", {1: PORT_REGISTER, 2: {1: to.port.to_bytes(2)}})
-        + nft.expression("nat", {1: NAT_DNAT, 2: socket.AF_INET, 3: nft.REGISTER, 5: PORT_REGISTER})
-    )
+        is_dns = nft.destination_port() + nft.compare(DNS_PORT.to_bytes(2))
+        to_dns = nft.dnat(IPv4Address(dns.address), dns.port)
+        rules.append(nft.protocol(socket.IPPROTO_UDP) + is_dns + to_dns)
+    chain = nft.base_chain(TABLE, "prerouting", "nat", nft.PREROUTING, nft.PRIORITY_DNAT, rules)
+    return [*nft.empty_table(TABLE), *chain]

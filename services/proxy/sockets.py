@@ -2,10 +2,13 @@
 
 import resource
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
-from .core.table import Front
+from .client_addresses import ClientAddresses
+from .core.table import LOOPBACK, TCP, Backend, Front
+from .nftables import Nftables
+from .sides import Chooser
 
 BACKLOG = 4096
 """Clients that may wait for accept; the kernel caps it at net.core.somaxconn."""
@@ -16,6 +19,9 @@ IP_FREEBIND = 15
 
 Create = Callable[[int], socket.socket]
 """Returns a non-blocking IPv4 socket of a type, in some network namespace."""
+
+Allows = Callable[[str, Backend, str, bool], bool]
+"""Takes the client's IP, a backend, the protocol, and whether it is through a gateway."""
 
 
 def host_socket(kind: int) -> socket.socket:
@@ -32,7 +38,40 @@ class Place(NamedTuple):
 
 
 class Network:
-    """Decides in which network namespace a socket is created: here, always in the proxy's own."""
+    """How the proxy reaches backends. Here, every socket is in its own network namespace."""
+
+    def __init__(self, clients: ClientAddresses | None = None) -> None:
+        self.clients = clients
+        """None where pods share the host's network."""
+        self.allows: Allows | None = None
+        """Set while the cluster has NetworkPolicies."""
+        self.nftables: Nftables | None = None if clients is None else Nftables()
+        """The ruleset of the namespace that has the pod bridge."""
+
+    def pick(
+        self,
+        chooser: Chooser,
+        client_ip: str,
+        now_s: float,
+        tried: Collection[Backend] = (),
+        protocol: str = TCP,
+        *,
+        via_gateway: bool = False,
+    ) -> Backend | None:
+        """Return the chooser's choice among the backends that the client may reach."""
+        backend = chooser.pick(client_ip, now_s, tried)
+        if self.allows is not None:
+            while backend and not self.allows(client_ip, backend, protocol, via_gateway):
+                tried = {*tried, backend}
+                backend = chooser.pick(client_ip, now_s, tried)
+        return backend
+
+    def socket_to(self, backend_ip: str, client_ip: str, kind: int) -> socket.socket:
+        """Return a non-blocking socket to reach a backend for a client. Raises OSError."""
+        sock = self.socket_for(backend_ip, kind)
+        if self.clients is not None:
+            self.clients.preserve(sock, client_ip, backend_ip)
+        return sock
 
     def socket_for(self, address: str, kind: int) -> socket.socket:
         """Return a non-blocking socket that reaches `address`. Raises OSError."""
@@ -79,11 +118,11 @@ def datagram_socket(
     return sock
 
 
-def connected_datagram_socket(network: Network, address: str, port: int) -> socket.socket:
+def connected_datagram_socket(network: Network, backend: Backend, client_ip: str) -> socket.socket:
     """Return a non-blocking UDP socket that hears of one peer only. Raises OSError."""
-    sock = network.socket_for(address, socket.SOCK_DGRAM)
+    sock = network.socket_to(backend.address, client_ip, socket.SOCK_DGRAM)
     try:
-        sock.connect((address, port))
+        sock.connect(backend)
     except OSError:
         sock.close()
         raise
@@ -100,9 +139,9 @@ def is_here(address: str) -> bool:
     return True
 
 
-def backend_socket(network: Network, address: str) -> socket.socket:
+def backend_socket(network: Network, address: str, client_ip: str = LOOPBACK) -> socket.socket:
     """Return a non-blocking TCP socket to connect with."""
-    sock = network.socket_for(address, socket.SOCK_STREAM)
+    sock = network.socket_to(address, client_ip, socket.SOCK_STREAM)
     set_stream_options(sock)
     return sock
 

@@ -59,7 +59,10 @@ async def ensure_network(docker: Docker, config: Config) -> None:
         "Name": config.bridge,
         "Driver": "bridge",
         "IPAM": {"Config": [{"Subnet": config.cluster_cidr}]},
-        "Options": {"com.docker.network.bridge.name": config.bridge},
+        "Options": {
+            "com.docker.network.bridge.name": config.bridge,
+            "com.docker.network.bridge.enable_ip_masquerade": "false",  # the proxy decides that
+        },
     }
     try:
         if subnets is not None:  # of an earlier cluster in the same directory

@@ -52,6 +52,7 @@ def ensure_bridge(name: str, node: IPv4Interface) -> None:
         # A bridge that was never given a MAC address takes the lowest of its ports', another one
         # whenever a pod comes or goes. One that is found keeps what its pods know.
         links.set_hardware_address(index, links.hardware_address(index))
+        links.filter_bridge(index)  # for NetworkPolicy, and replies to the proxy's connections
         links.set_up(index)
         with suppress(FileExistsError):
             links.add_address(index, node)

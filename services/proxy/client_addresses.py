@@ -1,0 +1,57 @@
+"""Lets a backend see the client's IP, although the proxy connects to it.
+
+The proxy puts the address into its socket's priority. A rule of `core.firewall` makes that the
+connection's source, and conntrack brings the replies back. Unlike IP_TRANSPARENT, this needs no
+policy routing, and if the rule is missing, connections still work.
+"""
+
+import socket
+import struct
+from collections.abc import Callable, Collection
+from functools import lru_cache
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final, NamedTuple
+
+ADDRESSES_MAX: Final = 16_384
+
+
+class _Address(NamedTuple):
+    priority: bytes
+    """Empty for an address of this machine: a backend sees those as its node."""
+    is_in_pod_network: bool
+    is_remote_pod: bool
+
+
+class ClientAddresses:
+    """Decides which connections keep their client's address: those whose replies pass here."""
+
+    def __init__(self, pods: IPv4Network, is_host: Callable[[str], bool]) -> None:
+        self._pods = pods
+        self._is_host = is_host
+        self._remote: Collection[IPv4Network] = ()
+        self._classify = lru_cache(maxsize=ADDRESSES_MAX)(self._classified)
+
+    def set_remote(self, networks: Collection[IPv4Network]) -> None:
+        """Take note of the pod networks of other machines."""
+        self._remote = networks
+        self._classify.cache_clear()
+
+    def preserve(self, sock: socket.socket, client_ip: str, backend_ip: str) -> None:
+        """Prepare a socket that is not connected yet."""
+        client, backend = self._classify(client_ip), self._classify(backend_ip)
+        if not client.priority or not backend.is_in_pod_network or client_ip == backend_ip:
+            return
+        if backend.is_remote_pod and (client.is_remote_pod or not client.is_in_pod_network):
+            return
+        try:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, client.priority)
+        except PermissionError:  # without CAP_NET_ADMIN there is no rule either, which is logged
+            return
+
+    def _classified(self, text: str) -> _Address:
+        address = IPv4Address(text)
+        return _Address(
+            b"" if self._is_host(text) else struct.pack("=I", int(address)),
+            address in self._pods,
+            any(address in each for each in self._remote),
+        )

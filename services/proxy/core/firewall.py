@@ -1,0 +1,71 @@
+"""The nftables tables of the pod network: isolation from other machines, and NAT."""
+
+from collections.abc import Iterable
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final
+
+from . import nft
+
+CLUSTER_INTERFACES: Final = (b"lo\0", b"pyb")
+"""Without a final NUL it is a prefix: the bridges of all clusters on this machine."""
+LOCAL_INTERFACES: Final = (*CLUSTER_INTERFACES, b"docker0\0")
+MULTICAST_AND_BROADCAST: Final = (IPv4Network("224.0.0.0/4"), IPv4Network("255.255.255.255/32"))
+CLIENT_ADDRESS_MIN: Final = IPv4Address("1.0.0.0")
+"""Smaller priorities are real ones, or traffic control classes."""
+PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
+"""Before Docker's rules: the first chain that translates a connection decides."""
+
+
+def isolation_table(bridge: str) -> str:
+    """Return the name of the table that `isolation` writes."""
+    return f"pybernetes-{bridge}"
+
+
+def nat_table(pods: IPv4Network) -> str:
+    """Return the name of the table that `nat` writes."""
+    return f"pybernetes-nat-{pods.network_address}"
+
+
+def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]:
+    """Drop packets from other machines to some networks.
+
+    Linux accepts a packet for any of its addresses on any interface, so a LAN neighbor would only
+    need a route. The chain runs before NAT: replies to masqueraded connections are still addressed
+    to the machine there, and pass.
+    """
+    table = isolation_table(bridge)
+    rules = [
+        nft.meta(nft.META_IIFNAME) + nft.compare(name) + nft.verdict(nft.ACCEPT)
+        for name in (*LOCAL_INTERFACES, bridge.encode() + b"\0")
+    ]
+    rules += [nft.destination() + nft.within(each) + nft.verdict(nft.DROP) for each in networks]
+    chain = nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, nft.PRIORITY_RAW, rules)
+    return [*nft.empty_table(table), *chain]
+
+
+def nat(
+    pods: IPv4Network, no_masquerade: Iterable[IPv4Network], *, keeps_clients: bool
+) -> list[nft.Message]:
+    """Masquerade what leaves the pod network, and give the proxy's connections their client's IP.
+
+    The proxy puts that address into its socket's priority; see `client_addresses`.
+    """
+    table, accept = nat_table(pods), nft.verdict(nft.ACCEPT)
+    from_pods, to_pods = nft.source() + nft.within(pods), nft.destination() + nft.within(pods)
+    has_client = nft.priority_as_address() + nft.compare(CLIENT_ADDRESS_MIN.packed, nft.AT_LEAST)
+    rules = [to_pods + has_client + nft.priority_as_address() + nft.snat()] if keeps_clients else []
+    rules += [
+        *(nft.meta(nft.META_OIFNAME) + nft.compare(each) + accept for each in CLUSTER_INTERFACES),
+        *(
+            nft.destination() + nft.within(each) + accept
+            for each in (pods, *MULTICAST_AND_BROADCAST, *no_masquerade)
+        ),
+        from_pods + nft.masquerade(),
+    ]
+    # NAT skips what conntrack finds invalid; such a packet would reset the client's connection.
+    invalid = from_pods + nft.conntrack_state(nft.CT_INVALID) + nft.verdict(nft.DROP)
+    return [
+        *nft.empty_table(table),
+        *nft.base_chain(table, "postrouting", "nat", nft.POSTROUTING, PRIORITY_NAT, rules),
+        *nft.base_chain(table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, [invalid]),
+    ]

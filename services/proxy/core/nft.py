@@ -1,0 +1,154 @@
+"""Encodes nftables tables, chains and rules of the `ip` family as netlink messages.
+
+A rule is a concatenation of the matches and statements below. In an `Attributes` value, the keys
+are the numbers in the kernel's NFTA_* enums.
+
+Source: linux/netfilter/nf_tables.h, nfnetlink.h.
+"""
+
+import struct
+from collections.abc import Iterable
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final
+
+NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, NEW_RULE = 0, 1, 2, 3, 6
+CREATE, APPEND, NESTED = 0x400, 0x800, 0x8000
+PREROUTING, INPUT, FORWARD, OUTPUT, POSTROUTING = range(5)
+PRIORITY_RAW, PRIORITY_DNAT, PRIORITY_FILTER, PRIORITY_SNAT = -300, -100, 0, 100
+DROP, ACCEPT = 0, 1
+VERDICT_REGISTER, REGISTER, PORT_REGISTER = 0, 1, 2
+EQUAL, NOT_EQUAL, AT_LEAST = 0, 1, 5
+META_PRIORITY, META_IIFNAME, META_OIFNAME, META_L4PROTO = 2, 6, 7, 16
+NETWORK_HEADER, TRANSPORT_HEADER = 1, 2
+CT_STATE, CT_INVALID, CT_ESTABLISHED, CT_RELATED = 0, 1, 2, 4
+SNAT, DNAT, IPV4 = 0, 1, 2
+RANDOM_PORTS = 0x10
+HOST_TO_NETWORK = 1
+
+Attributes = dict[int, "int | str | bytes | Attributes"]
+Message = tuple[int, int, Attributes]
+"""Type, flags, content."""
+
+_ATTRIBUTE: Final = struct.Struct("=HH")
+
+
+def encode(attributes: Attributes) -> bytes:
+    """Return netlink attributes."""
+    parts = []
+    for number, value in attributes.items():
+        match value:
+            case dict():
+                kind, raw = number | NESTED, encode(value)
+            case int():
+                kind, raw = number, struct.pack(">i", value)
+            case str():
+                kind, raw = number, value.encode() + b"\0"
+            case _:
+                kind, raw = number, value
+        parts += [_ATTRIBUTE.pack(_ATTRIBUTE.size + len(raw), kind), raw, bytes(-len(raw) % 4)]
+    return b"".join(parts)
+
+
+def expression(name: str, data: Attributes) -> bytes:
+    """Return one element of a rule's list of expressions."""
+    return encode({1: {1: name, 2: data}})
+
+
+def deletion(table: str) -> list[Message]:
+    """Create the table first, so that deleting it succeeds whether or not it was there."""
+    return [(NEW_TABLE, CREATE, {1: table}), (DELETE_TABLE, 0, {1: table})]
+
+
+def empty_table(table: str) -> list[Message]:
+    """Return the messages that replace a table, if there is one, with an empty one."""
+    return [*deletion(table), (NEW_TABLE, CREATE, {1: table})]
+
+
+def base_chain(
+    table: str, name: str, kind: str, hook: int, priority: int, rules: Iterable[bytes]
+) -> list[Message]:
+    """Return the messages that create a `filter` or `nat` chain. It accepts by default."""
+    chain: Message = (NEW_CHAIN, CREATE, {1: table, 3: name, 4: {1: hook, 2: priority}, 7: kind})
+    return [chain, *(rule(table, name, each) for each in rules)]
+
+
+def rule(table: str, chain: str, expressions: bytes) -> Message:
+    """Return the message that appends a rule to a chain."""
+    return NEW_RULE, CREATE | APPEND, {1: table, 2: chain, 4: expressions}
+
+
+def meta(key: int, register: int = REGISTER) -> bytes:
+    """Load a property of the packet."""
+    return expression("meta", {1: register, 2: key})
+
+
+def source(register: int = REGISTER) -> bytes:
+    """Load the source address."""
+    return expression("payload", {1: register, 2: NETWORK_HEADER, 3: 12, 4: 4})
+
+
+def destination(register: int = REGISTER) -> bytes:
+    """Load the destination address."""
+    return expression("payload", {1: register, 2: NETWORK_HEADER, 3: 16, 4: 4})
+
+
+def destination_port(register: int = REGISTER) -> bytes:
+    """Load the TCP, UDP or SCTP destination port."""
+    return expression("payload", {1: register, 2: TRANSPORT_HEADER, 3: 2, 4: 2})
+
+
+def priority_as_address() -> bytes:
+    """Load the packet's priority (SO_PRIORITY) in network byte order."""
+    swap: Attributes = {1: REGISTER, 2: REGISTER, 3: HOST_TO_NETWORK, 4: 4, 5: 4}
+    return meta(META_PRIORITY) + expression("byteorder", swap)
+
+
+def compare(value: bytes, operator: int = EQUAL) -> bytes:
+    """Match by what was loaded last. A shorter value is compared with its first bytes."""
+    return expression("cmp", {1: REGISTER, 2: operator, 3: {1: value}})
+
+
+def masked(mask: bytes) -> bytes:
+    """Keep only some bits of what was loaded last."""
+    operands: Attributes = {4: {1: mask}, 5: {1: bytes(len(mask))}}
+    return expression("bitwise", {1: REGISTER, 2: REGISTER, 3: len(mask), **operands})
+
+
+def within(network: IPv4Network) -> bytes:
+    """Match if the address that was loaded last is in a network."""
+    return masked(network.netmask.packed) + compare(network.network_address.packed)
+
+
+def protocol(number: int) -> bytes:
+    """Match a transport protocol."""
+    return meta(META_L4PROTO) + compare(bytes([number]))
+
+
+def conntrack_state(states: int) -> bytes:
+    """Match the packets that are in one of the CT_* states."""
+    state = expression("ct", {1: REGISTER, 2: CT_STATE})
+    return state + masked(struct.pack("=I", states)) + compare(bytes(4), NOT_EQUAL)
+
+
+def verdict(code: int) -> bytes:
+    """End a rule with ACCEPT or DROP."""
+    return expression("immediate", {1: VERDICT_REGISTER, 2: {2: {1: code}}})
+
+
+def snat() -> bytes:
+    """Change the source to the address that was loaded last."""
+    return expression("nat", {1: SNAT, 2: IPV4, 3: REGISTER})
+
+
+def masquerade() -> bytes:
+    """Change the source to the outgoing interface's address, and a random port."""
+    return expression("masq", {1: RANDOM_PORTS})
+
+
+def dnat(address: IPv4Address, port: int) -> bytes:
+    """Change the destination."""
+    return (
+        expression("immediate", {1: REGISTER, 2: {1: address.packed}})
+        + expression("immediate", {1: PORT_REGISTER, 2: {1: port.to_bytes(2)}})
+        + expression("nat", {1: DNAT, 2: IPV4, 3: REGISTER, 5: PORT_REGISTER})
+    )
