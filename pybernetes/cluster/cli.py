@@ -26,7 +26,7 @@ UP_TIMEOUT_MAX_S = 10**9
 SHAPE = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
-    *("certificate_lifetime", "transport", "context", "rootless_network"),
+    *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
 )
 
 
@@ -141,6 +141,14 @@ def build_parser() -> argparse.ArgumentParser:
     return parser
 
 
+class _CommaSeparated(argparse.Action):
+    """Joins the values of a repeated flag."""
+
+    def __call__(self, parser: object, given: object, value: object, flag: object = None) -> None:
+        earlier = getattr(given, self.dest)
+        setattr(given, self.dest, f"{earlier},{value}" if earlier else value)
+
+
 def _add_shape(up: argparse.ArgumentParser) -> None:
     """Add the flags of `up`."""
 
@@ -163,6 +171,13 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
     flag("--api-port", "PORT", "API server port (default 6443, or a free port)", int)
     flag("--pod-cidr", "CIDR", "pod IP range, a /16 (default: a free range)")
     flag("--service-cidr", "CIDR", "Service cluster IP range, a /16 (default: a free range)")
+    up.add_argument(
+        "--no-masquerade",
+        metavar="CIDR",
+        action=_CommaSeparated,
+        help="network that sees pod IPs instead of this machine's address, and must route them"
+        " back; repeatable; '' unsets it",
+    )
     flag(
         "--rootless-network",
         "MODE",

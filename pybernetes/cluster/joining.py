@@ -122,6 +122,7 @@ def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:
         "dns-address": spec.dns_address,
         "cluster-domain": spec.cluster_domain,
         "bridge": spec.bridge,
+        **({"no-masquerade": spec.no_masquerade} if spec.no_masquerade else {}),
         "heartbeat-s": str(HEARTBEAT_S),
     }
 

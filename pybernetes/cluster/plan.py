@@ -142,6 +142,7 @@ def processes(spec: ClusterSpec) -> list[Process]:
             *_network(spec),
             f"--dns-address={spec.dns_address}",
             f"--cluster-domain={spec.cluster_domain}",
+            *((f"--no-masquerade={spec.no_masquerade}",) if spec.no_masquerade else ()),
         ),
         *_nodes(spec),
         *_simulated(spec),

@@ -37,7 +37,7 @@ HOST, ISOLATED = ROOTLESS_NETWORKS = ("host", "isolated")
 CHANGEABLE = (
     *("nodes", "rootless_network", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
-    *("transport", "context"),
+    *("transport", "context", "no_masquerade"),
 )
 """What `up` may change of a cluster that there is; while it is up, `nodes` only."""
 
@@ -89,6 +89,8 @@ class ClusterSpec:
     """The nodes of a cluster that `pybernetes kind` made: names, taints, port mappings."""
     rootless_network: str = HOST
     """Whether the pods of a cluster that is not `privileged` get network namespaces too."""
+    no_masquerade: str = ""
+    """Comma-separated CIDRs that see pod IPs as the source of connections."""
 
     @property
     def has_rootless_network(self) -> bool:
@@ -211,8 +213,19 @@ def validate(spec: ClusterSpec) -> None:
     if not spec.context:
         raise ClusterError("--context: Required value")
     _validate_lifetime(spec)
+    _validate_no_masquerade(spec)
     if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
         raise ClusterError(f"--rootless-network: {ISOLATED} needs --runtime process")
+
+
+def _validate_no_masquerade(spec: ClusterSpec) -> None:
+    for cidr in filter(None, spec.no_masquerade.split(",")):
+        try:
+            ipaddress.IPv4Network(cidr.strip())
+        except ValueError as error:
+            raise ClusterError(f"--no-masquerade: Invalid value: {cidr!r}: {error}") from error
+    if spec.no_masquerade and not spec.privileged:
+        raise ClusterError("--no-masquerade needs root: rootless pods use the host's address")
 
 
 def _validate_lifetime(spec: ClusterSpec) -> None:

@@ -35,6 +35,7 @@ class Firewall:
     def __init__(self, config: Config) -> None:
         self._config = config
         self._pods = IPv4Network(config.cluster_cidr)
+        self._exempt = tuple(map(IPv4Network, config.no_masquerade))
         self._nftables = Nftables()
         self._further: frozenset[IPv4Network] = frozenset()
 
@@ -69,11 +70,10 @@ class Firewall:
 
     def _isolation(self) -> list[nft.Message]:
         networks = (*protected_networks(self._config), *sorted(self._further))
-        return firewall.isolation(self._config.local_bridge, networks)
+        return firewall.isolation(self._config.local_bridge, networks, self._exempt)
 
     def _nat(self) -> list[nft.Message]:
-        exempt = map(IPv4Network, self._config.no_masquerade)
-        return firewall.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
+        return firewall.nat(self._pods, self._exempt, keeps_clients=is_bridge_filtered())
 
     def _forward(self) -> None:
         """Let the host route for pods, even if Docker or ufw made DROP the default."""

@@ -12,6 +12,8 @@ LOCAL_INTERFACES: Final = (*CLUSTER_INTERFACES, b"docker0\0")
 MULTICAST_AND_BROADCAST: Final = (IPv4Network("224.0.0.0/4"), IPv4Network("255.255.255.255/32"))
 CLIENT_ADDRESS_MIN: Final = IPv4Address("1.0.0.0")
 """Smaller priorities are real ones, or traffic control classes."""
+PRIORITY_ISOLATION: Final = -190
+"""After conntrack, and before NAT."""
 PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
 """Before Docker's rules: the first chain that translates a connection decides."""
 
@@ -26,8 +28,10 @@ def nat_table(pods: IPv4Network) -> str:
     return f"pybernetes-nat-{pods.network_address}"
 
 
-def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]:
-    """Drop packets from other machines to some networks.
+def isolation(
+    bridge: str, networks: Iterable[IPv4Network], no_masquerade: Iterable[IPv4Network]
+) -> list[nft.Message]:
+    """Drop packets from other machines to some networks, except replies from `no_masquerade`.
 
     Linux accepts a packet for any of its addresses on any interface, so a LAN neighbor would only
     need a route. The chain runs before NAT: replies to masqueraded connections are still addressed
@@ -38,8 +42,10 @@ def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]
         nft.meta(nft.META_IIFNAME) + nft.compare(name) + nft.verdict(nft.ACCEPT)
         for name in (*LOCAL_INTERFACES, bridge.encode() + b"\0")
     ]
+    is_reply = nft.conntrack_state(nft.CT_ESTABLISHED | nft.CT_RELATED) + nft.verdict(nft.ACCEPT)
+    rules += [nft.source() + nft.within(each) + is_reply for each in no_masquerade]
     rules += [nft.destination() + nft.within(each) + nft.verdict(nft.DROP) for each in networks]
-    chain = nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, nft.PRIORITY_RAW, rules)
+    chain = nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, PRIORITY_ISOLATION, rules)
     return [*nft.empty_table(table), *chain]
 
 

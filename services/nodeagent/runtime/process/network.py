@@ -32,8 +32,8 @@ LOOPBACK, NARROW_LOOPBACK = IPv4Interface("127.0.0.1/8"), IPv4Interface("127.0.0
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-BRIDGE_FILTER = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
-"""Says `1` where frames between pods have to pass the machine's packet filter."""
+BRIDGE_FILTER = Path("/proc/sys/net/bridge")
+"""Exists with br_netfilter: packets between pods then pass the machine's firewall."""
 
 
 def within(address: str, cidr: str) -> IPv4Interface:
@@ -59,7 +59,7 @@ def ensure_bridge(name: str, node: IPv4Interface) -> None:
     with suppress(OSError):  # not ours to write in a container, where it hardly matters
         Path(f"/proc/sys/net/ipv4/conf/{name}/proxy_arp").write_text("1")  # for nodes elsewhere
     is_on_host = not node.ip.is_loopback  # no engine filters in a rootless cluster's namespace
-    if is_on_host and BRIDGE_FILTER.exists() and BRIDGE_FILTER.read_text().strip() == "1":
+    if is_on_host and BRIDGE_FILTER.exists():
         _let_pass(name)
 
 
