@@ -101,7 +101,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     async def announce() -> None:
         await follower.synced.wait()
         rpc.set_serving(True)
-        log.info("synced", listeners=len(listeners.table.routes))
+        log.info("synced", listeners=len(listeners.routes))
 
     if anyip.is_needed(config.service_cidr):
         nodes = informers.of(Node, label_selector=MACHINES)

@@ -1,7 +1,7 @@
 """Informers → table → listeners, and zone → DNS.
 
-Level-triggered: a change of any cache means "look again". Looking costs a few microseconds a
-service, so changes that come in bursts are taken together.
+Level-triggered: a change marks its Service, or the nodes, as dirty. A sync reads only what is dirty
+from the caches, so its cost does not depend on the size of the cluster.
 """
 
 import asyncio
@@ -11,19 +11,20 @@ from pathlib import Path
 from pybernetes.api.core_v1 import Node, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
+from pybernetes.client.kinds import key_of
 from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Progress
 from pybernetes.machinery import host_ports
 from pybernetes.machinery.node_labels import SIMULATED
 
 from . import snapshot
-from .core.compiler import Compiler, by_service
+from .core.compiler import SERVICE_NAME_LABEL, Compiler, Key
 from .core.host_ports import NodeClaims
 from .core.machines import address_of, external_ip
 from .core.table import LOOPBACK, Refusal
 from .core.zone import Zone, ZoneCompiler
 from .listeners import Listeners
-from .snapshot import Observed
+from .snapshot import Entry, Observed, Update
 from .sockets import is_here
 from .syncs import Syncs
 
@@ -41,6 +42,9 @@ SAVE_PAUSE_FACTOR = 50
 """Between two writes of the table: this many times as long as the last one took."""
 SAVE_RETRY_S = 2.0
 """After a write that failed; also the longest pause."""
+
+BY_SERVICE = "proxy-service"
+"""Index of EndpointSlices by namespace/name of their Service."""
 
 Refused = Callable[[Refusal], None]
 
@@ -72,12 +76,16 @@ class Follower:
         self._listeners = listeners
         self._publish = publish
         self._refused = refused
-        self._refusals: frozenset[Refusal] = frozenset()
         self._data_dir = data_dir
-        self._unsaved = Observed()
+        self._served: dict[Key, Entry] = {}
+        self._served_nodes = Observed()
+        self._dirty: set[Key] = set()
+        self._are_nodes_dirty = True
+        self._unsaved: dict[Key, Entry] = {}
         self._changed = asyncio.Event()
         self._to_save = asyncio.Event()
         self._syncs = syncs
+        self._slices.add_index(BY_SERVICE, lambda part: map("/".join, _service_of(part)))
         self._services.add_handler(self._service_changed)
         self._slices.add_handler(self._slice_changed)
         self._nodes.add_handler(self._node_changed)
@@ -93,10 +101,11 @@ class Follower:
 
     def restore(self) -> None:
         """Serve the last known table, if there is one. Blocks: nothing is more urgent."""
-        seen = None if self._data_dir is None else snapshot.load(self._data_dir)
-        if seen is not None:
-            self._serve(seen)
-            log.info("serving the last known table", services=len(seen.services))
+        saved = None if self._data_dir is None else snapshot.load(self._data_dir)
+        if saved is not None:
+            self._serve(saved)
+            self._dirty.update(self._served)  # some may have been deleted since
+            log.info("serving the last known table", services=len(self._served))
 
     async def run(self) -> None:
         """Follow the API server until cancelled."""
@@ -109,24 +118,34 @@ class Follower:
             self._changed.clear()
             began_s = loop.time()
             self._syncs.begin()
-            seen = self._observe()
-            self._serve(seen)
+            update = self._observe()
+            self._serve(update)
             self._syncs.end()
             self.synced.set()
             self._progress.moved()
-            self._unsaved = seen
-            self._to_save.set()
+            if self._data_dir is not None:
+                self._unsaved.update((each.key, each) for each in update.entries)
+                self._to_save.set()
             await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - began_s)))
 
     async def save(self) -> None:
         """Write what is served to disk, for ever; does nothing without a directory."""
+        if self._data_dir is None:
+            return
         loop, last_error = asyncio.get_running_loop(), ""
-        while self._data_dir is not None:
+        writer, saved_nodes = snapshot.Writer(self._data_dir), self._served_nodes
+        while True:
             await self._to_save.wait()
             self._to_save.clear()
             began_s = loop.time()
+            nodes = self._served_nodes
+            update = Update(tuple(self._unsaved.values()), None if nodes is saved_nodes else nodes)
+            self._unsaved, saved_nodes = {}, nodes
             try:
-                await asyncio.to_thread(snapshot.save, self._data_dir, self._unsaved)
+                if writer.can_append:
+                    await asyncio.to_thread(writer.append, update)
+                else:
+                    await asyncio.to_thread(writer.rewrite, list(self._served.values()), nodes)
             except OSError as error:
                 if str(error) != last_error:
                     log.warning("cannot save the table, will retry", error=str(error))
@@ -136,43 +155,67 @@ class Follower:
                 last_error, pause_s = "", SAVE_PAUSE_FACTOR * (loop.time() - began_s)
             await asyncio.sleep(min(max(SAVE_PAUSE_MIN_S, pause_s), SAVE_RETRY_S))
 
-    def _service_changed(self, old: object, new: object) -> None:
+    def _service_changed(self, old: Service | None, new: Service | None) -> None:
         self._syncs.notice(self._syncs.services)
+        self._dirty.update(key_of(each) for each in (old, new) if each is not None)
         self._changed.set()
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         self._syncs.notice_slice(old, new)
+        self._dirty.update(_service_of(old), _service_of(new))
         self._changed.set()
 
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
         """Nodes change with every heartbeat; only where they are and what they forward matters."""
         if old is None or new is None or _place(old) != _place(new) or self._has_arrived(new):
+            self._are_nodes_dirty = True
             self._changed.set()
 
     def _has_arrived(self, node: Node) -> bool:
         """Say whether a node with host ports got its address after the last look, as after `up`."""
-        return any(each not in self._unsaved.host_ports for each in claims_here([node]))
+        return any(each not in self._served_nodes.host_ports for each in claims_here([node]))
 
-    def _observe(self) -> Observed:
-        return Observed(
-            services=tuple(self._services.list()),
-            slices=tuple(self._slices.list()),
-            nodes=node_addresses(self._nodes.list()),
-            host_ports=tuple(claims_here(self._nodes.list())),
-            machine=machine(self._nodes.list()),
-        )
+    def _observe(self) -> Update:
+        dirty, self._dirty = self._dirty, set()
+        are_nodes_dirty, self._are_nodes_dirty = self._are_nodes_dirty, False
+        nodes = _observe_nodes(self._nodes.list()) if are_nodes_dirty else None
+        return Update(tuple(map(self._entry, dirty)), nodes)
 
-    def _serve(self, seen: Observed) -> None:
-        slices = by_service(seen.slices)
-        table = self._compiler.compile(
-            seen.services, slices, seen.nodes, seen.host_ports, seen.machine
-        )
-        self._publish(self._zones.compile(seen.services, slices))
-        self._listeners.apply(table)
-        refusals = frozenset(table.refusals)
-        for refusal in sorted(refusals - self._refusals, key=str):
+    def _entry(self, key: Key) -> Entry:
+        slices = sorted(self._slices.by_index(BY_SERVICE, "/".join(key)), key=key_of)
+        return Entry(key, self._services.get(*key), tuple(slices))
+
+    def _serve(self, update: Update) -> None:
+        if (nodes := update.nodes) is not None:
+            self._served_nodes = nodes
+            self._compiler.update_nodes(nodes.nodes, nodes.host_ports, nodes.machine)
+        for entry in update.entries:
+            if entry.service is None and not entry.slices:
+                self._served.pop(entry.key, None)
+            else:
+                self._served[entry.key] = entry
+            self._compiler.update(entry.key, entry.service, entry.slices)
+        self._publish(self._zone(update.entries))
+        changes = self._compiler.table.commit()
+        self._listeners.apply(changes.routes)
+        for refusal in changes.refusals:
             self._refused(refusal)
-        self._refusals = refusals
+
+    def _zone(self, changed: Iterable[Entry]) -> Zone:
+        services = (each.service for each in self._served.values() if each.service is not None)
+        return self._zones.compile(services, {k: v.slices for k, v in self._served.items()})
+
+
+def _service_of(part: EndpointSlice | None) -> list[Key]:
+    if part is None or not (name := part.metadata.labels.get(SERVICE_NAME_LABEL)):
+        return []
+    return [(part.metadata.namespace, name)]
+
+
+def _observe_nodes(nodes: list[Node]) -> Observed:
+    return Observed(
+        nodes=node_addresses(nodes), host_ports=tuple(claims_here(nodes)), machine=machine(nodes)
+    )
 
 
 def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:

@@ -8,15 +8,14 @@ import asyncio
 import random
 import socket
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from itertools import chain
-from typing import assert_never
 
 from pybernetes.component.logs import get_logger
 
 from .core.balancer import Balancer, Load
 from .core.outliers import Outliers
-from .core.table import UDP, Close, Front, Open, Route, Swap, Table, changes
+from .core.table import UDP, Backend, Front, Route
 from .datagrams import Datagrams
 from .engine import Engine
 from .sockets import Place, datagram_socket, listening_socket
@@ -42,7 +41,7 @@ class Listeners:
         rng: random.Random,
         report: Report,
     ) -> None:
-        self.table = Table(0)
+        self.routes: dict[Front, Route] = {}
         """What is being served."""
         self._loop = asyncio.get_running_loop()
         self._engine = engine
@@ -51,6 +50,8 @@ class Listeners:
         self._outliers = outliers
         self._rng = rng
         self._report = report
+        self._backends: Counter[Backend] = Counter()
+        """How many routes have each backend."""
         self._balancers: dict[Front, Balancer] = {}
         self._sockets: dict[Front, dict[Place, socket.socket]] = {}
         self._unbound: dict[Front, str] = {}
@@ -71,31 +72,31 @@ class Listeners:
         balancers = map(self._balancers.get, fronts)  # a front without backends has none
         return [0 if each is None else counts[each] for each in balancers]
 
-    def apply(self, table: Table) -> None:
-        """Serve this table from now on. Raises Inconsistent if it is not newer, and serves on."""
-        todo = list(changes(self.table, table))
-        self.table = table
-        for change in todo:
-            match change:
-                case Close(front):
-                    self._close(front)
-                case Open(route):
-                    balancer = Balancer(route, self._load, self._outliers, self._rng)
-                    self._balancers[route.front] = balancer
-                    self._open(route.front)
-                case Swap(route):
-                    self._balancers[route.front].swap(route)
-                case _:
-                    assert_never(change)
-        self._outliers.retain(table.backends())
-        self._try_unbound()
-        if todo:
+    def apply(self, changes: Mapping[Front, Route | None]) -> None:
+        """Serve these routes from now on; None removes one. Established connections go on.
+
+        A route without backends has no listener, so the kernel refuses connections at once.
+        """
+        for front, route in changes.items():
+            self._replace(front, route)
+            if front in self._balancers and (route is None or not route.backends):
+                self._close(front)
+        for front, route in changes.items():
+            if route is None or not route.backends:
+                continue
+            if front in self._balancers:
+                self._balancers[front].swap(route)
+            else:
+                self._balancers[front] = Balancer(route, self._load, self._outliers, self._rng)
+                self._open(front)
+        self._outliers.retain(self._backends)
+        self._retry_later()
+        if changes:
             log.info(
                 "table applied",
-                version=table.version,
                 listeners=len(self._sockets),
                 unbound=len(self._unbound),
-                changes=len(todo),
+                changes=len(changes),
             )
 
     def stop(self) -> None:
@@ -103,6 +104,16 @@ class Listeners:
         self._datagrams.stop()
         if self._retry is not None:
             self._retry.cancel()
+
+    def _replace(self, front: Front, route: Route | None) -> None:
+        old = self.routes.pop(front, None)
+        if route is not None:
+            self.routes[front] = route
+            self._backends.update(route.backends)
+        for backend in () if old is None else old.backends:
+            self._backends[backend] -= 1
+            if not self._backends[backend]:
+                del self._backends[backend]
 
     def _open(self, front: Front) -> None:
         try:
@@ -112,7 +123,7 @@ class Listeners:
         except OSError as error:
             reason = error.strerror or str(error)
             if self._unbound.get(front) != reason:
-                self._report(self.table.routes[front], error)
+                self._report(self.routes[front], error)
             self._unbound[front] = reason
             return
         self._unbound.pop(front, None)
@@ -133,11 +144,12 @@ class Listeners:
             carrier = self._datagrams if front.protocol == UDP else self._engine
             carrier.close(sock)
 
+    def _retry_later(self) -> None:
+        if self._unbound and self._retry is None:
+            self._retry = self._loop.call_later(RETRY_S, self._try_unbound)
+
     def _try_unbound(self) -> None:
-        if self._retry is not None:
-            self._retry.cancel()
-            self._retry = None
+        self._retry = None
         for front in list(self._unbound):
             self._open(front)
-        if self._unbound:
-            self._retry = self._loop.call_later(RETRY_S, self._try_unbound)
+        self._retry_later()

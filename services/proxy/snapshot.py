@@ -2,8 +2,14 @@
 
 It is only a cache. A file that cannot be read is ignored, and so is one from before a reboot: the
 addresses in it may belong to other pods by now.
+
+The first line of the file is the whole state, and each further line an update. The file is
+rewritten once the updates are larger than the first line, so a change has a constant average cost.
 """
 
+import os
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -13,11 +19,14 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
 
+from .core.compiler import Key, by_service
 from .core.host_ports import NodeClaims
 from .core.table import LOOPBACK
 
 FILE_NAME = "table.json"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+UPDATES_BYTES_MIN = 64 << 10
+"""Updates that may follow even a small first line."""
 
 log = get_logger("snapshot")
 
@@ -37,24 +46,81 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     """The boot in which it was saved; empty in memory and in files of earlier releases."""
 
 
-def load(directory: Path) -> Observed | None:
-    """Return what was saved last; None if there is nothing usable."""
+class Entry(msgspec.Struct, frozen=True):
+    """A Service and its EndpointSlices; either may exist without the other."""
+
+    key: Key
+    service: Service | None
+    slices: tuple[EndpointSlice, ...]
+
+
+class Update(msgspec.Struct, frozen=True):
+    """What has changed."""
+
+    entries: tuple[Entry, ...]
+    nodes: Observed | None = None
+    """Without Services and EndpointSlices; None: unchanged."""
+
+
+def load(directory: Path) -> Update | None:
+    """Return what was saved, as one update of an empty table; None if nothing is usable."""
     path = directory / FILE_NAME
     try:
-        seen = msgspec.json.decode(path.read_bytes(), type=Observed)
+        first, *lines = path.read_bytes().split(b"\n")
+        seen = msgspec.json.decode(first, type=Observed)
     except FileNotFoundError:
         return None
     except (OSError, msgspec.MsgspecError) as error:
         log.warning("last table is unreadable", path=str(path), error=str(error))
         return None
-    return seen if seen.boot_id in ("", _boot_id()) else None
+    if seen.boot_id not in ("", _boot_id()):
+        return None
+    services = {(each.metadata.namespace, each.metadata.name): each for each in seen.services}
+    slices = by_service(seen.slices)
+    entries = {key: Entry(key, services.get(key), slices.get(key, ())) for key in services | slices}
+    nodes = msgspec.structs.replace(seen, services=(), slices=(), boot_id="")
+    with suppress(msgspec.MsgspecError):  # a crash can cut off the last line
+        for line in lines:
+            update = msgspec.json.decode(line, type=Update)
+            entries.update((each.key, each) for each in update.entries)
+            nodes = update.nodes or nodes
+    return Update(tuple(entries.values()), nodes)
 
 
-def save(directory: Path, seen: Observed) -> None:
-    """Replace the file atomically. Blocks. Raises OSError, and the old file stays."""
-    directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-    content = msgspec.json.encode(msgspec.structs.replace(seen, boot_id=_boot_id()))
-    replace_file(directory / FILE_NAME, content, 0o666, fsync=False)
+class Writer:
+    """Writes the file. Its methods block and raise OSError."""
+
+    def __init__(self, directory: Path) -> None:
+        self._path = directory / FILE_NAME
+        self._room_bytes = 0
+
+    @property
+    def can_append(self) -> bool:
+        """False at first, after an error, and when the file has grown too much."""
+        return self._room_bytes > 0
+
+    def rewrite(self, entries: Iterable[Entry], nodes: Observed) -> None:
+        """Replace the file atomically."""
+        self._room_bytes = 0
+        services, slices = [], list[EndpointSlice]()
+        for entry in entries:
+            if entry.service is not None:
+                services.append(entry.service)
+            slices += entry.slices
+        seen = msgspec.structs.replace(nodes, services=services, slices=slices, boot_id=_boot_id())
+        content = msgspec.json.encode(seen)
+        self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        replace_file(self._path, content, 0o666, fsync=False)
+        self._room_bytes = max(len(content), UPDATES_BYTES_MIN)
+
+    def append(self, update: Update) -> None:
+        """Add an update to the file."""
+        room_bytes, self._room_bytes = self._room_bytes, 0
+        line = b"\n" + msgspec.json.encode(update)
+        with self._path.open("r+b") as file:
+            file.seek(0, os.SEEK_END)
+            file.write(line)
+        self._room_bytes = room_bytes - len(line)
 
 
 def remove(directory: Path) -> None:

@@ -17,7 +17,7 @@ import pytest
 
 from pybernetes.services.proxy.core.balancer import Balancer, Load
 from pybernetes.services.proxy.core.outliers import Outliers
-from pybernetes.services.proxy.core.table import Backend, Front, Route, Table
+from pybernetes.services.proxy.core.table import Backend, Front, Route
 from pybernetes.services.proxy.engine import Engine
 from pybernetes.services.proxy.listeners import Listeners
 from pybernetes.services.proxy.sockets import listening_socket
@@ -420,22 +420,22 @@ async def test_listeners_follow_the_table_and_wait_for_a_taken_port(proxy: Proxy
         writer.close()
         return True
 
-    def table(version: int, *fronts: Front) -> Table:
-        backends = (Backend("127.0.0.1", 9),)
-        routes = {front: Route("shop/web", "http", front, backends) for front in fronts}
-        return Table(version, routes)
+    def routes(*fronts: Front, port: int = 9) -> dict[Front, Route]:
+        backends = (Backend("127.0.0.1", port),)
+        return {front: Route("shop/web", "http", front, backends) for front in fronts}
 
-    listeners.apply(table(1, taken, free))
+    listeners.apply(routes(taken, free))
     assert reports == [("shop/web", taken.port)]
     assert await reachable(free)
-    listeners.apply(table(2, taken, free))
+    listeners.apply(routes(taken, free, port=10))
     assert len(reports) == 1
     assert listeners.unbound == {taken}
     holder.close()
-    listeners.apply(table(3, taken))
-    assert not listeners.unbound
+    listeners.apply({free: None})
+    while listeners.unbound:  # noqa: ASYNC110 (a timer retries)
+        await asyncio.sleep(0.01)
     assert await reachable(taken)
     assert not await reachable(free)
-    listeners.apply(table(4))
+    listeners.apply({taken: Route("shop/web", "http", taken, ())})
     assert not await reachable(taken)
     listeners.stop()

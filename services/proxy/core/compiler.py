@@ -1,4 +1,4 @@
-"""Services and their endpoint slices → the next routing table.
+"""Services and their endpoint slices → the routing table.
 
 Source: kube-proxy, pkg/proxy/topology.go (which endpoints count), pkg/proxy/serviceport.go.
 Differs: IPv4 only; `internalTrafficPolicy: Local` is treated as Cluster, because one proxy serves
@@ -12,69 +12,74 @@ from pybernetes.api.discovery_v1 import EndpointConditions, EndpointSlice
 
 from . import host_ports
 from .host_ports import NodeClaims
-from .table import LOOPBACK, PROTOCOLS, TCP, Backend, Front, Inconsistent, Refusal, Route, Table
+from .table import (
+    LOOPBACK,
+    PROTOCOLS,
+    TCP,
+    Backend,
+    Front,
+    Inconsistent,
+    Refusal,
+    Request,
+    Route,
+    Table,
+)
 
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 AFFINITY_DEFAULT_S = 10_800
 """Kubernetes' default of sessionAffinityConfig.clientIP.timeoutSeconds."""
 
 
+SERVICE, HOST_PORT = range(2)
+"""Ranks. Between two Services, the older one wins."""
+
+Key = tuple[str, str]
+"""Namespace and name of a Service."""
+
+
 class Compiler:
-    """Makes tables. Remembers what it made of each service, so that a change costs one service."""
+    """Keeps a table up to date, one Service at a time."""
 
     def __init__(self, reserved: Iterable[Front] = ()) -> None:
-        """Start at version 0; `reserved` fronts are somebody else's (cluster DNS)."""
-        self._reserved = frozenset(reserved)
-        self._version = 0
-        self._nodes: dict[str, str] = {}
-        self._machine: Collection[str] = ()
-        self._known: dict[
-            tuple[str, str], tuple[Service, tuple[EndpointSlice, ...], list[Route | Refusal]]
-        ] = {}
+        """No Service gets a `reserved` front, such as that of cluster DNS."""
+        self.table = Table(reserved)
+        self._nodes: Mapping[str, str] = {}
+        self._machine: Collection[str] = (LOOPBACK,)
+        self._with_node_ports: dict[Key, tuple[Service, tuple[EndpointSlice, ...]]] = {}
 
-    def compile(
+    def update(self, key: Key, service: Service | None, slices: tuple[EndpointSlice, ...]) -> None:
+        """Replace the routes of one Service; None: it was deleted."""
+        self._with_node_ports.pop(key, None)
+        if service is None:
+            self.table.put(key, ())
+            return
+        if service.spec.type in ("NodePort", "LoadBalancer"):
+            self._with_node_ports[key] = service, slices
+        routes = _routes(service, slices, self._nodes, self._machine)
+        self.table.put(key, _ranked(routes, (SERVICE, _seniority(service))))
+
+    def update_nodes(
         self,
-        services: Iterable[Service],
-        slices: Mapping[tuple[str, str], tuple[EndpointSlice, ...]],
         nodes: Mapping[str, str],
         claims: Iterable[NodeClaims] = (),
         machine: Collection[str] = (LOOPBACK,),
-    ) -> Table:
-        """Return the next table. `nodes`: name → IPv4 address on which node ports answer.
+    ) -> None:
+        """Replace the nodes: name → IPv4 address on which node ports listen.
 
-        `claims` are the host ports of pods on this machine, and `machine` its own addresses, at
-        which all these ports answer, too. A front claimed twice belongs to the
-        older service, or to a service rather than a pod; the other one is refused, and nobody can
-        keep the rest from being served.
+        `claims` are the host ports of pods on this machine, and `machine` its own addresses, on
+        which all these ports listen too.
         """
         if nodes != self._nodes or machine != self._machine:
-            self._nodes, self._machine, self._known = dict(nodes), machine, {}
-        known, routes, refusals = {}, dict[Front, Route](), list[Refusal]()
-        owners: dict[Front, Service] = {}
-        for service in services:
-            key = (service.metadata.namespace, service.metadata.name)
-            own = slices.get(key, ())
-            made = self._known.get(key)
-            if made is None or made[0] is not service or not _same(made[1], own):
-                made = (service, own, list(_routes(service, own, self._nodes, machine)))
-            known[key] = made
-            for route in made[2]:
-                if isinstance(route, Refusal):
-                    refusals.append(route)
-                    continue
-                loser = _loser(route, service, owners.get(route.front), self._reserved)
-                if loser is not None:
-                    refusals.append(Refusal(loser, f"{route.front} is already in use"))
-                if loser != route.service:
-                    routes[route.front], owners[route.front] = route, service
-        self._known = known
-        for claimed in host_ports.routes(claims, {*self._reserved, *routes}, machine):
-            if isinstance(claimed, Refusal):
-                refusals.append(claimed)
-            else:
-                routes[claimed.front] = claimed
-        self._version += 1
-        return Table(self._version, routes, tuple(sorted(refusals, key=str)))
+            self._nodes, self._machine = nodes, machine
+            for key, (service, slices) in list(self._with_node_ports.items()):
+                self.update(key, service, slices)
+        self.table.put(HOST_PORT, _ranked(host_ports.routes(claims, machine), (HOST_PORT, "")))
+
+
+def _ranked(
+    routes: Iterable[Route | Refusal], rank: tuple[int, str]
+) -> Iterator[Request | Refusal]:
+    return (each if isinstance(each, Refusal) else Request(rank, each) for each in routes)
 
 
 def by_service(
@@ -97,31 +102,10 @@ def is_ready(conditions: EndpointConditions) -> bool:
     return conditions.ready is not False
 
 
-def _same(some: tuple[object, ...], others: tuple[object, ...]) -> bool:
-    return len(some) == len(others) and all(
-        one is other for one, other in zip(some, others, strict=True)
-    )
-
-
-def _loser(
-    route: Route, service: Service, owner: Service | None, reserved: frozenset[Front]
-) -> str | None:
-    """Return which service may not have the front; None: nobody else wants it."""
-    if route.front in reserved:
-        return route.service
-    if owner is None:
-        return None
-    younger = max(service, owner, key=_seniority)
-    return f"{younger.metadata.namespace}/{younger.metadata.name}"
-
-
-def _seniority(service: Service) -> tuple[str, str, str]:
-    created = service.metadata.creation_timestamp
-    return (
-        created.isoformat() if created is not None else "",
-        service.metadata.namespace,
-        service.metadata.name,
-    )
+def _seniority(service: Service) -> str:
+    meta = service.metadata
+    created = meta.creation_timestamp.isoformat() if meta.creation_timestamp is not None else ""
+    return f"{created} {meta.namespace} {meta.name}"
 
 
 def _routes(

@@ -4,14 +4,14 @@ Source: the portmap plugin of CNI, which Kubernetes' nodes use. Differs: pods se
 from their node.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from itertools import product
 
 import msgspec
 
 from pybernetes.machinery.host_ports import ANY_IP, Claim
 
-from .table import LOOPBACK, Backend, Front, Inconsistent, Refusal, Route
+from .table import Backend, Front, Inconsistent, Refusal, Route
 
 
 class NodeClaims(msgspec.Struct, frozen=True):
@@ -22,15 +22,13 @@ class NodeClaims(msgspec.Struct, frozen=True):
     claims: tuple[Claim, ...]
 
 
-def routes(
-    nodes: Iterable[NodeClaims], taken: Collection[Front], machine: Iterable[str] = (LOOPBACK,)
-) -> Iterator[Route | Refusal]:
-    """Yield the route of each port, or why there is none. `taken` fronts are somebody else's.
+def routes(nodes: Iterable[NodeClaims], machine: Iterable[str]) -> Iterator[Route | Refusal]:
+    """Yield the route of each port, or why there is none.
 
     A port at any address of the node answers at those of its machine, too, unless that is another
     pod's: nodes on one machine share them.
     """
-    held = set(taken)
+    held: set[Front] = set()
     everywhere = []
     for node in nodes:
         for claim in node.claims:

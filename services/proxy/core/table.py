@@ -1,8 +1,7 @@
-"""The routing table (immutable, versioned, swapped atomically), and the diff between two."""
+"""The routing table: which route has each front. An update costs only the fronts that it names."""
 
 import ipaddress
-from collections.abc import Iterator, Mapping
-from dataclasses import field
+from collections.abc import Hashable, Iterable, Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -85,68 +84,83 @@ class Refusal:
     """As of a route."""
 
 
-@dataclass(frozen=True, slots=True)
+class Request(NamedTuple):
+    """A route that wants its front. Of several, the lowest rank gets it."""
+
+    rank: tuple[int, str]
+    route: Route
+
+
+class Changes(NamedTuple):
+    """What has changed in a table."""
+
+    routes: Mapping[Front, Route | None]
+    """None: the front was removed."""
+    refusals: list[Refusal]
+    """Only new ones."""
+
+
 class Table:
-    """All routes at one moment. Swapped whole, never patched."""
+    """Collects the requests of owners, such as Services, and resolves their conflicts."""
 
-    version: int
-    routes: Mapping[Front, Route] = field(default_factory=dict)
-    refusals: tuple[Refusal, ...] = ()
+    def __init__(self, reserved: Iterable[Front] = ()) -> None:
+        """No route gets a `reserved` front, such as that of cluster DNS."""
+        self.routes: dict[Front, Route] = {}
+        self._reserved = frozenset(reserved)
+        self._requests: dict[Front, dict[Hashable, Request]] = {}
+        self._fronts: dict[Hashable, list[Front]] = {}
+        self._refusals: dict[Hashable, set[Refusal]] = {}
+        """By owner, and by front for conflicts."""
+        self._stale: dict[Front, None] = {}
+        self._new_refusals: list[Refusal] = []
 
-    def __post_init__(self) -> None:
-        """Refuse a table in which a route is filed under another's front."""
-        for front, route in self.routes.items():
-            if route.front != front:
-                raise Inconsistent(
-                    f"{route.service}: the route for {route.front} is stored under {front}"
-                )
+    def put(self, owner: Hashable, wanted: Iterable[Request | Refusal]) -> None:
+        """Replace everything that an owner has asked for. Its first request for a front counts."""
+        for front in self._fronts.pop(owner, ()):
+            del self._requests[front][owner]
+            self._stale[front] = None
+        refusals = set()
+        for each in wanted:
+            if isinstance(each, Refusal):
+                refusals.add(each)
+            elif owner not in (requests := self._requests.setdefault(each.route.front, {})):
+                requests[owner] = each
+                self._fronts.setdefault(owner, []).append(each.route.front)
+                self._stale[each.route.front] = None
+        self._refuse(owner, refusals)
 
-    def backends(self) -> set[Backend]:
-        """Return everybody who may be sent a connection."""
-        return {backend for route in self.routes.values() for backend in route.backends}
+    def commit(self) -> Changes:
+        """Update `routes`, and return what has changed since the last commit."""
+        changed: dict[Front, Route | None] = {}
+        for front in self._stale:
+            route = self._resolve(front)
+            if route == self.routes.get(front):
+                continue
+            changed[front] = route
+            if route is None:
+                del self.routes[front]
+            else:
+                self.routes[front] = route
+        refusals = sorted(self._new_refusals, key=str)
+        self._stale, self._new_refusals = {}, []
+        return Changes(changed, refusals)
+
+    def _resolve(self, front: Front) -> Route | None:
+        routes = [each.route for each in sorted(self._requests[front].values(), key=_rank)]
+        if not routes:
+            del self._requests[front]
+        winner = routes.pop(0) if routes and front not in self._reserved else None
+        self._refuse(
+            front,
+            {Refusal(each.service, f"{front} is already in use", each.pod_uid) for each in routes},
+        )
+        return winner
+
+    def _refuse(self, cause: Hashable, refusals: set[Refusal]) -> None:
+        self._new_refusals += refusals.difference(self._refusals.pop(cause, ()))
+        if refusals:
+            self._refusals[cause] = refusals
 
 
-@dataclass(frozen=True, slots=True)
-class Open:
-    """Start listening."""
-
-    route: Route
-
-
-@dataclass(frozen=True, slots=True)
-class Swap:
-    """Keep listening; new connections go by this route."""
-
-    route: Route
-
-
-@dataclass(frozen=True, slots=True)
-class Close:
-    """Stop listening; established connections go on."""
-
-    front: Front
-
-
-Change = Open | Swap | Close
-
-
-def changes(old: Table, new: Table) -> Iterator[Change]:
-    """Yield what turns listeners of `old` into those of `new`; closes come first.
-
-    A route without backends has no listener: the kernel then refuses connections at once.
-    """
-    if new.version <= old.version:
-        raise Inconsistent(f"table {new.version} is not newer than {old.version}")
-    for front, before in old.routes.items():
-        if before.backends:
-            after = new.routes.get(front)
-            if after is None or not after.backends:
-                yield Close(front)
-    for front, route in new.routes.items():
-        if not route.backends:
-            continue
-        was = old.routes.get(front)
-        if was is None or not was.backends:
-            yield Open(route)
-        elif was is not route and was != route:
-            yield Swap(route)
+def _rank(request: Request) -> tuple[int, str]:
+    return request.rank

@@ -7,20 +7,17 @@ import pytest
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.client.kinds import key_of
 from pybernetes.machinery.host_ports import Claim
 from pybernetes.services.proxy.core.compiler import AFFINITY_DEFAULT_S, Compiler, by_service
 from pybernetes.services.proxy.core.host_ports import NodeClaims
 from pybernetes.services.proxy.core.table import (
     Backend,
-    Close,
+    Changes,
     Front,
     Inconsistent,
-    Open,
     Refusal,
     Route,
-    Swap,
-    Table,
-    changes,
 )
 
 WEB = Front("10.96.0.20", 80)
@@ -53,8 +50,16 @@ def part(
     return msgspec.convert(tree | more, EndpointSlice)
 
 
-def table(services: list[Service], slices: list[EndpointSlice], **nodes: str) -> Table:
-    return Compiler().compile(services, by_service(slices), nodes)
+def update(compiler: Compiler, services: list[Service], slices: list[EndpointSlice]) -> Changes:
+    for each in services:
+        compiler.update(key_of(each), each, by_service(slices).get(key_of(each), ()))
+    return compiler.table.commit()
+
+
+def table(services: list[Service], slices: list[EndpointSlice], **nodes: str) -> Changes:
+    compiler = Compiler()
+    compiler.update_nodes(nodes)
+    return update(compiler, services, slices)
 
 
 def backends(*slices: EndpointSlice, front: Front = WEB, **spec: Any) -> list[str]:
@@ -137,7 +142,7 @@ def test_a_front_claimed_twice_stays_with_the_older_service() -> None:
     for order in ([old, young], [young, old]):
         made = table(order, [])
         assert made.routes[WEB].service == "default/zz-old"
-        assert made.refusals == (Refusal("default/aa-young", "10.96.0.20:80 is already in use"),)
+        assert made.refusals == [Refusal("default/aa-young", "10.96.0.20:80 is already in use")]
 
 
 def test_a_service_that_makes_no_sense_does_not_stop_the_others() -> None:
@@ -148,50 +153,40 @@ def test_a_service_that_makes_no_sense_does_not_stop_the_others() -> None:
 
 
 def test_a_service_may_not_take_the_name_servers_address() -> None:
-    made = Compiler(reserved=[WEB]).compile([service()], {}, {})
+    made = update(Compiler(reserved=[WEB]), [service()], [])
     assert made.routes == {}
-    assert made.refusals == (Refusal("default/web", "10.96.0.20:80 is already in use"),)
+    assert made.refusals == [Refusal("default/web", "10.96.0.20:80 is already in use")]
 
 
-def test_an_unchanged_service_keeps_its_very_routes() -> None:
+def test_a_commit_reports_only_the_routes_that_changed() -> None:
     compiler, web, other = Compiler(), service(), service("other", clusterIP="10.96.0.21")
-    first = compiler.compile([web, other], {}, NODES)
-    changed = by_service([part(endpoint("10.244.1.9"), of="other")])
-    second = compiler.compile([web, other], changed, NODES)
-    assert second.version == first.version + 1
-    assert second.routes[WEB] is first.routes[WEB]
-    assert second.routes[Front("10.96.0.21", 80)].backends == (Backend("10.244.1.9", 8080),)
+    update(compiler, [web, other], [])
+    changes = update(compiler, [web, other], [part(endpoint("10.244.1.9"), of="other")])
+    assert {front.address: route.backends for front, route in changes.routes.items()} == {
+        "10.96.0.21": (Backend("10.244.1.9", 8080),)
+    }
+    compiler.update(key_of(web), None, ())
+    assert compiler.table.commit() == Changes({WEB: None}, [])
 
 
-def route(port: int, *addresses: str) -> Route:
-    front = Front("10.96.0.1", port)
-    return Route("default/web", "", front, tuple(Backend(address, 80) for address in addresses))
+def test_a_refusal_is_reported_once_and_ends_with_the_conflict() -> None:
+    compiler, old, young = Compiler(), service("old", "2025-01-01T00:00:00Z"), service("young")
+    assert len(update(compiler, [old, young], []).refusals) == 1
+    assert update(compiler, [old, young], []) == Changes({}, [])
+    compiler.update(key_of(old), None, ())
+    assert compiler.table.commit() == Changes({WEB: Route("default/young", "", WEB, ())}, [])
 
 
-def tables(old: list[Route], new: list[Route]) -> tuple[Table, Table]:
-    return (
-        Table(1, {one.front: one for one in old}),
-        Table(2, {one.front: one for one in new}),
-    )
+def test_node_ports_follow_the_nodes() -> None:
+    compiler = Compiler()
+    update(compiler, [service(type="NodePort", ports=[{"port": 80, "nodePort": 30080}])], [])
+    compiler.update_nodes(NODES)
+    assert list(compiler.table.commit().routes) == [Front("10.244.1.1", 30080)]
+    compiler.update_nodes({})
+    assert compiler.table.commit().routes == {Front("10.244.1.1", 30080): None}
 
 
-def test_changes_close_first_then_open_and_swap() -> None:
-    gone, stays, swapped = route(1, "10.0.0.1"), route(2, "10.0.0.1"), route(3, "10.0.0.1")
-    after, fresh = route(3, "10.0.0.2"), route(4, "10.0.0.1")
-    old, new = tables([gone, stays, swapped], [stays, after, fresh])
-    assert list(changes(old, new)) == [Close(gone.front), Swap(after), Open(fresh)]
-
-
-def test_a_route_without_backends_has_no_listener() -> None:
-    old, new = tables([route(1, "10.0.0.1"), route(2)], [route(1), route(2, "10.0.0.1")])
-    assert list(changes(old, new)) == [Close(Front("10.96.0.1", 1)), Open(route(2, "10.0.0.1"))]
-
-
-def test_an_inconsistent_table_is_refused() -> None:
-    with pytest.raises(Inconsistent, match="stored under"):
-        Table(1, {WEB: route(1)})
-    with pytest.raises(Inconsistent, match="not newer"):
-        list(changes(Table(2), Table(2)))
+def test_a_route_to_itself_is_refused() -> None:
     with pytest.raises(Inconsistent, match="its own backend"):
         Route("default/web", "", WEB, (Backend(WEB.address, WEB.port),))
 
@@ -200,11 +195,13 @@ def claim(pod: str, to: str = "10.244.1.5:80", port: int = 80, **more: Any) -> C
     return Claim(pod=f"default/{pod}", uid=f"uid-{pod}", port=port, to=to, **more)
 
 
-def claimed(*nodes: NodeClaims, services: list[Service] | None = None) -> Table:
-    return Compiler().compile(services or [], {}, NODES, nodes)
+def claimed(*nodes: NodeClaims, services: list[Service] | None = None) -> Changes:
+    compiler = Compiler()
+    compiler.update_nodes(NODES, nodes)
+    return update(compiler, services or [], [])
 
 
-def owners(made: Table) -> dict[str, str]:
+def owners(made: Changes) -> dict[str, str]:
     return {
         str(front): route.service.removeprefix("default/") for front, route in made.routes.items()
     }
@@ -250,5 +247,5 @@ def test_a_host_port_that_a_service_has_or_that_makes_no_sense_is_refused() -> N
     assert made.refusals[0] == Refusal(
         "default/late", "10.244.1.1:30080 is already in use", "uid-late"
     )
-    assert made.refusals[1].pod_uid == "uid-six"
+    assert made.refusals[-1].pod_uid == "uid-six"
     assert set(owners(made).values()) == {"web"}
