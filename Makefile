@@ -29,7 +29,7 @@ KUBE_APISERVER ?= kube-apiserver
 # Tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
 
-.PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-store clean
+.PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-network bench-store clean
 
 help:  ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -126,6 +126,9 @@ bench: setup  ## run the benchmarks of docs/performance.md, except images and CE
 
 bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_APISERVER=FILE, 3 minutes)
 	$(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)'
+
+bench-network: setup  ## compare Services and DNS with HAProxy and CoreDNS (as root, peers on the PATH)
+	for it in proxy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
 
 bench-store: setup  ## compare the store with etcd
 	$(BIN)/python tests/benchmarks/bench_store.py

@@ -1,164 +1,222 @@
-"""What the proxy costs: added latency, connections a second, bulk rate; direct and through it.
+"""Services against HAProxy, DNS against CoreDNS, and the cost of one changed Service.
 
-Run: .venv/bin/python tests/benchmarks/bench_proxy.py    (takes about 13 s)
-Client, proxy and server share this machine, so the best of some rounds is shown; only ratios count.
+Run as root: .venv/bin/python tests/benchmarks/bench_proxy.py [ROW ...]    (about 4 minutes)
+A client pod calls a backend pod over the bridge of a real cluster. A row whose programs are not on
+the PATH is skipped. On a busy machine, only the ratio per CPU second is reliable.
 """
 
-import asyncio
-import contextlib
-import multiprocessing
+import argparse
+import json
+import os
 import platform
-import random
-import socket
-import statistics
-import threading
+import re
+import shutil
+import sys
 import time
 from collections.abc import Callable
-from multiprocessing.connection import Connection
-from typing import cast
+from functools import cached_property, partial
+from ipaddress import IPv4Address
 
-import uvloop
+from network_lab import Lab, compare, cpu_s, is_listening, lab, measure, until, wrk
 
-from pybernetes.component.logs import configure
-from pybernetes.services.proxy.core.balancer import Balancer, Load
-from pybernetes.services.proxy.core.outliers import Outliers
-from pybernetes.services.proxy.core.table import Backend, Front, Route
-from pybernetes.services.proxy.engine import Engine
-from pybernetes.services.proxy.sockets import listening_socket
 from pybernetes.testing import interpreter
+from pybernetes.testing.local_cluster import run
 
-PHASE_S = 0.6
-ROUNDS = 4
-WARM_UP = 200
-CHUNK = b"x" * (256 << 10)
-BULK_CONNECTIONS = 4
+HTTP_PORT, BULK_PORT = 80, 5201
+DNS_SERVICES = 1_000
+FEW, MANY = 50, 5_000
+CHANGES = 100
+IDLE_CPU_SHARE = 0.02
+SERVICES = "/api/v1/namespaces/default/services"
+SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
 
-
-def echo(ready: Connection) -> None:
-    """Send back what comes."""
-
-    class Echo(asyncio.Protocol):
-        def connection_made(self, transport: asyncio.BaseTransport) -> None:
-            self.transport = cast("asyncio.Transport", transport)
-
-        def data_received(self, data: bytes) -> None:
-            self.transport.write(data)
-
-    async def main() -> None:
-        loop = asyncio.get_running_loop()
-        server = await loop.create_server(Echo, "127.0.0.1", 0, backlog=1024)
-        ready.send(server.sockets[0].getsockname())
-        await server.serve_forever()
-
-    uvloop.run(main())
-
-
-def pour(ready: Connection) -> None:
-    """Send as much as anybody takes, a thread for each connection."""
-
-    def serve_one(sock: socket.socket) -> None:
-        with sock, contextlib.suppress(ConnectionError):
-            while True:
-                sock.sendall(CHUNK)
-
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        ready.send(listener.getsockname())
-        while True:
-            threading.Thread(target=serve_one, args=listener.accept()[:1], daemon=True).start()
-
-
-def proxy(backend: tuple[str, int], ready: Connection) -> None:
-    """Run an engine with one route."""
-
-    async def main() -> None:
-        load, outliers = Load(), Outliers()
-        engine = Engine(load, outliers)
-        route = Route("default/bench", "", Front("127.0.0.1", 1), (Backend(*backend),))
-        sock = listening_socket("127.0.0.1", 0)
-        engine.open(sock, Balancer(route, load, outliers, random.Random(1)))
-        ready.send(sock.getsockname())
-        await engine.run()
-
-    configure("bench-proxy")
-    uvloop.run(main())
+NGINX = """daemon off; master_process off; pid {directory}/nginx.pid; error_log stderr;
+events {{ worker_connections 1024; }}
+http {{
+  access_log off; keepalive_requests 100000000;
+  server {{
+    listen 80 backlog=4096;
+    location / {{ if ($remote_addr != $arg_client) {{ return 500; }} return 200 "ok"; }}
+  }}
+}}
+"""
+"""A request fails unless it comes from the address in its query."""
+HAPROXY = """global
+  nbthread 1
+  maxconn 1000
+defaults
+  mode tcp
+  timeout connect 5s
+  timeout client 60s
+  timeout server 60s
+listen http
+  bind {address}:80
+  server backend {backend}:80
+listen bulk
+  bind {address}:5201
+  server backend {backend}:5201
+"""
+COREFILE = """.:53 {{
+  bind {address}
+  kubernetes cluster.local in-addr.arpa ip6.arpa {{
+    kubeconfig {spec.kubeconfig} {spec.context}
+    pods insecure
+    ttl 30
+  }}
+  cache 30
+}}
+"""
+"""kubeadm's settings, without the plugins that only cost time."""
 
 
-def exchange(sock: socket.socket) -> None:
-    sock.sendall(b"p" * 100)
-    got = 0
-    while got < 100:
-        more = len(sock.recv(100))
-        if not more:
-            raise ConnectionError("the other side hung up")
-        got += more
+class Bench:
+    def __init__(self, bench: Lab, rounds: int, seconds: int) -> None:
+        self.lab = bench
+        self.rounds, self.seconds = rounds, seconds
+        self.client, self.backend = bench.pod("client"), bench.pod("backend")
+        self.cluster_ip = bench.service("backend", "backend", HTTP_PORT, BULK_PORT)
+        self.peer_ip = str(IPv4Address(bench.spec.dns_address) + 1)
+        self.services = 0
+
+    @cached_property
+    def haproxy(self) -> int:
+        config = HAPROXY.format(address=self.peer_ip, backend=self.backend.address)
+        return self.lab.start("haproxy", "-db", "-f", self.lab.file("haproxy.cfg", config))
+
+    @cached_property
+    def nginx(self) -> int:
+        config = self.lab.file("nginx.conf", NGINX.format(directory=self.lab.directory))
+        return self.lab.start("nginx", "-e", "stderr", "-c", config, pod=self.backend)
+
+    def against(self, title: str, peer: str, pid: int, *loads: Callable[[], float]) -> None:
+        servers = {
+            "pybernetes": partial(measure, self.lab.proxy_pid, loads[0]),
+            peer: partial(measure, pid, loads[1]),
+        }
+        compare(title, servers, self.rounds)
+
+    def http(self, title: str, *flags: str) -> None:
+        """Through a Service, the backend must see the client; through HAProxy it sees the node."""
+        _, haproxy = self.nginx, self.haproxy
+        addresses = (self.backend.address, self.cluster_ip, self.peer_ip)
+        until(lambda: all(is_listening(each, HTTP_PORT) for each in addresses))
+        seen = {self.cluster_ip: self.client.address, self.peer_ip: self.lab.spec.node_ip(1)}
+        urls = [f"http://{address}/?client={client}" for address, client in seen.items()]
+        loads = [partial(wrk, self.client, url, self.seconds, *flags) for url in urls]
+        self.against(title, "HAProxy", haproxy, *loads)
+
+    def connections(self) -> None:
+        self.http("new connections, source address kept", "-H", "Connection: close")
+
+    def requests(self) -> None:
+        self.http("keep-alive requests, source address kept")
+
+    def bulk(self) -> None:
+        def megabytes(address: str) -> float:
+            command = ("iperf3", "-c", address, "-P4", "-Z", "-J", f"-t{self.seconds}")
+            received = json.loads(run(*self.client.command(*command)))["end"]["sum_received"]
+            return float(received["bytes"]) / 1e6
+
+        self.lab.start("iperf3", "-s", "-4", "-i0", pod=self.backend)
+        haproxy = self.haproxy
+        listening = self.backend.command("ss", "-Hltn", f"sport = {BULK_PORT}")
+        until(lambda: run(*listening))  # a connection would start a test
+        until(lambda: is_listening(self.cluster_ip, HTTP_PORT))
+        until(lambda: is_listening(self.peer_ip, HTTP_PORT))
+        loads = [partial(megabytes, each) for each in (self.cluster_ip, self.peer_ip)]
+        self.against("bulk transfer, MB", "HAProxy", haproxy, *loads)
+
+    def dns(self) -> None:
+        self.add_services(DNS_SERVICES)
+        corefile = COREFILE.format(address=self.peer_ip, spec=self.lab.spec)
+        coredns = self.lab.start("coredns", "-conf", self.lab.file("Corefile", corefile))
+        until(lambda: is_listening(self.peer_ip, 53))
+        names = [f"s{number}.default" for number in range(DNS_SERVICES)]
+        search = ("default.svc.cluster.local", "svc.cluster.local")
+        exact = [f"{name}.svc.cluster.local A" for name in names]
+        searched = [f"{n}.{s} {kind}" for n in names for s in search for kind in ("A", "AAAA")]
+        for title, lines, codes in (
+            ("DNS queries for Services", exact, {"NOERROR"}),
+            ("DNS queries along the search path, A and AAAA", searched, {"NOERROR", "NXDOMAIN"}),
+        ):
+            self.lab.file("queries", "\n".join(lines) + "\n")
+            servers = (self.lab.spec.dns_address, self.peer_ip)
+            loads = [partial(self.dnsperf, server, codes) for server in servers]
+            self.against(title, "CoreDNS", coredns, *loads)
+
+    def dnsperf(self, server: str, codes: set[str]) -> float:
+        queries = self.lab.directory / "queries"
+        command = ("dnsperf", "-s", server, "-d", queries, "-l", str(self.seconds), "-q", "100")
+        output = run(*self.client.command(*command))
+        responses = dict(re.findall(r"([A-Z]+) (\d+) \(", output))
+        assert set(responses) == codes, output
+        return sum(map(int, responses.values()))
+
+    def add_services(self, total: int) -> None:
+        """Create Services with one endpoint each, and wait until the proxy is idle."""
+        ports = [{"name": "http", "port": HTTP_PORT}]
+        endpoints = [{"addresses": [self.backend.address]}]
+        for number in range(self.services, total):
+            metadata = {"name": f"s{number}"}
+            self.lab.request("POST", SERVICES, {"metadata": metadata, "spec": {"ports": ports}})
+            labels = {"kubernetes.io/service-name": metadata["name"]}
+            content = {"addressType": "IPv4", "endpoints": endpoints, "ports": ports}
+            self.lab.request("POST", SLICES, {"metadata": metadata | {"labels": labels}} | content)
+        self.services = max(self.services, total)
+        until(self.is_idle)
+
+    def is_idle(self) -> bool:
+        used_s = cpu_s(self.lab.proxy_pid)
+        time.sleep(1)
+        return cpu_s(self.lab.proxy_pid) - used_s < IDLE_CPU_SHARE
+
+    def change(self, total: int) -> None:
+        """Change a Service's port, and wait until the proxy listens on the new one."""
+
+        def changes() -> float:
+            for port in range(1000, 1000 + CHANGES):
+                patch = {"spec": {"ports": [{"name": "http", "port": port}]}}
+                service = self.lab.request("PATCH", f"{SERVICES}/s0", patch)
+                until(partial(is_listening, service["spec"]["clusterIP"], port))
+            return CHANGES
+
+        self.add_services(total)
+        servers = {"pybernetes": partial(measure, self.lab.proxy_pid, changes)}
+        compare(f"one changed Service among {total:,}", servers, min(self.rounds, 3))
 
 
-def latency_us(address: tuple[str, int]) -> tuple[float, float]:
-    """Return p50 and p99 of a round trip on one connection."""
-    with socket.create_connection(address) as sock:
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        for _ in range(WARM_UP):
-            exchange(sock)
-        times: list[float] = []
-        end_s = time.perf_counter() + PHASE_S
-        while (began_s := time.perf_counter()) < end_s:
-            exchange(sock)
-            times.append((time.perf_counter() - began_s) * 1e6)
-    cuts = statistics.quantiles(times, n=100)
-    return cuts[49], cuts[98]
-
-
-def connections_per_s(address: tuple[str, int]) -> float:
-    """Return how many connections with one exchange each, one after the other."""
-    count = 0
-    began_s = time.perf_counter()
-    while time.perf_counter() - began_s < PHASE_S:
-        with socket.create_connection(address) as sock:
-            exchange(sock)
-        count += 1
-    return count / (time.perf_counter() - began_s)
-
-
-def bulk_gbit_per_s(address: tuple[str, int]) -> float:
-    """Return the rate at which some connections together are sent bytes."""
-    socks = [socket.create_connection(address) for _ in range(BULK_CONNECTIONS)]
-    view = memoryview(bytearray(1 << 20))
-    total = 0
-    began_s = time.perf_counter()
-    while time.perf_counter() - began_s < PHASE_S:
-        for sock in socks:
-            total += sock.recv_into(view)
-    elapsed_s = time.perf_counter() - began_s
-    for sock in socks:
-        sock.close()
-    return total * 8 / 1e9 / elapsed_s
-
-
-def spawn(
-    target: Callable[..., None], *arguments: object
-) -> tuple[multiprocessing.Process, tuple[str, int]]:
-    ours, theirs = multiprocessing.Pipe()
-    process = multiprocessing.Process(target=target, args=(*arguments, theirs), daemon=True)
-    process.start()
-    return process, ours.recv()
+ROWS: dict[str, tuple[Callable[[Bench], None], tuple[str, ...]]] = {
+    "bulk": (Bench.bulk, ("haproxy", "iperf3", "ss")),
+    "connections": (Bench.connections, ("haproxy", "nginx", "wrk")),
+    "requests": (Bench.requests, ("haproxy", "nginx", "wrk")),
+    "change-few": (partial(Bench.change, total=FEW), ()),
+    "dns": (Bench.dns, ("coredns", "dnsperf")),
+    "change-many": (partial(Bench.change, total=MANY), ()),
+}
+"""In the order of the number of Services that they need."""
 
 
 def main() -> None:
-    servers = [spawn(echo), spawn(pour)]
-    proxies = [spawn(proxy, address) for _, address in servers]
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("rows", nargs="*", metavar="ROW", help=", ".join(ROWS))
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=int, default=2, help="length of one round")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.rows) - set(ROWS):
+        parser.error(f"unknown rows: {', '.join(sorted(unknown))}")
+    if os.geteuid() != 0 or not shutil.which("ip"):
+        print("skipped: bench_proxy.py needs root and iproute2", file=sys.stderr)
+        return
     print(time.strftime("%Y-%m-%d"), platform.release(), interpreter.machine())
-    print(f"{'':12}{'p50 us':>10}{'p99 us':>10}{'conn/s':>10}{'Gbit/s':>10}")
-    best: dict[str, list[float]] = {}
-    for _ in range(ROUNDS):  # in turns, so that both meet the same neighbours
-        for name, ((_, small), (_, large)) in (("direct", servers), ("proxied", proxies)):
-            p50, p99 = latency_us(small)
-            found = [-p50, -p99, connections_per_s(small), bulk_gbit_per_s(large)]
-            best[name] = list(map(max, found, best.get(name, found)))
-    for name, (p50, p99, rate, bulk) in best.items():
-        print(f"{name:12}{-p50:10.1f}{-p99:10.1f}{rate:10.0f}{bulk:10.1f}")
-    for process, _ in (*proxies, *servers):
-        process.terminate()
-        process.join()
+    with lab() as running:
+        bench = Bench(running, arguments.rounds, arguments.seconds)
+        for name, (row, programs) in ROWS.items():
+            if arguments.rows and name not in arguments.rows:
+                continue
+            if missing := [each for each in programs if not shutil.which(each)]:
+                print(f"{name}: skipped, not on the PATH: {', '.join(missing)}")
+            else:
+                row(bench)
 
 
 if __name__ == "__main__":
