@@ -94,19 +94,13 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     await status.start(is_serving=False)
     if dns is not None:
         tasks.create_task(dns.run(), name="dns")
-    firewall = Firewall(config)
-    tasks.create_task(firewall.run(), name="firewall")
-    await _own_addresses(config)
+    await _configure_host(config, tasks, informers, engine.network)
 
     async def announce() -> None:
         await follower.synced.wait()
         rpc.set_serving(True)
         log.info("synced", listeners=len(listeners.routes))
 
-    if anyip.is_needed(config.service_cidr):
-        nodes = informers.of(Node, label_selector=MACHINES)
-        elsewhere = Machines(nodes, config.cluster_cidr, engine.network.clients)
-        tasks.create_task(elsewhere.run(), name="machines")
     if config.kubeconfig is not None and tls is not None:
         from .renewal import renew  # only on a joined machine
 
@@ -148,8 +142,16 @@ def _dns(
     return DnsServer(config.dns_address, config.dns_port, resolvers, tasks, rng, create)
 
 
-async def _own_addresses(config: Config) -> None:
-    """Make cluster IPs local; without the right to, say what that means and serve the rest."""
+async def _configure_host(
+    config: Config, tasks: asyncio.TaskGroup, informers: Informers, network: Network
+) -> None:
+    """Set up routes and the firewall; without the right to, log that and serve the rest."""
+    firewall = Firewall(config)
+    tasks.create_task(firewall.run(), name="firewall")
+    if anyip.is_needed(config.service_cidr):
+        nodes = informers.of(Node, label_selector=MACHINES)
+        elsewhere = Machines(nodes, config.cluster_cidr, network.clients)
+        tasks.create_task(elsewhere.run(), name="machines")
     service_cidr = config.service_cidr
     try:
         await asyncio.to_thread(anyip.install, service_cidr)

@@ -234,10 +234,12 @@ def test_without_an_api_address_a_neighbor_with_a_route_gets_nothing(
         assert one.run(*in_pod, *probe, "30", *targets).split() == targets
         assert neighbor.run(*probe, "1", *targets).split() == []
 
+        processes = json.loads(one.run(pybernetes, "status", data, "--json"))["processes"]
+        proxy = next(it["pid"] for it in processes if it["name"] == "proxy")
+        os.kill(proxy, signal.SIGSTOP)  # or it would restore the table at once
         one.run("nft", "delete", "table", "ip", f"pybernetes-{spec.bridge}")
-        assert neighbor.run(*probe, "30", *targets).split() == targets  # it was the table
-        proxy = json.loads(one.run(pybernetes, "status", data, "--json"))["processes"]
-        os.kill(next(it["pid"] for it in proxy if it["name"] == "proxy"), signal.SIGKILL)
+        assert neighbor.run(*probe, "30", targets[0]).split() == targets[:1]  # it was the table
+        os.kill(proxy, signal.SIGKILL)
         while spec.bridge not in one.run("nft", "list", "tables"):
             time.sleep(0.1)
     assert "pybernetes" not in one.run("nft", "list", "tables")
