@@ -27,6 +27,7 @@ SHAPE = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
+    *("load_balancer", "load_balancer_cidr"),
 )
 
 
@@ -177,6 +178,17 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
         action=_CommaSeparated,
         help="network that sees pod IPs instead of this machine's address, and must route them"
         " back; repeatable; '' unsets it",
+    )
+    up.add_argument(
+        "--load-balancer",
+        action=argparse.BooleanOptionalAction,
+        help="give Services of type LoadBalancer an address (default: on)",
+    )
+    flag(
+        "--load-balancer-cidr",
+        "CIDR",
+        "range of those addresses, such as one that the LAN routes to this machine; '' unsets it"
+        " (default: the last /20 of the Service range)",
     )
     flag(
         "--rootless-network",

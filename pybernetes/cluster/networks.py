@@ -11,9 +11,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from pybernetes.component.netlink import Netlink
+
 from .spec import ClusterError, ClusterSpec
 
 FLAGS = {"pod_cidr": "--pod-cidr", "service_cidr": "--service-cidr"}
+
+SPECIAL = ("0.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
+"""Unspecified, link-local, multicast and reserved addresses."""
 
 PODS_FIRST, SERVICES_FIRST = 244, 96
 """Second bytes of Kubernetes' usual networks. Further clusters go down from the one, up from the
@@ -36,6 +41,9 @@ def choose(
     held = [reserve(name, getattr(spec, name)) for name in FLAGS if name in given]
     taken = [network for _, network in routed_networks()]
     taken += [ipaddress.IPv4Network(cidr) for cidr in kept]
+    if spec.privileged:
+        with Netlink() as routes:
+            taken += [network for network, owner in routes.local_networks() if owner]
     used = last_used or {}
     for candidate in sorted(_candidates(spec), key=lambda each: used.get(each["pod_cidr"], 0.0)):
         chosen: dict[str, Any] = {name: candidate[name] for name in missing}
@@ -70,6 +78,26 @@ def reserve(name: str, cidr: str) -> socket.socket:
             " stop that cluster, or create a new one with a different CIDR"
         ) from error
     return reservation
+
+
+def load_balancer_problems(spec: ClusterSpec) -> list[str]:
+    """Return why this machine cannot take all addresses of the load balancer range as its own."""
+    services = ipaddress.IPv4Network(spec.service_cidr)
+    pool = ipaddress.IPv4Network(spec.load_balancer_range or services)
+    if pool.subnet_of(services):
+        return []
+    if not spec.privileged:
+        return [f"without root, {pool} must be within the Service range {services}"]
+    taken = {ipaddress.IPv4Network(each): "special addresses" for each in SPECIAL}
+    with Netlink() as routes:
+        for network, owner in routes.local_networks():
+            if owner != int(services.network_address):
+                taken[network] = "this machine or another cluster"
+    for line in Path("/proc/net/route").read_text().splitlines()[1:]:
+        taken.setdefault(ipaddress.IPv4Network(_reverse(line.split()[2])), "a gateway")
+    taken |= {services: "Services", ipaddress.IPv4Network(spec.pod_cidr): "pods"}
+    overlaps = [f"{pool} overlaps {each} ({taken[each]})" for each in taken if pool.overlaps(each)]
+    return overlaps[:1]
 
 
 def routed_networks() -> list[tuple[str, ipaddress.IPv4Network]]:

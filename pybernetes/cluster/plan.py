@@ -134,6 +134,7 @@ def processes(spec: ClusterSpec) -> list[Process]:
             f"--cluster-signing-key={spec.pki / 'ca.key'}",
             f"--cluster-signing-duration-s={spec.certificate_lifetime_s}",
             f"--controllers={spec.controllers}",
+            f"--load-balancer-cidr={spec.load_balancer_range}",
         ),
         _component(
             spec,

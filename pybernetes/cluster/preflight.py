@@ -12,7 +12,7 @@ from pathlib import Path
 
 from pybernetes.component.config import ConfigError
 
-from .networks import routed_networks
+from .networks import load_balancer_problems, routed_networks
 from .spec import LOOPBACK, ClusterError, ClusterSpec
 
 CAP_NET_ADMIN = 12
@@ -38,6 +38,7 @@ def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
         *_loopback(),
         *_ports(spec, listening),
         *_networks(spec),
+        *(f"--load-balancer-cidr: {each}" for each in load_balancer_problems(spec)),
         *_simulated(spec),
     ]
     if problems:

@@ -24,6 +24,8 @@ SIMULATED_MAX = 8_000
 CERTIFICATE_LIFETIME_MIN_S = 10
 CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
 """As long as the CA lives."""
+LOAD_BALANCER_BITS = 4
+"""By default, load balancers use the last sixteenth of the Service network."""
 LOOPBACK = "127.0.0.1"
 CONTEXT = "pybernetes"
 CLUSTERS = "clusters"
@@ -37,7 +39,7 @@ HOST, ISOLATED = ROOTLESS_NETWORKS = ("host", "isolated")
 CHANGEABLE = (
     *("nodes", "rootless_network", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
-    *("transport", "context", "no_masquerade"),
+    *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
 )
 """What `up` may change of a cluster that there is; while it is up, `nodes` only."""
 
@@ -91,6 +93,19 @@ class ClusterSpec:
     """Whether the pods of a cluster that is not `privileged` get network namespaces too."""
     no_masquerade: str = ""
     """Comma-separated CIDRs that see pod IPs as the source of connections."""
+    load_balancer: bool = True
+    """Whether Services of type LoadBalancer get an address."""
+    load_balancer_cidr: str = ""
+    """Empty: a part of the Service network."""
+
+    @property
+    def load_balancer_range(self) -> str:
+        """The CIDR of load balancer addresses; empty if there are none."""
+        if not self.load_balancer:
+            return ""
+        services = ipaddress.IPv4Network(self.service_cidr)
+        default = services[-(services.num_addresses >> LOAD_BALANCER_BITS)]
+        return self.load_balancer_cidr or f"{default}/{services.prefixlen + LOAD_BALANCER_BITS}"
 
     @property
     def has_rootless_network(self) -> bool:
@@ -214,6 +229,7 @@ def validate(spec: ClusterSpec) -> None:
         raise ClusterError("--context: Required value")
     _validate_lifetime(spec)
     _validate_no_masquerade(spec)
+    _validate_load_balancer(spec)
     if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
         raise ClusterError(f"--rootless-network: {ISOLATED} needs --runtime process")
 
@@ -226,6 +242,14 @@ def _validate_no_masquerade(spec: ClusterSpec) -> None:
             raise ClusterError(f"--no-masquerade: Invalid value: {cidr!r}: {error}") from error
     if spec.no_masquerade and not spec.privileged:
         raise ClusterError("--no-masquerade needs root: rootless pods use the host's address")
+
+
+def _validate_load_balancer(spec: ClusterSpec) -> None:
+    if cidr := spec.load_balancer_cidr:
+        try:
+            ipaddress.IPv4Network(cidr)
+        except ValueError as error:
+            raise ClusterError(f"--load-balancer-cidr: Invalid value: {cidr!r}: {error}") from error
 
 
 def _validate_lifetime(spec: ClusterSpec) -> None:

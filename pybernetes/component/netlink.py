@@ -9,6 +9,7 @@ import errno
 import os
 import socket
 import struct
+import sys
 from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from typing import Final, Self
@@ -26,7 +27,7 @@ IFLA_ADDRESS, IFLA_IFNAME, IFLA_MASTER, IFLA_LINKINFO, IFLA_NET_NS_FD = 1, 3, 10
 IFLA_INFO_KIND, IFLA_INFO_DATA = 1, 2
 VETH_INFO_PEER, IFLA_BR_NF_CALL_IPTABLES = 1, 36
 IFA_ADDRESS, IFA_LOCAL = 1, 2
-RTA_DST, RTA_OIF, RTA_GATEWAY = 1, 4, 5
+RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PRIORITY = 1, 4, 5, 6
 """Attributes."""
 IFF_UP = 1
 RT_TABLE_MAIN, RT_TABLE_LOCAL = 254, 255
@@ -168,22 +169,37 @@ class Netlink:
                 found[network] = IPv4Address(attributes[RTA_GATEWAY])
         return found
 
-    def own_network(self, network: IPv4Network) -> None:
-        """Make every address of a network one of this host; may be repeated."""
+    def own_network(self, network: IPv4Network, owner: int = 0) -> None:
+        """Make every address of a network one of this host; may be repeated.
+
+        `owner` is stored as the route's metric, so that its creator can find it after a crash.
+        """
         flags = NLM_F_CREATE | NLM_F_REPLACE
-        self._do(RTM_NEWROUTE, flags, self._local_route(network))
+        self._do(RTM_NEWROUTE, flags, self._local_route(network, owner))
 
-    def disown_network(self, network: IPv4Network) -> None:
+    def disown_network(self, network: IPv4Network, owner: int = 0) -> None:
         """Undo `own_network`; ESRCH when there is nothing to undo."""
-        self._do(RTM_DELROUTE, 0, self._local_route(network))
+        self._do(RTM_DELROUTE, 0, self._local_route(network, owner))
 
-    def _local_route(self, network: IPv4Network) -> bytes:
+    def local_networks(self) -> list[tuple[IPv4Network, int]]:
+        """Return all addresses and networks of this host, each with its owner, or 0."""
+        found = []
+        for answer in self._ask(RTM_GETROUTE, NLM_F_DUMP, RTMSG.pack(socket.AF_INET, *[0] * 8)):
+            _, prefix, _, _, table, protocol, _, kind, _ = RTMSG.unpack_from(answer)
+            if (table, kind) == (RT_TABLE_LOCAL, RTN_LOCAL):
+                attributes = _attributes(answer[RTMSG.size :])
+                metric = attributes.get(RTA_PRIORITY, b"") if protocol == RTPROT_OURS else b""
+                network = IPv4Network((attributes.get(RTA_DST, 0), prefix))
+                found.append((network, int.from_bytes(metric, sys.byteorder)))
+        return found
+
+    def _local_route(self, network: IPv4Network, owner: int) -> bytes:
         loopback = self.index("lo")
         assert loopback is not None, "every network has a loopback interface"
-        where = (RT_TABLE_LOCAL, RTPROT_STATIC, RT_SCOPE_HOST, RTN_LOCAL)
+        where = (RT_TABLE_LOCAL, RTPROT_OURS if owner else RTPROT_STATIC, RT_SCOPE_HOST, RTN_LOCAL)
         body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, 0)
         body += attribute(RTA_DST, network.network_address.packed)
-        return body + _number(RTA_OIF, loopback)
+        return body + _number(RTA_OIF, loopback) + _number(RTA_PRIORITY, owner)
 
     def _do(self, kind: int, flags: int, body: bytes) -> None:
         """Ask for a change, and wait until it is made."""

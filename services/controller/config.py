@@ -1,8 +1,9 @@
 """Settings of pybernetes-controller."""
 
+from ipaddress import IPv4Network
 from pathlib import Path
 
-from pybernetes.component.config import option
+from pybernetes.component.config import checking, option
 from pybernetes.machinery.dataclass import dataclass
 
 from .core.accounts import ACCOUNTS
@@ -54,6 +55,9 @@ class Config:
     vertical_pod_autoscaler_sync_period_s: float = option(
         60.0, "seconds between metric samples for each VPA"
     )
+    load_balancer_cidr: str = option(
+        "", "IP range for Services of type LoadBalancer; if empty, they get no address"
+    )
     cluster_ca: Path | None = option(
         None, "CA bundle to publish in the kube-root-ca.crt ConfigMaps (PEM)"
     )
@@ -80,6 +84,9 @@ class Config:
                 )
         if (self.cluster_signing_cert is None) != (self.cluster_signing_key is None):
             raise ValueError("--cluster-signing-cert, --cluster-signing-key: set both or neither")
+        if self.load_balancer_cidr:
+            with checking("--load-balancer-cidr", self.load_balancer_cidr):
+                IPv4Network(self.load_balancer_cidr)
         if self.concurrent_syncs < 1:
             raise ValueError(f"--concurrent-syncs: must be 1 or more, got {self.concurrent_syncs}")
         for name in (

@@ -21,6 +21,7 @@ ACCOUNTS: Final[Mapping[str, str | None]] = {
     "endpoints": "endpoint-controller",
     "endpointslice-mirroring": "endpointslicemirroring-controller",
     "service-cidr": "service-cidrs-controller",
+    "service-lb": "service-controller",
     "namespace": "namespace-controller",
     "serviceaccount": "service-account-controller",
     "node-lifecycle": "node-controller",

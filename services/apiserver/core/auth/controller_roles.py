@@ -203,6 +203,7 @@ system:controller:service-controller
   read core services
   update,patch core services/status
   list,watch core nodes
+  create,delete networking.k8s.io ipaddresses
   create,update,patch core,events.k8s.io events
 system:controller:statefulset-controller
   list,watch core pods

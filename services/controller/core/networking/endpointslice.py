@@ -3,10 +3,11 @@
 Pods that serve the ports of the Service under the same numbers share slices. A pod stays in its
 slice as long as it can, so that a change touches one slice.
 
-Source: Kubernetes staging/src/k8s.io/endpointslice/reconciler.go. Differs: no topology hints.
+Source: Kubernetes staging/src/k8s.io/endpointslice/reconciler.go.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import field
 from datetime import datetime
 
 from pybernetes.api.core_v1 import ObjectReference, Pod, Service
@@ -24,7 +25,7 @@ from pybernetes.machinery.resource import Json
 from .. import pods
 from ..actions import Action, Create, Delete, Patch, labels_patch, tree_of
 from ..ownership import controller_reference
-from . import membership
+from . import hints, membership
 from .membership import Port, Ports
 
 ENDPOINTS_MAX = 100
@@ -50,6 +51,8 @@ class Observed:
     """Those that we manage for this Service."""
     zones: Mapping[str, str]
     """Node's name → its zone, for nodes that have one."""
+    zone_shares: Mapping[str, float] = field(default_factory=dict)
+    """Of the cluster's CPUs; only for a Service with the topology mode annotation."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
@@ -89,6 +92,8 @@ def _wanted(seen: Observed) -> dict[Group, dict[str, Endpoint]]:
                 groups.setdefault(group, {})[pod.metadata.uid] = endpoint
         if not any(group[0] == family for group in groups):
             groups[empty] = {}
+    for endpoints in groups.values():
+        endpoints.update(hints.hinted(seen.service, endpoints, seen.zone_shares))
     return groups
 
 

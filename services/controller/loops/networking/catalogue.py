@@ -3,6 +3,7 @@
 from ..parts import Loops
 from .cidrs import service_cidrs
 from .endpoints import endpoint_objects, endpoint_slices
+from .load_balancers import load_balancers
 from .mirrors import endpoint_mirrors
 
 LOOPS: Loops = {
@@ -10,4 +11,5 @@ LOOPS: Loops = {
     "endpoints": endpoint_objects,
     "endpointslice-mirroring": endpoint_mirrors,
     "service-cidr": service_cidrs,
+    "service-lb": load_balancers,
 }

@@ -1,6 +1,7 @@
 """The EndpointSlice and Endpoints controllers."""
 
 from collections.abc import Iterator
+from functools import cache
 
 from pybernetes.api.core_v1 import Endpoints, Node, Pod, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
@@ -11,9 +12,10 @@ from pybernetes.machinery.node_labels import ZONE
 from ...caches import Caches, key_for, label_keys
 from ...config import Config
 from ...core import pods
-from ...core.networking import endpoints, endpointslice
+from ...core.networking import endpoints, endpointslice, hints
 from ..parts import Loop, Parts
 
+AUTOMATIC = "automatic-hints"
 WHOLE = 5
 """So much more than a pass over slices costs one that writes all addresses again."""
 
@@ -21,6 +23,8 @@ WHOLE = 5
 def endpoint_slices(parts: Parts, _: Config) -> Loop:
     """Say in slices who stands behind each Service."""
     caches = parts.caches
+    caches.services.add_index(AUTOMATIC, lambda each: ("",) if hints.is_automatic(each) else ())
+    zone_shares = cache(lambda: hints.zone_shares(caches.nodes.list()))
 
     async def observe(key: Key) -> endpointslice.Observed | None:
         service = caches.services.get(*key)
@@ -33,7 +37,8 @@ def endpoint_slices(parts: Parts, _: Config) -> Loop:
             if node is not None and ZONE in node.metadata.labels:
                 zones[name] = node.metadata.labels[ZONE]
         slices = tuple(caches.slices.by_index("service", "/".join(key)))
-        return endpointslice.Observed(service, found, slices, zones)
+        shares = zone_shares() if hints.is_automatic(service) else {}
+        return endpointslice.Observed(service, found, slices, zones, shares)
 
     loop = parts.controller(
         "endpoint-slice",
@@ -52,6 +57,10 @@ def endpoint_slices(parts: Parts, _: Config) -> Loop:
                     loop.queue.add((found.metadata.namespace, name))
 
     def node_changed(old: Node | None, new: Node | None) -> None:
+        if hints.capacity(old) != hints.capacity(new):
+            zone_shares.cache_clear()
+            for service in caches.services.by_index(AUTOMATIC, ""):
+                loop.queue.add(key_of(service))
         before = old.metadata.labels.get(ZONE) if old else None
         if new is not None and new.metadata.labels.get(ZONE) != before:
             for pod in caches.pods.by_index("node", new.metadata.name):

@@ -1,0 +1,92 @@
+"""Topology hints of endpoints, from `spec.trafficDistribution` or the topology mode annotation.
+
+Source: Kubernetes staging/src/k8s.io/endpointslice (trafficdist, topologycache).
+Differs: no event says whether the annotation has led to hints.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from pybernetes.api.core_v1 import Node, Service
+from pybernetes.api.discovery_v1 import Endpoint, EndpointHints, ForNode, ForZone
+from pybernetes.machinery import quantity
+from pybernetes.machinery.node_labels import ZONE
+
+MODE_ANNOTATIONS = (
+    "service.kubernetes.io/topology-aware-hints",
+    "service.kubernetes.io/topology-mode",
+)
+CONTROL_PLANE_LABELS = {"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"}
+OVERLOAD_MAX = 1.2
+"""No hints if an endpoint would get more than this many times its even share of the traffic."""
+
+
+def is_automatic(service: Service) -> bool:
+    """Return whether a Service asks for hints in proportion to each zone's CPUs."""
+    annotations = service.metadata.annotations
+    mode = next((annotations[name] for name in MODE_ANNOTATIONS if name in annotations), "")
+    return mode in ("Auto", "auto")
+
+
+def capacity(node: Node | None) -> tuple[str, int] | None:
+    """Return a node's zone and millicores; None if it sends no traffic."""
+    if node is None or not CONTROL_PLANE_LABELS.isdisjoint(node.metadata.labels):
+        return None
+    if not any(each.type == "Ready" and each.status == "True" for each in node.status.conditions):
+        return None
+    cpu = quantity.milli(node.status.allocatable.get("cpu", "0"))
+    return node.metadata.labels.get(ZONE, ""), cpu
+
+
+def zone_shares(nodes: Iterable[Node]) -> dict[str, float]:
+    """Return each zone's share of the CPUs; empty if a node lacks its zone or its CPUs."""
+    cpus: Counter[str] = Counter()
+    for zone, cpu in filter(None, map(capacity, nodes)):
+        if not zone or not cpu:
+            return {}
+        cpus[zone] += cpu
+    return {zone: cpu / cpus.total() for zone, cpu in sorted(cpus.items())}
+
+
+def hinted(
+    service: Service, endpoints: Mapping[str, Endpoint], shares: Mapping[str, float]
+) -> dict[str, Endpoint]:
+    """Return those endpoints, by pod uid, that get hints, with their hints."""
+    distribution, is_auto = service.spec.traffic_distribution, is_automatic(service)
+    if not distribution and not is_auto:
+        return {}
+    ready = {uid: each for uid, each in sorted(endpoints.items()) if each.conditions.ready}
+    zones = {uid: each.zone or "" for uid, each in ready.items()}
+    if is_auto:
+        zones = _balanced(zones, shares)
+    found = {}
+    for uid, zone in zones.items():
+        node = ready[uid].node_name if distribution == "PreferSameNode" and not is_auto else None
+        if zone or node:
+            hints = EndpointHints(
+                for_zones=(ForZone(name=zone),) if zone else (),
+                for_nodes=(ForNode(name=node),) if node else (),
+            )
+            found[uid] = msgspec.structs.replace(ready[uid], hints=hints)
+    return found
+
+
+def _balanced(homes: Mapping[str, str], shares: Mapping[str, float]) -> dict[str, str]:
+    """Return the zone that each endpoint serves: its own, unless another has too few."""
+    least = {zone: math.ceil(share * len(homes) / OVERLOAD_MAX) for zone, share in shares.items()}
+    if len(shares) < 2 or not all(homes.values()) or sum(least.values()) > len(homes):
+        return {}
+    members: dict[str, list[str]] = {zone: [] for zone in shares}
+    for uid, zone in homes.items():
+        members.setdefault(zone, []).append(uid)
+
+    def surplus(zone: str) -> float:
+        return len(members[zone]) - shares.get(zone, 0.0) * len(homes)
+
+    while short := [zone for zone in shares if len(members[zone]) < least[zone]]:
+        giver = max((z for z in members if len(members[z]) > least.get(z, 0)), key=surplus)
+        members[min(short, key=surplus)].append(members[giver].pop())
+    return {uid: zone for zone, uids in members.items() for uid in uids}

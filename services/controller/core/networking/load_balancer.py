@@ -1,0 +1,139 @@
+"""The load balancer reconciler: gives each Service of type LoadBalancer an address from a range.
+
+An IPAddress object reserves the address before the Service's status shows it. The API server
+allocates ClusterIPs by the same objects, so the range may lie within the Service network. The
+object also marks the address as ours: any other address in a status is another controller's.
+"""
+
+import zlib
+from collections.abc import Callable, Iterator
+from ipaddress import IPv4Address, IPv4Network
+
+from pybernetes.api.core_v1 import Service
+from pybernetes.api.networking_v1 import IPAddress
+from pybernetes.machinery.dataclass import dataclass
+
+from ..actions import Action, Announce, Create, Delete, Patch, WriteEvents
+
+MANAGED_BY = "ipaddress.kubernetes.io/managed-by"
+MANAGER = "load-balancer.pybernetes.io"
+FAILED = "SyncLoadBalancerFailed"
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """All that one reconcile depends on."""
+
+    service: Service | None
+    reserved: tuple[IPAddress, ...]
+    """By this controller, for a Service of this name."""
+    pool: IPv4Network | None
+    """None: the load balancer is switched off."""
+    is_taken: Callable[[str], bool]
+    """Whether an address has an IPAddress object."""
+    is_contested: bool = False
+    """Whether another controller keeps removing our address from the status."""
+
+
+class _NoAddress(Exception):
+    """The text says why."""
+
+
+def reconcile(seen: Observed) -> Iterator[Action]:
+    """Reserve an address, show it in the status, and release all others, in this order."""
+    service, address = seen.service, ""
+    if service is not None and is_ours(service):
+        reserved = {each.metadata.name for each in seen.reserved}
+        shown = [each.ip for each in service.status.load_balancer.ingress]
+        if not reserved.issuperset(shown):
+            address = _lost_reservation(seen, service, shown)
+        else:
+            try:
+                address = _choose(seen, service, reserved)
+            except _NoAddress as error:
+                yield Announce(service, "Warning", FAILED, str(error))
+        if address and address not in reserved:
+            yield _reserve(service, address)
+        if reserved.issuperset(shown) and shown != ([address] if address else []):
+            yield _show(service, address)
+    for each in seen.reserved:
+        if each.metadata.name != address:
+            yield Delete(each)
+
+
+def is_ours(service: Service) -> bool:
+    """Return whether a Service asks for the default load balancer."""
+    return service.spec.type == "LoadBalancer" and not service.spec.load_balancer_class
+
+
+def owner_of(address: IPAddress) -> tuple[str, ...]:
+    """Return namespace/name of the Service for which we reserved an address, if we did."""
+    parent = address.spec.parent_ref
+    if parent is None or address.metadata.labels.get(MANAGED_BY) != MANAGER:
+        return ()
+    return (f"{parent.namespace}/{parent.name}",)
+
+
+def is_in(pool: IPv4Network | None, text: str) -> bool:
+    """Return whether a pool may hand out an address."""
+    try:
+        return pool is not None and int(IPv4Address(text)) in _numbers(pool)
+    except ValueError:
+        return False
+
+
+def _lost_reservation(seen: Observed, service: Service, shown: list[str]) -> str:
+    """Return the address in the status if it is ours and only its IPAddress is missing."""
+    address = shown[0]
+    is_wanted = len(shown) == 1 and service.spec.load_balancer_ip in ("", address)
+    return address if is_wanted and is_in(seen.pool, address) and not seen.is_taken(address) else ""
+
+
+def _choose(seen: Observed, service: Service, reserved: set[str]) -> str:
+    pool = seen.pool
+    if pool is None:
+        return ""
+    if seen.is_contested:
+        raise _NoAddress("another controller keeps removing the address; leaving the Service to it")
+    if requested := service.spec.load_balancer_ip:
+        if not is_in(pool, requested):
+            raise _NoAddress(f"loadBalancerIP {requested} is not in the load balancer range {pool}")
+        if requested not in reserved and seen.is_taken(requested):
+            raise _NoAddress(f"loadBalancerIP {requested} is already in use")
+        return requested
+    shown = (each.ip for each in service.status.load_balancer.ingress)
+    for address in (*shown, *sorted(reserved)):
+        if is_in(pool, address):
+            return address
+    # The name decides where the search starts: it ends soon, and a Service that is deleted and
+    # created again usually gets its old address.
+    numbers = _numbers(pool)
+    start = zlib.crc32(f"{service.metadata.namespace}/{service.metadata.name}".encode())
+    for step in range(len(numbers)):
+        address = str(IPv4Address(numbers[(start + step) % len(numbers)]))
+        if not seen.is_taken(address):
+            return address
+    raise _NoAddress(f"no address is free in the load balancer range {pool}")
+
+
+def _numbers(pool: IPv4Network) -> range:
+    numbers = range(int(pool.network_address), int(pool.broadcast_address) + 1)
+    return numbers[1:-1] or numbers
+
+
+def _reserve(service: Service, address: str) -> Create:
+    labels = {"ipaddress.kubernetes.io/ip-family": "IPv4", MANAGED_BY: MANAGER}
+    meta = service.metadata
+    parent = {"resource": "services", "namespace": meta.namespace, "name": meta.name}
+    tree = {"metadata": {"name": address, "labels": labels}, "spec": {"parentRef": parent}}
+    return Create(IPAddress, tree)
+
+
+def _show(service: Service, address: str) -> Patch:
+    ingress = [{"ip": address, "ipMode": "VIP"}] if address else None
+    event = (
+        WriteEvents(service, "EnsuredLoadBalancer", f"Assigned the address {address}")
+        if address
+        else WriteEvents(service, "DeletedLoadBalancer", "Released the address")
+    )
+    return Patch(service, {"status": {"loadBalancer": {"ingress": ingress}}}, "status", said=event)

@@ -1,0 +1,71 @@
+"""Topology hints of endpoints."""
+
+from collections import Counter
+from typing import Any
+
+import msgspec
+import pytest
+
+from pybernetes.api.core_v1 import Node, Service
+from pybernetes.api.discovery_v1 import Endpoint, EndpointConditions
+from pybernetes.machinery.node_labels import ZONE
+from pybernetes.services.controller.core.actions import tree_of
+from pybernetes.services.controller.core.networking.hints import hinted, zone_shares
+
+AUTO = {"metadata": {"annotations": {"service.kubernetes.io/topology-mode": "Auto"}}}
+
+
+def endpoints(zones: str, *, ready: bool = True) -> dict[str, Endpoint]:
+    conditions = EndpointConditions(ready=ready)
+    return {
+        f"uid-{number}": Endpoint(conditions=conditions, node_name="n", zone=zone.strip() or None)
+        for number, zone in enumerate(zones)
+    }
+
+
+@pytest.mark.parametrize(
+    ("distribution", "zone", "hints"),
+    [
+        (None, "a", []),
+        ("PreferClose", "a", [{"forZones": [{"name": "a"}]}]),
+        ("PreferSameZone", " ", []),
+        ("PreferSameNode", " ", [{"forNodes": [{"name": "n"}]}]),
+        ("PreferSameNode", "a", [{"forZones": [{"name": "a"}], "forNodes": [{"name": "n"}]}]),
+    ],
+)
+def test_traffic_distribution_gives_ready_endpoints_hints(
+    distribution: str | None, zone: str, hints: list[Any]
+) -> None:
+    service = msgspec.convert({"spec": {"trafficDistribution": distribution}}, Service)
+    assert [tree_of(each.hints) for each in hinted(service, endpoints(zone), {}).values()] == hints
+    assert hinted(service, endpoints(zone, ready=False), {}) == {}
+
+
+@pytest.mark.parametrize(
+    ("zones", "share_of_a", "served"),
+    [
+        ("aabb", 0.5, {"a": 2, "b": 2}),
+        ("aaaa", 0.5, {"a": 2, "b": 2}),
+        ("bbbc", 0.75, {"a": 3, "b": 1}),
+        ("aab", 0.5, {}),
+        ("aab ", 0.5, {}),
+    ],
+)
+def test_automatic_hints_follow_the_cpus_of_zones_unless_that_overloads_an_endpoint(
+    zones: str, share_of_a: float, served: dict[str, int]
+) -> None:
+    shares = {"a": share_of_a, "b": 1 - share_of_a}
+    found = hinted(msgspec.convert(AUTO, Service), endpoints(zones), shares)
+    assert Counter(each.hints.for_zones[0].name for each in found.values()) == served
+
+
+def test_zones_are_weighed_by_ready_workers() -> None:
+    def node(zone: str, cpu: str, ready: str = "True", **labels: str) -> Node:
+        status = {"allocatable": {"cpu": cpu}, "conditions": [{"type": "Ready", "status": ready}]}
+        tree = {"metadata": {"labels": {ZONE: zone, **labels}}, "status": status}
+        return msgspec.convert(tree, Node)
+
+    nodes = [node("a", "3"), node("b", "1000m"), node("b", "8", "False")]
+    nodes.append(node("", "8", **{"node-role.kubernetes.io/control-plane": ""}))
+    assert zone_shares(nodes) == {"a": 0.75, "b": 0.25}
+    assert zone_shares([*nodes, node("", "1")]) == {}

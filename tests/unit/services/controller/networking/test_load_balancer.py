@@ -1,0 +1,114 @@
+"""The load balancer reconciler, run against a model of the API server."""
+
+from ipaddress import IPv4Network
+from typing import Any
+
+import msgspec
+import pytest
+
+from pybernetes.api.core_v1 import Service
+from pybernetes.api.networking_v1 import IPAddress
+from pybernetes.services.controller.core.actions import Action, Announce, Create, Delete, Patch
+from pybernetes.services.controller.core.networking.load_balancer import Observed, reconcile
+
+POOL = "192.0.2.0/30"
+FIRST, SECOND = "192.0.2.1", "192.0.2.2"
+
+
+class World:
+    def __init__(self, pool: str = POOL, taken: tuple[str, ...] = (), **spec: Any) -> None:
+        self.pool, self.taken, self.spec = pool, taken, {"type": "LoadBalancer", **spec}
+        self.ingress: list[dict[str, str]] = []
+        self.reserved: dict[str, IPAddress] = {}
+        self.warnings: list[str] = []
+
+    def actions(self) -> list[Action]:
+        tree = {
+            "metadata": {"namespace": "shop", "name": "web"},
+            "spec": self.spec,
+            "status": {"loadBalancer": {"ingress": self.ingress}},
+        }
+        seen = Observed(
+            msgspec.convert(tree, Service),
+            tuple(self.reserved.values()),
+            IPv4Network(self.pool) if self.pool else None,
+            lambda address: address in self.taken or address in self.reserved,
+        )
+        return list(reconcile(seen))
+
+    def run(self, count: int | None = None) -> tuple[list[str], list[str]]:
+        """Perform the first actions; return what the status shows and what is reserved."""
+        for action in self.actions()[:count]:
+            match action:
+                case Create(tree=tree):
+                    self.reserved[tree["metadata"]["name"]] = msgspec.convert(tree, IPAddress)
+                case Patch(tree=tree):
+                    self.ingress = tree["status"]["loadBalancer"]["ingress"] or []
+                case Delete(obj=obj):
+                    del self.reserved[obj.metadata.name]
+                case Announce(message=message):
+                    self.warnings.append(message)
+        return [each.get("ip", "") for each in self.ingress], list(self.reserved)
+
+
+def test_a_service_gets_a_free_address_and_keeps_it() -> None:
+    world = World(taken=(FIRST,))
+    assert world.run() == ([SECOND], [SECOND])
+    world.taken = ()
+    assert world.actions() == []
+
+
+@pytest.mark.parametrize("count", range(4))
+def test_a_crash_at_any_point_of_a_move_ends_with_one_address(count: int) -> None:
+    world = World(loadBalancerIP=FIRST)
+    world.run()
+    world.spec["loadBalancerIP"] = SECOND
+    shown, reserved = world.run(count)
+    assert set(shown) <= set(reserved)
+    assert world.run() == ([SECOND], [SECOND])
+    assert world.actions() == []
+
+
+@pytest.mark.parametrize(
+    ("requested", "warning"),
+    [
+        ("", "no address is free in the load balancer range 192.0.2.0/30"),
+        (FIRST, "loadBalancerIP 192.0.2.1 is already in use"),
+        ("192.0.2.3", "loadBalancerIP 192.0.2.3 is not in the load balancer range 192.0.2.0/30"),
+        ("::1", "loadBalancerIP ::1 is not in the load balancer range 192.0.2.0/30"),
+    ],
+)
+def test_a_service_without_an_address_gets_a_warning(requested: str, warning: str) -> None:
+    world = World(taken=(FIRST, SECOND), loadBalancerIP=requested)
+    assert (world.run(), world.warnings) == (([], []), [warning])
+
+
+def test_a_service_of_another_class_is_left_alone() -> None:
+    assert World(loadBalancerClass="example.com/vip").actions() == []
+
+
+@pytest.mark.parametrize("point", [{"ip": "203.0.113.7"}, {"hostname": "lb.example.com"}])
+def test_the_address_of_another_controller_stays_and_ours_is_released(
+    point: dict[str, str],
+) -> None:
+    world = World()
+    world.run()
+    world.ingress = [point]
+    world.run()
+    assert (world.ingress, world.reserved, world.actions()) == ([point], {}, [])
+
+
+def test_a_deleted_reservation_is_created_again() -> None:
+    world = World()
+    before = world.run()
+    world.reserved.clear()
+    assert world.run() == before
+
+
+def test_addresses_follow_the_range() -> None:
+    world = World()
+    world.run()
+    world.pool = "198.51.100.9/32"
+    assert world.run() == (["198.51.100.9"], ["198.51.100.9"])
+    world.pool = ""
+    assert (world.run(), world.warnings) == (([], []), [])
