@@ -27,7 +27,7 @@ from .core.balancer import Load
 from .core.outliers import Outliers
 from .pipes import PIPE_BYTES, Pipes
 from .sides import Chooser, ChooserOf, Listener, Side
-from .sockets import HOST, Network, backend_socket
+from .sockets import HOST, Network, accept, keep_alive
 
 CONNECT_TIMEOUT_S = 1.0
 """Silence for this long counts as a refusal, if there is somebody better to ask."""
@@ -55,6 +55,9 @@ REST_S = 0.1
 IN, OUT, RDHUP = select.EPOLLIN, select.EPOLLOUT, select.EPOLLRDHUP
 ERR, HUP = select.EPOLLERR, select.EPOLLHUP
 STREAM_EVENTS = IN | OUT | RDHUP | select.EPOLLET
+
+MORE = int(socket.MSG_MORE)
+"""For the last bytes of a stream, so that they share a packet with the FIN."""
 
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 _SPLICE_FLAGS = os.SPLICE_F_NONBLOCK | os.SPLICE_F_MOVE
@@ -175,6 +178,7 @@ class Engine:
         if events & OUT and (side.pending is not None or side.piped):
             self._flush(side)
         if events & (IN | RDHUP | HUP | ERR):
+            side.is_ending = events & (RDHUP | ERR) == RDHUP
             self._pump(side, until_empty=bool(events & (RDHUP | HUP | ERR)))
 
     # -- how a connection begins
@@ -182,7 +186,7 @@ class Engine:
     def _accept(self, listener: Listener) -> None:
         for _ in range(ACCEPTS_MAX):
             try:
-                sock, address = listener.sock.accept()
+                sock, client_ip = accept(listener.sock)
             except BlockingIOError:
                 return
             except OSError as error:
@@ -190,10 +194,9 @@ class Engine:
                     self._pause(listener, error)
                     return
                 continue  # this client is gone already; accept(2) lists a dozen reasons
-            sock.setblocking(False)
             side = self._sides[sock.fileno()] = Side(sock)
             side.chooser = listener.chooser_of(sock)
-            side.client_ip = address[0]
+            side.client_ip = client_ip
             self._idle.clear()
             self._connect(side)
 
@@ -223,7 +226,10 @@ class Engine:
             return
         client.tried += (backend,)
         try:
-            sock = backend_socket(self.network, backend.address, client.client_ip)
+            sock = self.network.socket_to(backend.address, client.client_ip, socket.SOCK_STREAM)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            # The handshake's last ACK waits for `_connected`, to go with the client's first bytes.
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
         except OSError as error:
             log.error("cannot connect", error=str(error), sockets=len(self._sides))
             self._reset(client)
@@ -248,7 +254,10 @@ class Engine:
         assert side.backend is not None
         side.up = True
         self._outliers.worked(side.backend)
-        self._epoll.register(client.fd, STREAM_EVENTS)  # fires at once for what is there already
+        self._copy(client, side, until_empty=False)
+        if side.peer is not None:
+            side.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
+            self._epoll.register(client.fd, STREAM_EVENTS)  # fires at once for what is there
 
     def _refused(self, side: Side, code: int) -> None:
         client, backend = side.peer, side.backend
@@ -275,9 +284,11 @@ class Engine:
         waiting = self._connecting
         while waiting and (waiting[0][0] <= now_s or waiting[0][1].up or not waiting[0][1].peer):
             _, side = waiting.popleft()
-            if side.up or side.peer is None:
+            if side.peer is None:
                 continue
-            if self._has_better(side.peer, now_s):
+            if side.up:
+                keep_alive(side.sock)  # only now: most connections end before it matters
+            elif self._has_better(side.peer, now_s):
                 side.peer.silent = side.backend
                 self._refused(side, errno.ETIMEDOUT)
             elif now_s - side.began_s >= CONNECT_PATIENCE_S:
@@ -320,7 +331,7 @@ class Engine:
                 self._finish(src, dst)
                 return
             try:
-                sent = dst.sock.send(view[:got])
+                sent = dst.sock.send(view[:got], MORE if src.is_ending else 0)
             except BlockingIOError:
                 sent = 0
             except OSError:

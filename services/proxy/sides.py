@@ -41,6 +41,7 @@ class Side:
         "client_ip",
         "eof",
         "fd",
+        "is_ending",
         "peer",
         "pending",
         "pipe",
@@ -60,6 +61,7 @@ class Side:
         self.pipe: Pipe | None = None  # same, as a pipe of `piped` bytes
         self.piped = 0
         self.eof = False  # everything was read from it
+        self.is_ending = False  # its FIN has arrived, perhaps behind unread bytes
         self.shut = False  # we sent it our end of stream
         self.up = True
         self.bulk = False

@@ -3,7 +3,7 @@
 import resource
 import socket
 from collections.abc import Callable, Collection
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from .client_addresses import ClientAddresses
 from .core.table import LOOPBACK, TCP, Backend, Front
@@ -103,6 +103,17 @@ def listening_socket(address: str, port: int, create: Create = host_socket) -> s
     return sock
 
 
+def accept(listener: socket.socket) -> tuple[socket.socket, str]:
+    """Return a non-blocking connection and its client's IP. Raises OSError.
+
+    It has only the methods of the C base class, which saves a tenth of a short connection's cost.
+    """
+    descriptor, address = listener._accept()  # type: ignore[attr-defined]
+    sock = socket.SocketType(socket.AF_INET, socket.SOCK_STREAM, 0, descriptor)
+    sock.setblocking(False)
+    return cast("socket.socket", sock), address[0]
+
+
 def datagram_socket(
     address: str, port: int, create: Create = host_socket, *, receive_bytes: int
 ) -> socket.socket:
@@ -147,8 +158,13 @@ def backend_socket(network: Network, address: str, client_ip: str = LOOPBACK) ->
 
 
 def set_stream_options(sock: socket.socket) -> None:
-    """Small writes at once; a peer that vanished is noticed within two minutes."""
+    """Send small writes at once, and `keep_alive`."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    keep_alive(sock)
+
+
+def keep_alive(sock: socket.socket) -> None:
+    """Notice a peer that has vanished within two minutes."""
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 60)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 15)
