@@ -3,7 +3,6 @@
 import asyncio
 import random
 from contextlib import AsyncExitStack, ExitStack
-from functools import partial
 from ipaddress import IPv4Network
 
 from pybernetes.api.core_v1 import Node
@@ -30,8 +29,8 @@ from .core.balancer import Load
 from .core.compiler import Compiler
 from .core.outliers import Outliers
 from .core.table import PROTOCOLS, Front
-from .core.zone import Zone, ZoneCompiler
-from .dns import DnsServer, Resolvers
+from .core.zone import Zone
+from .dns import start_dns
 from .engine import Engine
 from .firewall import Firewall
 from .follower import MACHINES, Follower
@@ -68,18 +67,12 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     rng = random.SystemRandom()
     listeners = Listeners(engine, load, outliers, rng, warnings.unbound)
     resources.callback(listeners.stop)
-    dns = _dns(config, tasks, rng, engine.network)
-
-    def publish(zone: Zone) -> None:
-        if dns is not None:
-            dns.zone = zone
-
+    zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1")
     follower = Follower(
         informers,
         Compiler(Front(config.dns_address, config.dns_port, each) for each in PROTOCOLS),
-        ZoneCompiler(config.cluster_domain, config.dns_address or "127.0.0.1"),
+        zone,
         listeners,
-        publish,
         warnings.refused,
         config.data_dir,
         progress,
@@ -92,8 +85,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     RoutesServicer(client, listeners, load, outliers).add_to(rpc)
     status = StatusServer(rpc, tls, Callers(client, clock).admit, metrics.collect, tasks, clock)
     await status.start(is_serving=False)
-    if dns is not None:
-        tasks.create_task(dns.run(), name="dns")
+    if config.dns_address:
+        start_dns(config, zone, engine.network, informers, events, tasks)
     await _configure_host(config, tasks, informers, engine.network)
 
     async def announce() -> None:
@@ -130,16 +123,6 @@ def _engine(config: Config, load: Load, outliers: Outliers) -> Engine:
     engine = Engine(load, outliers, network=network)
     network.relay_egress(engine, outliers, config.dns_address, config.dns_port)
     return engine
-
-
-def _dns(
-    config: Config, tasks: asyncio.TaskGroup, rng: random.Random, network: Network
-) -> DnsServer | None:
-    if not config.dns_address:
-        return None
-    resolvers = Resolvers(config.resolv_conf, ours=(config.dns_address,))
-    create = partial(network.socket_for, config.dns_address)
-    return DnsServer(config.dns_address, config.dns_port, resolvers, tasks, rng, create)
 
 
 async def _configure_host(

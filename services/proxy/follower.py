@@ -22,7 +22,7 @@ from .core.compiler import SERVICE_NAME_LABEL, Compiler, Key
 from .core.host_ports import NodeClaims
 from .core.machines import address_of, external_ip
 from .core.table import LOOPBACK, Refusal
-from .core.zone import Zone, ZoneCompiler
+from .core.zone import Zone
 from .listeners import Listeners
 from .snapshot import Entry, Observed, Update
 from .sockets import is_here
@@ -58,9 +58,8 @@ class Follower:
         self,
         informers: Informers,
         compiler: Compiler,
-        zones: ZoneCompiler,
+        zone: Zone,
         listeners: Listeners,
-        publish: Callable[[Zone], None],
         refused: Refused,
         data_dir: Path | None,
         progress: Progress,
@@ -72,9 +71,8 @@ class Follower:
         self._slices: Informer[EndpointSlice] = informers.of(EndpointSlice)
         self._nodes: Informer[Node] = informers.of(Node, label_selector=MACHINES)
         self._compiler = compiler
-        self._zones = zones
+        self._zone = zone
         self._listeners = listeners
-        self._publish = publish
         self._refused = refused
         self._data_dir = data_dir
         self._served: dict[Key, Entry] = {}
@@ -195,15 +193,11 @@ class Follower:
             else:
                 self._served[entry.key] = entry
             self._compiler.update(entry.key, entry.service, entry.slices)
-        self._publish(self._zone(update.entries))
+        self._zone.update((each.key, each.service, each.slices) for each in update.entries)
         changes = self._compiler.table.commit()
         self._listeners.apply(changes.routes)
         for refusal in changes.refusals:
             self._refused(refusal)
-
-    def _zone(self, changed: Iterable[Entry]) -> Zone:
-        services = (each.service for each in self._served.values() if each.service is not None)
-        return self._zones.compile(services, {k: v.slices for k, v in self._served.items()})
 
 
 def _service_of(part: EndpointSlice | None) -> list[Key]:

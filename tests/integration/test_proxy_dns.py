@@ -11,8 +11,9 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Service
-from pybernetes.services.proxy.core.zone import ZoneCompiler
-from pybernetes.services.proxy.dns import DnsServer, Resolvers
+from pybernetes.services.proxy.core.zone import Zone
+from pybernetes.services.proxy.dns import DnsServer
+from pybernetes.services.proxy.forwarder import Forwarder, Resolvers
 
 WEB = "web.shop.svc.cluster.local"
 TIMEOUT_S = 5.0
@@ -63,8 +64,11 @@ class Upstream:
 class World:
     """A server that knows two services, and a resolver behind it."""
 
-    def __init__(self, server: DnsServer, upstream: Upstream, resolv_conf: Path) -> None:
+    def __init__(
+        self, server: DnsServer, zone: Zone, upstream: Upstream, resolv_conf: Path
+    ) -> None:
         self.server = server
+        self.zone = zone
         self.upstream = upstream
         self.resolv_conf = resolv_conf
 
@@ -99,7 +103,8 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     async with asyncio.TaskGroup() as tasks:
         upstream_task = tasks.create_task(upstream.run(ready))
         resolvers = Resolvers(resolv_conf, ours=("127.0.0.53",), port=await ready)
-        server = DnsServer("127.0.0.53", 0, resolvers, tasks, random.Random(1))
+        zone = Zone("cluster.local", "127.0.0.53")
+        server = DnsServer("127.0.0.53", 0, zone, Forwarder(resolvers, tasks, random.Random(1)))
         server_task = tasks.create_task(server.run())
         await server.bound.wait()
         trees = [
@@ -112,8 +117,8 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
             )
             for name, spec in zip(("web", "cdn"), trees, strict=True)
         ]
-        server.zone = ZoneCompiler("cluster.local", "127.0.0.53").compile(services, {})
-        yield World(server, upstream, resolv_conf)
+        zone.update((("shop", each.metadata.name), each, ()) for each in services)
+        yield World(server, zone, upstream, resolv_conf)
         server_task.cancel()
         upstream_task.cancel()
 
@@ -162,7 +167,7 @@ async def test_without_a_resolver_other_names_are_refused(world: World) -> None:
 async def test_a_silent_resolver_is_a_failure_not_a_silence(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pybernetes.services.proxy.dns.RESOLVER_TIMEOUT_S", 0.1)
+    monkeypatch.setattr("pybernetes.services.proxy.forwarder.RESOLVER_TIMEOUT_S", 0.1)
     world.upstream.is_silent = True
     assert await world.code("www.example.org") == "SERVFAIL"
 
@@ -173,5 +178,27 @@ async def test_a_resolver_that_is_not_there_is_a_failure(world: World) -> None:
 
 
 async def test_before_the_first_zone_the_server_says_so(world: World) -> None:
-    world.server.zone = None
+    world.zone.serial = 0
     assert await world.code(WEB) == "SERVFAIL"
+
+
+async def test_a_repeated_query_sees_a_change_at_once(world: World) -> None:
+    assert await world.addresses(WEB) == await world.addresses(WEB) == ["10.96.0.20"]
+    world.zone.update([(("shop", "web"), None, ())])
+    assert await world.code(WEB) == "NXDOMAIN"
+
+
+async def test_identical_queries_share_one_exchange_and_their_number_is_limited(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pybernetes.services.proxy.forwarder.FORWARDS_MAX", 3)
+    responses: asyncio.Queue[bytes] = asyncio.Queue()
+    body = bytes(dnslib.DNSRecord.question("www.example.org").pack())[2:]
+    for ident in range(4):
+        world.server.receive(ident.to_bytes(2) + body, responses.put_nowait, by_tcp=False)
+    headers = [dnslib.DNSRecord.parse(await responses.get()).header for _ in range(4)]
+    assert {each.id: dnslib.RCODE[each.rcode] for each in headers} == (
+        dict.fromkeys(range(3), "NOERROR") | {3: "SERVFAIL"}
+    )
+    assert world.upstream.asked == ["www.example.org."]
+    assert await world.addresses("www.example.org") == ["192.0.2.1"]

@@ -1,6 +1,15 @@
-"""Finds the host's DNS servers."""
+"""Chooses the DNS servers for an external name."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+
+from . import wire
+
+Server = tuple[str, int]
+Forwarding = Mapping[bytes, tuple[Server, ...]]
+"""Domain, in wire form → its servers. Those of ROOT are the upstream servers."""
+
+ROOT = b"\0"
+DNS_PORT = 53
 
 RESOLVERS_MAX = 3
 """As the C library. Source: resolv.conf(5), MAXNS."""
@@ -17,3 +26,10 @@ def parse(text: str, ours: Iterable[str]) -> tuple[str, ...]:
             if address not in own and address not in found:
                 found.append(address)
     return tuple(found[:RESOLVERS_MAX])
+
+
+def servers_for(forwarding: Forwarding, name: bytes) -> tuple[Server, ...]:
+    """Return the servers of the longest domain that contains a name; empty if none does."""
+    while name and name not in forwarding:
+        name = wire.parent_of(name)
+    return forwarding.get(name, ())

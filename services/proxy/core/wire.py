@@ -6,14 +6,22 @@ Source: RFC 1035 (messages), RFC 6891 (EDNS), RFC 2782 (SRV).
 """
 
 import struct
+from collections.abc import Sequence
 
 from pybernetes.machinery.dataclass import dataclass
 
-A, NS, CNAME, SOA, PTR, TXT, AAAA, SRV, OPT = 1, 2, 5, 6, 12, 16, 28, 33, 41
+A, NS, CNAME, SOA, PTR, MX, TXT, AAAA, SRV, OPT = 1, 2, 5, 6, 12, 15, 16, 28, 33, 41
+IXFR, AXFR = 251, 252
 CLASS_IN = 1
 
 NO_ERROR, FORMAT_ERROR, SERVER_FAILURE, NAME_ERROR, NOT_IMPLEMENTED, REFUSED = range(6)
+BAD_VERSION = 16
 
+RESPONSE, OPCODE, AUTHORITATIVE, TRUNCATED = 0x8000, 0x7800, 0x0400, 0x0200
+RECURSION_DESIRED, RECURSION_AVAILABLE, CHECKING_DISABLED = 0x0100, 0x0080, 0x0010
+DNSSEC_OK = 0x8000
+
+IPV4_BYTES = 4
 HEADER_BYTES = 12
 UDP_BYTES_MIN = 512
 """What every resolver takes. Source: RFC 1035, 4.2.1."""
@@ -30,7 +38,12 @@ JUMPS_MAX = 32
 OWNER_IS_QUESTION = b"\xc0\x0c"
 """A pointer to the question's name."""
 
-_OPT_RECORD = b"\0" + struct.pack(">HHIH", OPT, UDP_BYTES_MAX, 0, 0)
+RECORD_HEAD = struct.Struct(">HHIH")
+"""Between a record's owner and its data: type, class, TTL, length."""
+_OPT = struct.Struct(">BHHBBHH")
+"""Owner, type, UDP size, upper bits of the response code, version, flags, length."""
+_NAMES_IN_DATA = {NS: (0, 1), CNAME: (0, 1), PTR: (0, 1), SOA: (0, 2), MX: (2, 1), SRV: (6, 1)}
+"""Where the data of a record has names that may be compressed: offset and count."""
 
 
 class Malformed(ValueError):
@@ -42,20 +55,19 @@ class Query:
     """One question."""
 
     ident: bytes
-    opcode: int
-    recursion_desired: bool
+    flags: int
     question: bytes
     """Name, type and class as they were sent."""
     name: bytes
     """The name in lower case."""
     qtype: int
     qclass: int
-    payload_bytes: int | None
-    """How large a UDP answer may be, by EDNS; None: the asker has no EDNS."""
-
-    def udp_bytes_max(self) -> int:
-        """Return how large an answer by UDP may be."""
-        return max(UDP_BYTES_MIN, min(self.payload_bytes or 0, UDP_BYTES_MAX))
+    by_tcp: bool
+    bytes_max: int
+    """The size limit of the response."""
+    edns_version: int | None = None
+    """None without EDNS."""
+    edns_flags: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,12 +82,11 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class Header:
     """What a response says of itself."""
 
     code: int
-    is_cut: bool
-    """There is more than fits into a datagram."""
+    is_truncated: bool
 
 
 def encode_name(name: str) -> bytes:
@@ -89,11 +100,11 @@ def encode_name(name: str) -> bytes:
     return wire
 
 
-def labels_of(name: bytes) -> list[bytes]:
+def labels_of(name: bytes) -> list[str]:
     """Split a name in wire form."""
-    labels, place = [], 0
+    labels, place, text = [], 0, name.decode("latin-1")
     while length := name[place]:
-        labels.append(name[place + 1 : place + 1 + length])
+        labels.append(text[place + 1 : place + 1 + length])
         place += 1 + length
     return labels
 
@@ -103,41 +114,57 @@ def parent_of(name: bytes) -> bytes:
     return name[1 + name[0] :]
 
 
-def record(rtype: int, ttl_s: int, data: bytes, owner: bytes = OWNER_IS_QUESTION) -> bytes:
-    """Return one resource record."""
-    return owner + struct.pack(">HHIH", rtype, CLASS_IN, ttl_s, len(data)) + data
+def record(rtype: int, ttl_s: int, data: bytes) -> bytes:
+    """Return a resource record without the owner name that comes first."""
+    return RECORD_HEAD.pack(rtype, CLASS_IN, ttl_s, len(data)) + data
 
 
-def parse_query(message: bytes) -> Query:
-    """Parse one question. Raises Malformed, also for what is an answer."""
+def parse_query(message: bytes, *, by_tcp: bool) -> Query:
+    """Parse one question. Raises Malformed, also for a response."""
     if len(message) < HEADER_BYTES:
         raise Malformed("message shorter than a DNS header")
-    flags, questions, _, _, additional = struct.unpack_from(">2xH4H", message)[0:5]
-    if flags & 0x8000:
+    flags, questions, _, _, additional = struct.unpack_from(">2x5H", message)
+    if flags & RESPONSE:
         raise Malformed("a response, not a query")
     if questions != 1:
         raise Malformed("expected exactly one question")
     name, end = decode_name(message, HEADER_BYTES)
+    if end != HEADER_BYTES + len(name):
+        raise Malformed("the first name cannot be compressed")
     if end + 4 > len(message):
         raise Malformed("no type and class")
     qtype, qclass = struct.unpack_from(">HH", message, end)
+    end += 4
+    udp_bytes, version, edns_flags = 0, None, 0
+    if additional and message.startswith(b"\0\0\x29", end):
+        if len(message) < end + _OPT.size:
+            raise Malformed("truncated OPT record")
+        _, _, udp_bytes, _, version, edns_flags, _ = _OPT.unpack_from(message, end)
     return Query(
         ident=message[:2],
-        opcode=flags >> 11 & 15,
-        recursion_desired=bool(flags & 0x0100),
-        question=message[HEADER_BYTES : end + 4],
+        flags=flags,
+        question=message[HEADER_BYTES:end],
         name=name.lower(),
         qtype=qtype,
         qclass=qclass,
-        payload_bytes=_edns_payload(message, end + 4) if additional else None,
+        by_tcp=by_tcp,
+        bytes_max=TCP_BYTES_MAX if by_tcp else max(UDP_BYTES_MIN, min(udp_bytes, UDP_BYTES_MAX)),
+        edns_version=version,
+        edns_flags=edns_flags,
     )
 
 
-def parse_verdict(message: bytes) -> Verdict:
+def parse_header(message: bytes) -> Header:
     """Return what the header of a response says. Raises Malformed."""
     if len(message) < HEADER_BYTES:
         raise Malformed("message shorter than a DNS header")
-    return Verdict(message[3] & 0x0F, bool(message[2] & 0x02))
+    return Header(message[3] & 0x0F, bool(message[2] << 8 & TRUNCATED))
+
+
+def responds_to(query: bytes, message: bytes) -> bool:
+    """Tell whether a message is a response with the ID of that query."""
+    is_response = len(message) >= HEADER_BYTES and bool(message[2] << 8 & RESPONSE)
+    return is_response and message[:2] == query[:2]
 
 
 def parse_answers(message: bytes) -> list[Record]:
@@ -150,13 +177,11 @@ def parse_answers(message: bytes) -> list[Record]:
         records = []
         for _ in range(answers):
             name, place = decode_name(message, place)
-            rtype, _, ttl_s, length = struct.unpack_from(">HHIH", message, place)
-            place += 10
+            rtype, _, ttl_s, length = RECORD_HEAD.unpack_from(message, place)
+            place += RECORD_HEAD.size
             if place + length > len(message):
                 raise Malformed("truncated record")
-            data = message[place : place + length]
-            if rtype in (CNAME, NS, PTR):
-                data = decode_name(message, place)[0]
+            data = _expanded(message, rtype, place, place + length)
             records.append(Record(name.lower(), rtype, ttl_s, data))
             place += length
     except struct.error as error:
@@ -190,46 +215,39 @@ def decode_name(message: bytes, place: int) -> tuple[bytes, int]:
 
 
 def build_query(ident: bytes, name: bytes, qtype: int) -> bytes:
-    """Return a question to a resolver, recursion desired, with EDNS."""
-    header = ident + struct.pack(">HHHHH", 0x0100, 1, 0, 0, 1)
-    return header + name + struct.pack(">HH", qtype, CLASS_IN) + _OPT_RECORD
+    """Return a query to a resolver, recursion desired, with EDNS."""
+    header = ident + struct.pack(">5H", RECURSION_DESIRED, 1, 0, 0, 1)
+    return header + name + struct.pack(">HH", qtype, CLASS_IN) + _opt(NO_ERROR, 0)
 
 
 def build_answer(
     query: Query,
     code: int,
-    *,
-    bytes_max: int,
-    authoritative: bool = False,
-    answers: tuple[int, bytes] = (0, b""),
-    authority: bytes = b"",
-    additional: tuple[int, bytes] = (0, b""),
+    flags: int = 0,
+    answers: Sequence[bytes] = (),
+    authority: Sequence[bytes] = (),
+    additional: Sequence[bytes] = (),
 ) -> bytes:
-    """Return the answer to `query`; too long, it comes empty with TC set: ask by TCP.
+    """Return the response to `query`.
 
-    Sections are (count, records); `authority` is one record or nothing.
+    If it is too long, it has TC set and as many answers as fit, because some clients, such as musl
+    before 1.2.4, do not retry over TCP. Additional records are left out without TC.
     """
-    edns = _OPT_RECORD if query.payload_bytes is not None else b""
-    flags = 0x8080 | query.opcode << 11 | code
-    flags |= 0x0400 * authoritative | 0x0100 * query.recursion_desired
-    size = HEADER_BYTES + len(query.question) + len(answers[1]) + len(authority) + len(edns)
-    if size > bytes_max:
-        flags |= 0x0200
-        answers, authority, additional = (0, b""), b"", (0, b"")
-    elif size + len(additional[1]) > bytes_max:
-        additional = (0, b"")  # a convenience, not worth a second question
-    counts = (1, answers[0], bool(authority), additional[0] + bool(edns))
-    return b"".join(
-        (
-            query.ident,
-            struct.pack(">HHHHH", flags, *counts),
-            query.question,
-            answers[1],
-            authority,
-            additional[1],
-            edns,
-        )
-    )
+    edns = [] if query.edns_version is None else [_opt(code, query.edns_flags & DNSSEC_OK)]
+    flags |= RESPONSE | RECURSION_AVAILABLE | code & 0x0F
+    flags |= query.flags & (OPCODE | RECURSION_DESIRED | CHECKING_DISABLED)
+    room = query.bytes_max - HEADER_BYTES - len(query.question) - _OPT.size * len(edns)
+    for count, each in enumerate((*answers, *authority)):
+        room -= len(each)
+        if room < 0:
+            flags |= TRUNCATED
+            answers, authority = answers[:count], ()
+            break
+    if sum(map(len, additional)) > room:
+        additional = ()
+    counts = (1, len(answers), len(authority), len(additional) + len(edns))
+    header = query.ident + struct.pack(">5H", flags, *counts)
+    return b"".join((header, query.question, *answers, *authority, *additional, *edns))
 
 
 def build_error(message: bytes, code: int) -> bytes | None:
@@ -240,8 +258,15 @@ def build_error(message: bytes, code: int) -> bytes | None:
     return message[:2] + flags + bytes(8)
 
 
-def _edns_payload(message: bytes, place: int) -> int | None:
-    """Return the size in the OPT record that follows the question, if there is one."""
-    if len(message) >= place + 5 and message[place : place + 3] == b"\0\0\x29":
-        return int.from_bytes(message[place + 3 : place + 5], "big")
-    return None
+def _opt(code: int, flags: int) -> bytes:
+    return _OPT.pack(0, OPT, UDP_BYTES_MAX, code >> 4, 0, flags, 0)
+
+
+def _expanded(message: bytes, rtype: int, start: int, end: int) -> bytes:
+    """Return a record's data without compression pointers. Raises Malformed."""
+    offset, count = _NAMES_IN_DATA.get(rtype, (0, 0))
+    data, place = message[start : start + offset], start + offset
+    for _ in range(count):
+        name, place = decode_name(message, place)
+        data += name
+    return data + message[place:end]

@@ -22,7 +22,7 @@ from pybernetes.services.proxy.core.balancer import Load
 from pybernetes.services.proxy.core.compiler import Compiler
 from pybernetes.services.proxy.core.outliers import Outliers
 from pybernetes.services.proxy.core.table import Front
-from pybernetes.services.proxy.core.zone import ZoneCompiler
+from pybernetes.services.proxy.core.zone import Zone
 from pybernetes.services.proxy.engine import Engine
 from pybernetes.services.proxy.follower import MACHINES, Follower, machine, node_addresses
 from pybernetes.services.proxy.listeners import Listeners
@@ -61,13 +61,11 @@ async def following(
         client = ObjectsClient(channel, field_manager="test", progress=progress)
         async with asyncio.TaskGroup() as tasks:
             informers = Informers(client, tasks)
-            zones = ZoneCompiler("cluster.local", "127.0.0.1")
             follower = Follower(
                 informers,
                 Compiler(),
-                zones,
+                Zone("cluster.local", "127.0.0.1"),
                 listeners,
-                [].append,
                 [].append,
                 None,
                 progress,

@@ -1,17 +1,20 @@
 """Names → answers, read back by an independent parser (dnslib)."""
 
+from ipaddress import IPv6Address
 from typing import Any
 
 import dnslib
 import msgspec
 import pytest
+from hypothesis import given, strategies
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.services.proxy.core import answers as deciding
 from pybernetes.services.proxy.core import resolvers, wire
 from pybernetes.services.proxy.core.answers import Chase, Forward, chased, decide
-from pybernetes.services.proxy.core.compiler import by_service
-from pybernetes.services.proxy.core.zone import Zone, ZoneCompiler
+from pybernetes.services.proxy.core.zone import Zone
 
 PORTS = [{"name": "http", "port": 80}, {"name": "dns", "port": 53, "protocol": "UDP"}]
 
@@ -32,7 +35,7 @@ def part(of: str, *endpoints: tuple[str, str | None, bool]) -> EndpointSlice:
             "namespace": "shop",
             "labels": {"kubernetes.io/service-name": of},
         },
-        "addressType": "IPv4",
+        "addressType": "IPv6" if ":" in endpoints[0][0] else "IPv4",
         "endpoints": [
             {"addresses": [address], "conditions": {"ready": ready}}
             | ({"hostname": hostname} if hostname else {})
@@ -44,9 +47,18 @@ def part(of: str, *endpoints: tuple[str, str | None, bool]) -> EndpointSlice:
 
 
 def zone(*objects: Service | EndpointSlice) -> Zone:
-    services = [one for one in objects if isinstance(one, Service)]
+    made = Zone("cluster.local", "10.96.0.10")
+    put(made, *objects)
+    return made
+
+
+def put(known: Zone, *objects: Service | EndpointSlice) -> None:
     slices = [one for one in objects if isinstance(one, EndpointSlice)]
-    return ZoneCompiler("cluster.local", "10.96.0.10").compile(services, by_service(slices))
+    for one in objects:
+        if isinstance(one, Service):
+            name = one.metadata.name
+            own = tuple(each for each in slices if each.metadata.name == f"{name}-a")
+            known.update([(("shop", name), one, own)])
 
 
 DATABASE = zone(
@@ -60,7 +72,7 @@ def ask(known: Zone, name: str, qtype: str = "A", *, edns: bool = False) -> dnsl
     question = dnslib.DNSRecord.question(name, qtype)
     if edns:
         question.add_ar(dnslib.EDNS0(udp_len=4096))
-    verdict = decide(known, bytes(question.pack()), bytes_max=None, turn=0)
+    verdict = decide(known, bytes(question.pack()), by_tcp=False, turn=0)
     assert isinstance(verdict, bytes)
     answer = dnslib.DNSRecord.parse(verdict)
     assert answer.header.id == question.header.id
@@ -140,7 +152,7 @@ def test_addresses_rotate() -> None:
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
     firsts = set()
     for turn in range(4):
-        verdict = decide(DATABASE, question, bytes_max=None, turn=turn)
+        verdict = decide(DATABASE, question, by_tcp=False, turn=turn)
         assert isinstance(verdict, bytes)
         firsts.add(str(dnslib.DNSRecord.parse(verdict).rr[0].rdata))
     assert firsts == {"10.244.1.5", "10.244.1.6"}
@@ -153,6 +165,8 @@ def test_addresses_rotate() -> None:
         ("shop.svc.cluster.local", "A"),
         ("svc.cluster.local", "A"),
         ("cluster.local", "A"),
+        ("shop.pod.cluster.local", "A"),
+        ("20.0.96.10.in-addr.arpa", "TXT"),
         ("_tcp.web.shop.svc.cluster.local", "A"),
         ("10-1-2-3.shop.pod.cluster.local", "AAAA"),
     ],
@@ -194,9 +208,11 @@ def test_the_domain_describes_itself() -> None:
 def test_too_many_addresses_for_a_datagram_are_asked_for_by_tcp() -> None:
     crowd = [(f"10.244.1.{number}", None, True) for number in range(100)]
     known = zone(headless("db"), part("db", *crowd))
-    assert ask(known, "db.shop.svc.cluster.local").header.tc
+    for edns, count in ((False, 29), (True, 73)):  # as many as fit into 512 and 1232 bytes
+        truncated = ask(known, "db.shop.svc.cluster.local", edns=edns)
+        assert (truncated.header.tc, len(truncated.rr)) == (1, count)
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
-    verdict = decide(known, question, bytes_max=wire.TCP_BYTES_MAX, turn=3)
+    verdict = decide(known, question, by_tcp=True, turn=3)
     assert isinstance(verdict, bytes)
     assert len(dnslib.DNSRecord.parse(verdict).rr) == 100
 
@@ -204,20 +220,20 @@ def test_too_many_addresses_for_a_datagram_are_asked_for_by_tcp() -> None:
 def test_other_names_are_forwarded() -> None:
     for name, qtype in (("example.com", "A"), ("1.1.1.1.in-addr.arpa", "PTR")):
         question = bytes(dnslib.DNSRecord.question(name, qtype).pack())
-        assert isinstance(decide(DATABASE, question, bytes_max=None, turn=0), Forward)
+        assert isinstance(decide(DATABASE, question, by_tcp=False, turn=0), Forward)
 
 
 def test_an_external_name_is_followed_outside() -> None:
     known = zone(service("shop", type="ExternalName", externalName="shop.example.com"))
     question = dnslib.DNSRecord.question("shop.shop.svc.cluster.local")
-    verdict = decide(known, bytes(question.pack()), bytes_max=None, turn=0)
+    verdict = decide(known, bytes(question.pack()), by_tcp=False, turn=0)
     assert isinstance(verdict, Chase)
     asked = dnslib.DNSRecord.parse(wire.build_query(b"\x12\x34", verdict.target, wire.A))
     assert str(asked.q.qname) == "shop.example.com."
     reply = asked.reply()
     reply.add_answer(*dnslib.RR.fromZone("shop.example.com 60 CNAME cdn.example.com"))
     reply.add_answer(*dnslib.RR.fromZone("cdn.example.com 60 A 192.0.2.7"))
-    final = dnslib.DNSRecord.parse(chased(verdict, bytes(reply.pack()), bytes_max=None))
+    final = dnslib.DNSRecord.parse(chased(verdict, bytes(reply.pack())))
     assert [str(record.rdata) for record in final.rr] == [
         "shop.example.com.",
         "cdn.example.com.",
@@ -231,7 +247,7 @@ def test_an_external_name_is_followed_outside() -> None:
     [
         ({"rcode": 3}, "NXDOMAIN", 0, 1),
         ({"rcode": 2}, "SERVFAIL", 0, 1),
-        ({"tc": 1}, "NOERROR", 1, 0),
+        ({"tc": 1}, "NOERROR", 1, 1),
     ],
 )
 def test_an_external_name_that_ends_badly_says_so(
@@ -239,12 +255,12 @@ def test_an_external_name_that_ends_badly_says_so(
 ) -> None:
     known = zone(service("shop", type="ExternalName", externalName="shop.example.com"))
     question = dnslib.DNSRecord.question("shop.shop.svc.cluster.local")
-    verdict = decide(known, bytes(question.pack()), bytes_max=None, turn=0)
+    verdict = decide(known, bytes(question.pack()), by_tcp=False, turn=0)
     assert isinstance(verdict, Chase)
     reply = dnslib.DNSRecord.parse(wire.build_query(b"\x12\x34", verdict.target, wire.A)).reply()
     for name, value in heard.items():
         setattr(reply.header, name, value)
-    final = dnslib.DNSRecord.parse(chased(verdict, bytes(reply.pack()), bytes_max=None))
+    final = dnslib.DNSRecord.parse(chased(verdict, bytes(reply.pack())))
     assert (dnslib.RCODE[final.header.rcode], final.header.tc, len(final.rr)) == (
         code,
         is_cut,
@@ -274,14 +290,14 @@ def test_aliases_in_a_circle_fail() -> None:
     [b"", b"\0" * 11, b"\0" * 12, b"\1\2\x81\0" + b"\0" * 20, b"\1\2\0\0\0\1\0\0\0\0\0\0\xc0\x0c"],
 )
 def test_what_is_no_question_is_answered_by_an_error_or_not_at_all(message: bytes) -> None:
-    verdict = decide(DATABASE, message, bytes_max=None, turn=0)
+    verdict = decide(DATABASE, message, by_tcp=False, turn=0)
     assert verdict is None or (isinstance(verdict, bytes) and verdict[3] & 15 == wire.FORMAT_ERROR)
 
 
 def test_a_truncated_question_never_raises() -> None:
     question = bytes(dnslib.DNSRecord.question("web.shop.svc.cluster.local").pack())
     for length in range(len(question)):
-        decide(DATABASE, question[:length], bytes_max=None, turn=0)
+        decide(DATABASE, question[:length], by_tcp=False, turn=0)
 
 
 def test_a_cut_answer_is_malformed() -> None:
@@ -299,3 +315,121 @@ def test_the_hosts_resolvers_without_ourselves() -> None:
         "# made by hand\nnameserver 10.96.0.10\nnameserver 192.0.2.1\nnameserver ::1\nsearch a.b\n"
     )
     assert resolvers.parse(text, ["10.96.0.10"]) == ("192.0.2.1", "::1")
+
+
+def test_the_pods_of_a_service_with_a_cluster_ip_have_names_too() -> None:
+    known = zone(service("web"), part("web", ("10.244.1.5", "web-0", True)))
+    assert answers(known, "web.shop.svc.cluster.local") == ["10.96.0.20"]
+    assert answers(known, "web-0.web.shop.svc.cluster.local") == ["10.244.1.5"]
+    assert answers(known, "5.1.244.10.in-addr.arpa", "PTR") == ["web-0.web.shop.svc.cluster.local."]
+
+
+def test_ipv6_endpoints_of_a_headless_service_have_aaaa_and_ptr_records() -> None:
+    known = zone(headless("db"), part("db", ("2001:db8::1", None, True)))
+    assert answers(known, "db.shop.svc.cluster.local", "AAAA") == ["2001:db8::1"]
+    assert code(known, "db.shop.svc.cluster.local") == "NOERROR"
+    reverse = IPv6Address("2001:db8::1").reverse_pointer
+    assert answers(known, reverse, "PTR") == ["2001-db8--1.db.shop.svc.cluster.local."]
+
+
+def test_the_old_annotation_publishes_pods_that_are_not_ready() -> None:
+    annotations = {"service.alpha.kubernetes.io/tolerate-unready-endpoints": "true"}
+    metadata = ObjectMeta(name="db", namespace="shop", annotations=annotations)
+    tolerant = msgspec.structs.replace(headless("db"), metadata=metadata)
+    known = zone(tolerant, part("db", ("10.244.1.5", None, False)))
+    assert answers(known, "db.shop.svc.cluster.local") == ["10.244.1.5"]
+
+
+def test_an_address_keeps_the_names_of_the_services_that_remain() -> None:
+    pod, reverse = ("10.244.1.5", "p", True), "5.1.244.10.in-addr.arpa"
+    known = zone(headless("a"), part("a", pod, pod), headless("b"), part("b", pod))
+    assert [each[:3] for each in answers(known, reverse, "PTR")] == ["p.a", "p.b"]
+    known.update([(("shop", "a"), None, ())])
+    assert answers(known, reverse, "PTR") == ["p.b.shop.svc.cluster.local."]
+    assert code(known, "a.shop.svc.cluster.local") == "NXDOMAIN"
+    known.update([(("shop", "b"), None, ())])
+    assert code(known, "shop.svc.cluster.local") == "NXDOMAIN"
+    question = bytes(dnslib.DNSRecord.question(reverse, "PTR").pack())
+    assert isinstance(decide(known, question, by_tcp=False, turn=0), Forward)
+
+
+def test_an_update_rebuilds_only_its_own_service() -> None:
+    known = zone(service("web"), service("other", clusterIP="10.96.0.21"))
+    other = wire.encode_name("other.shop.svc.cluster.local")
+    before = known.lookup(other)
+    assert answers(known, "web.shop.svc.cluster.local") == ["10.96.0.20"]
+    put(known, service("web", clusterIP="10.96.0.22"))
+    assert known.responses == {}
+    assert answers(known, "web.shop.svc.cluster.local") == ["10.96.0.22"]
+    assert known.lookup(other) is before
+
+
+def test_the_cache_is_bounded_and_has_no_rotating_responses(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(deciding, "RESPONSES_MAX", 3)
+    known = zone(headless("db"), part("db", ("10.244.1.5", None, True), ("10.244.1.6", None, True)))
+    ask(known, "db.shop.svc.cluster.local")
+    assert known.responses == {}
+    for number in range(5):
+        ask(known, f"n{number}.cluster.local")
+    assert len(known.responses) == 2
+
+
+def test_a_name_that_is_too_long_for_dns_costs_only_its_own_record() -> None:
+    known = zone(
+        service("web", ports=[{"name": "p" * 63, "port": 81}, *PORTS]),
+        service("far", type="ExternalName", externalName="x" * 64 + ".example.com"),
+    )
+    assert answers(known, "_http._tcp.web.shop.svc.cluster.local", "SRV")
+    assert code(known, "far.shop.svc.cluster.local") == "NXDOMAIN"
+
+
+def test_a_response_never_exceeds_the_limit_of_tcp() -> None:
+    crowd = [(f"10.244.{number >> 8}.{number & 255}", None, True) for number in range(4200)]
+    question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
+    verdict = decide(zone(headless("db"), part("db", *crowd)), question, by_tcp=True, turn=0)
+    assert isinstance(verdict, bytes)
+    assert wire.TCP_BYTES_MAX - 16 < len(verdict) <= wire.TCP_BYTES_MAX
+    assert wire.parse_header(verdict).is_truncated
+
+
+def test_edns_echoes_the_do_bit_and_refuses_other_versions() -> None:
+    for version, upper_code, count in ((0, 0, 1), (1, 1, 0)):
+        question = dnslib.DNSRecord.question("web.shop.svc.cluster.local")
+        question.add_ar(dnslib.EDNS0(udp_len=4096, version=version, flags="do"))
+        verdict = decide(DATABASE, bytes(question.pack()), by_tcp=False, turn=0)
+        response = dnslib.DNSRecord.parse(verdict)
+        (opt,) = response.ar
+        assert (opt.edns_rcode, opt.edns_ver, opt.edns_do) == (upper_code, 0, 1)
+        assert len(response.rr) == count
+
+
+def test_zone_transfers_are_refused() -> None:
+    assert ask(DATABASE, "cluster.local", "AXFR").header.rcode == wire.REFUSED
+
+
+def test_compressed_names_in_the_records_behind_an_external_name_are_expanded() -> None:
+    known = zone(service("mail", type="ExternalName", externalName="example.com"))
+    question = dnslib.DNSRecord.question("mail.shop.svc.cluster.local", "MX")
+    verdict = decide(known, bytes(question.pack()), by_tcp=False, turn=0)
+    assert isinstance(verdict, Chase)
+    reply = dnslib.DNSRecord.question("example.com", "MX").reply()
+    reply.add_answer(*dnslib.RR.fromZone("example.com 60 MX 10 mx.example.com"))
+    final = dnslib.DNSRecord.parse(chased(verdict, bytes(reply.pack())))
+    assert str(final.rr[1].rdata) == "10 mx.example.com."
+
+
+@given(strategies.dictionaries(strategies.integers(0, 60), strategies.integers(0, 255), max_size=4))
+def test_a_damaged_query_never_raises(damage: dict[int, int]) -> None:
+    for name in ("10-1-2-3.shop.pod.cluster.local", "20.0.96.10.in-addr.arpa"):
+        question = dnslib.DNSRecord.question(name)
+        question.add_ar(dnslib.EDNS0(udp_len=4096))
+        message = bytes(damage.get(place, byte) for place, byte in enumerate(question.pack()))
+        verdict = decide(DATABASE, message, by_tcp=False, turn=0)
+        assert not isinstance(verdict, bytes) or wire.responds_to(message, verdict)
+
+
+def test_an_endpoint_cannot_rename_a_cluster_ip() -> None:
+    known = zone(service("web"), headless("db"), part("db", ("10.96.0.20", None, True)))
+    assert answers(known, "20.0.96.10.in-addr.arpa", "PTR") == ["web.shop.svc.cluster.local."]

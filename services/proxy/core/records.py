@@ -1,0 +1,163 @@
+"""The DNS records of one Service, in wire format.
+
+Source: Kubernetes DNS-Based Service Discovery 1.1.0 (github.com/kubernetes/dns). For what that
+leaves open, CoreDNS' kubernetes plugin: endpoints without a hostname, endpoints of Services that
+have a ClusterIP, and SRV records at the names of Services and endpoints.
+"""
+
+import socket
+import struct
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from pybernetes.api.core_v1 import Service
+from pybernetes.api.discovery_v1 import EndpointSlice
+
+from . import wire
+
+TTL_S = 5
+"""As CoreDNS: how long a client may keep using a deleted pod."""
+
+TOLERATE_UNREADY = "service.alpha.kubernetes.io/tolerate-unready-endpoints"
+
+
+class Answer(NamedTuple):
+    """The records of one name and type, each without its owner name."""
+
+    records: tuple[bytes, ...]
+    additional: tuple[bytes, ...] = ()
+    """Complete records."""
+
+
+RecordSets = dict[int, Answer]
+"""The records of one name, by type. Empty if it only has names below it."""
+
+
+class _Target(NamedTuple):
+    host: str
+    address: bytes
+    port: int = 0
+
+
+def names_of(
+    service: Service, slices: tuple[EndpointSlice, ...], own: str
+) -> dict[bytes, RecordSets]:
+    """Return the Service's name, which is `own`, and all names below it."""
+    if service.spec.type == "ExternalName":
+        return _alias(service.spec.external_name, own)
+    targets: dict[str, list[_Target]] = {}
+    for name, target in _targets(service, slices, own):
+        targets.setdefault(name, []).append(target)
+    names: dict[bytes, RecordSets] = {}
+    for name, found in targets.items():
+        try:
+            encoded, sets = wire.encode_name(name), address_records(t.address for t in found)
+            if with_port := [each for each in found if each.port]:
+                sets[wire.SRV] = _srv(with_port)
+        except ValueError:  # too long for DNS: a port name may have 63 characters without its "_"
+            continue
+        names[encoded] = sets
+        if name != own:
+            names.setdefault(wire.parent_of(encoded), {})
+    return names
+
+
+def pointers_of(
+    service: Service, slices: tuple[EndpointSlice, ...], own: str
+) -> Iterator[tuple[bytes, str]]:
+    """Yield each address of a Service and of its endpoints, with the name of its PTR record."""
+    if service.spec.type != "ExternalName":
+        if address := packed(service.spec.cluster_ip):
+            yield address, own
+        for _, host, address in _endpoints(service, slices, own):
+            yield address, host
+
+
+def address_records(addresses: Iterable[bytes]) -> RecordSets:
+    """Return A and AAAA records."""
+    by_type: dict[int, list[bytes]] = {}
+    for address in sorted(set(addresses)):
+        by_type.setdefault(_type_of(address), []).append(_address_record(address))
+    return {rtype: Answer(tuple(records)) for rtype, records in by_type.items()}
+
+
+def packed(address: str) -> bytes:
+    """Return an IPv4 or IPv6 address as bytes; empty if the text is neither."""
+    try:
+        return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
+    except (OSError, ValueError):
+        return b""
+
+
+def _alias(external_name: str, own: str) -> dict[bytes, RecordSets]:
+    try:
+        cname = wire.record(wire.CNAME, TTL_S, wire.encode_name(external_name))
+        return {wire.encode_name(own): {wire.CNAME: Answer((cname,))}}
+    except ValueError:  # the API accepts labels that are too long for DNS
+        return {}
+
+
+def _targets(
+    service: Service, slices: tuple[EndpointSlice, ...], own: str
+) -> Iterator[tuple[str, _Target]]:
+    """Yield each name with one address and port that it stands for."""
+    if cluster_ip := packed(service.spec.cluster_ip):
+        yield own, _Target(own, cluster_ip)
+        for port in service.spec.ports:
+            yield from _with_port(
+                own, port.name, port.protocol, _Target(own, cluster_ip, port.port)
+            )
+    for part, host, address in _endpoints(service, slices, own):
+        for name in (host,) if cluster_ip else (host, own):
+            yield name, _Target(host, address)
+        for each in part.ports:
+            target = _Target(host, address, each.port or 0)
+            yield host, target
+            if not cluster_ip:
+                yield from _with_port(own, each.name, each.protocol, target)
+
+
+def _with_port(
+    own: str, name: str | None, protocol: str | None, target: _Target
+) -> Iterator[tuple[str, _Target]]:
+    yield own, target
+    if name:
+        yield f"_{name}._{protocol or 'TCP'}.{own}", target
+
+
+def _endpoints(
+    service: Service, slices: tuple[EndpointSlice, ...], own: str
+) -> Iterator[tuple[EndpointSlice, str, bytes]]:
+    """Yield the slice, host name and address of each ready endpoint."""
+    publishes_all = (
+        service.spec.publish_not_ready_addresses
+        or service.metadata.annotations.get(TOLERATE_UNREADY) == "true"
+    )
+    for part in slices:
+        for endpoint in part.endpoints:
+            if publishes_all or endpoint.conditions.ready is not False:
+                for text in endpoint.addresses:
+                    if address := packed(text):
+                        label = endpoint.hostname or text.replace(".", "-").replace(":", "-")
+                        yield part, f"{label}.{own}", address
+
+
+def _srv(targets: list[_Target]) -> Answer:
+    """Return SRV records, with the targets' addresses as additional records."""
+    hosts = {host: wire.encode_name(host) for host in {each.host for each in targets}}
+    distinct = dict.fromkeys((each.host, each.port) for each in targets)
+    weight = max(1, 100 // len(distinct))
+    records = (
+        wire.record(wire.SRV, TTL_S, struct.pack(">HHH", 0, weight, port) + hosts[host])
+        for host, port in distinct
+    )
+    additional = (hosts[each.host] + _address_record(each.address) for each in targets)
+    return Answer(tuple(records), tuple(dict.fromkeys(additional)))
+
+
+def _address_record(address: bytes) -> bytes:
+    return wire.record(_type_of(address), TTL_S, address)
+
+
+def _type_of(address: bytes) -> int:
+    return wire.A if len(address) == wire.IPV4_BYTES else wire.AAAA

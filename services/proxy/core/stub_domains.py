@@ -1,0 +1,77 @@
+"""Parses the kube-dns ConfigMap: which servers resolve which external names.
+
+Source: kube-dns, pkg/dns/config/config.go.
+Differs: the server of a stub domain must be an IP address, not a name.
+"""
+
+import ipaddress
+import re
+from collections.abc import Mapping
+from typing import TypeVar
+
+import msgspec
+
+from pybernetes.machinery import names
+
+from . import wire
+from .resolvers import DNS_PORT, RESOLVERS_MAX, ROOT, Forwarding, Server
+
+STUB_DOMAINS, UPSTREAM = "stubDomains", "upstreamNameservers"
+PORT_MAX = 65_535
+_WITH_PORT = re.compile(r"(?:\[(.+)\]|([^:]+)):([0-9]{1,5})")
+
+T = TypeVar("T")
+
+
+def parse(data: Mapping[str, str], cluster_domain: str, ours: Server) -> Forwarding:
+    """Return the servers by domain. Raises ValueError, which names the key and the fault."""
+    if unknown := sorted(data.keys() - {STUB_DOMAINS, UPSTREAM}):
+        raise ValueError(f"{unknown[0]}: unknown key; supported: {STUB_DOMAINS}, {UPSTREAM}")
+    found = {}
+    if upstream := _decode(data, UPSTREAM, list[str]):
+        found[ROOT] = _servers(UPSTREAM, upstream, ours)
+    for domain, servers in (_decode(data, STUB_DOMAINS, dict[str, list[str]]) or {}).items():
+        path = f"{STUB_DOMAINS}[{domain}]"
+        found[_domain(path, domain, cluster_domain)] = _servers(path, servers, ours)
+    return found
+
+
+def _decode(data: Mapping[str, str], key: str, shape: type[T]) -> T | None:
+    text = data.get(key, "").strip()
+    try:
+        return msgspec.json.decode(text, type=shape) if text else None
+    except msgspec.MsgspecError as error:
+        raise ValueError(f"{key}: {error}") from error
+
+
+def _domain(path: str, domain: str, cluster_domain: str) -> bytes:
+    name = domain.removesuffix(".").lower()
+    if faults := names.dns1123_subdomain(name):
+        raise ValueError(f"{path}: {faults[0]}")
+    if f".{name}".endswith(f".{cluster_domain}"):
+        raise ValueError(f"{path}: must be outside the cluster domain {cluster_domain}")
+    try:
+        return wire.encode_name(name)
+    except ValueError as error:
+        raise ValueError(f"{path}: {error}") from error
+
+
+def _servers(path: str, texts: list[str], ours: Server) -> tuple[Server, ...]:
+    if not 1 <= len(texts) <= RESOLVERS_MAX:
+        raise ValueError(f"{path}: must have 1 to {RESOLVERS_MAX} servers")
+    servers = tuple(_server(path, text) for text in texts)
+    if ours in servers:
+        raise ValueError(f"{path}: {ours[0]} is cluster DNS itself, so queries would loop")
+    return servers
+
+
+def _server(path: str, text: str) -> Server:
+    found = _WITH_PORT.fullmatch(text)
+    host, port = (found[1] or found[2], int(found[3])) if found else (text, DNS_PORT)
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        raise ValueError(f"{path}: {text!r} is not an IP address or IP:port") from None
+    if address.is_unspecified or address.is_multicast or not 0 < port <= PORT_MAX:
+        raise ValueError(f"{path}: {text!r} cannot be the address of a server")
+    return str(address), port

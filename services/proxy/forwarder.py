@@ -1,0 +1,163 @@
+"""Forwards DNS queries for external names to stub domains' servers or to the upstream servers.
+
+Identical queries share one exchange. That also ends a forwarding loop: the query that comes back
+waits for the original one, which times out.
+"""
+
+import asyncio
+import random
+import socket
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from pybernetes.component.logs import get_logger
+
+from .core import resolvers, wire
+from .core.answers import Chase, Forward, chased
+from .core.resolvers import DNS_PORT, Forwarding, Server
+from .sockets import HOST, Network
+
+RESOLVER_TIMEOUT_S = 2.0
+"""For one server; then the next one is tried. Clients give up after 5 s."""
+
+FORWARDS_MAX = 1_000
+"""Queries that may wait for other servers; further ones get SERVFAIL."""
+
+Send = Callable[[bytes], None]
+
+log = get_logger("dns")
+
+
+class Resolvers:
+    """The host's name servers, read again when the file changes."""
+
+    def __init__(self, path: Path, ours: tuple[str, ...], port: int = DNS_PORT) -> None:
+        self._path = path
+        self._ours = ours
+        self._port = port
+        self._stamp: tuple[int, int] | None = None
+        self._addresses: tuple[str, ...] = ()
+
+    def addresses(self) -> list[Server]:
+        """Return the servers in order of preference."""
+        try:
+            status = self._path.stat()
+            stamp = (status.st_mtime_ns, status.st_ino)
+            if stamp != self._stamp:
+                self._addresses = resolvers.parse(self._path.read_text("utf-8"), self._ours)
+                self._stamp = stamp
+                log.info("resolvers", addresses=self._addresses, path=str(self._path))
+        except OSError as error:
+            if self._addresses or self._stamp is not None:
+                log.warning("no resolvers", path=str(self._path), error=str(error))
+            self._addresses, self._stamp = (), None
+        return [(address, self._port) for address in self._addresses]
+
+
+class Forwarder:
+    """Each exchange is a task with a deadline."""
+
+    def __init__(
+        self, host: Resolvers, tasks: asyncio.TaskGroup, rng: random.Random, network: Network = HOST
+    ) -> None:
+        self.forwarding: Forwarding = {}
+        """Names that it does not cover go to the host's servers."""
+        self._host = host
+        self._tasks = tasks
+        self._rng = rng
+        self._network = network
+        self._waiting: dict[tuple[bytes, bool], list[tuple[Forward | Chase, Send]]] = {}
+        self._count = 0
+        self._probes: dict[bytes, bool] = {}
+        """The name of each running probe, and whether it has come back."""
+
+    def forward(self, verdict: Forward | Chase, message: bytes, send: Send) -> None:
+        """Respond through `send`, now or later."""
+        query = verdict.query
+        name = verdict.target if isinstance(verdict, Chase) else query.name
+        servers = resolvers.servers_for(self.forwarding, name) or self._host.addresses()
+        if name in self._probes:
+            self._probes[name] = True
+            send(wire.build_answer(query, wire.SERVER_FAILURE))
+        elif not servers:
+            code = wire.REFUSED if isinstance(verdict, Forward) else wire.SERVER_FAILURE
+            send(wire.build_answer(query, code))
+        elif self._count >= FORWARDS_MAX:
+            log.warning("too many forwarded queries", forwards=self._count)
+            send(wire.build_answer(query, wire.SERVER_FAILURE))
+        else:
+            if isinstance(verdict, Chase):
+                message = wire.build_query(query.ident, name, query.qtype)
+            key = message[2:], query.by_tcp
+            if key not in self._waiting:
+                self._waiting[key] = []
+                self._tasks.create_task(self._resolve(*key, servers), name="dns-forward")
+            self._waiting[key].append((verdict, send))
+            self._count += 1
+
+    async def comes_back(self, domain: bytes, server: Server) -> bool:
+        """Tell whether a server forwards a random name in that domain back to us."""
+        name = wire.encode_name(self._rng.randbytes(8).hex())[:-1] + domain
+        self._probes[name] = False
+        await self._exchange(server, wire.build_query(b"", name, wire.TXT), by_tcp=False)
+        return self._probes.pop(name)
+
+    async def _resolve(self, body: bytes, by_tcp: bool, servers: Sequence[Server]) -> None:
+        """Try the servers in turn, and pass on the first response."""
+        response = None
+        for server in servers:
+            if response := await self._exchange(server, body, by_tcp=by_tcp):
+                break
+        for verdict, send in self._waiting.pop((body, by_tcp)):
+            self._count -= 1
+            send(_response(verdict, response))
+
+    async def _exchange(self, server: Server, body: bytes, *, by_tcp: bool) -> bytes | None:
+        """Send a query that lacks its ID, from a new port: two things for a forger to guess."""
+        query = self._rng.randbytes(2) + body
+        kind = socket.SOCK_STREAM if by_tcp else socket.SOCK_DGRAM
+        try:
+            with self._socket(server[0], kind) as sock:
+                async with asyncio.timeout(RESOLVER_TIMEOUT_S):
+                    return await (_by_tcp if by_tcp else _by_udp)(sock, server, query)
+        except (OSError, EOFError) as error:  # TimeoutError is an OSError
+            log.debug("resolver failed", address=server[0], error=repr(error))
+            return None
+
+    def _socket(self, address: str, kind: int) -> socket.socket:
+        if ":" in address:
+            return socket.socket(socket.AF_INET6, kind | socket.SOCK_NONBLOCK)
+        return self._network.socket_for(address, kind)
+
+
+def _response(verdict: Forward | Chase, heard: bytes | None) -> bytes:
+    if heard is not None:
+        if isinstance(verdict, Forward):
+            return verdict.query.ident + heard[2:]
+        try:
+            return chased(verdict, heard)
+        except wire.Malformed as error:
+            log.debug("malformed response of a resolver", error=str(error))
+    return wire.build_answer(verdict.query, wire.SERVER_FAILURE)
+
+
+async def _by_udp(sock: socket.socket, server: Server, query: bytes) -> bytes:
+    sock.connect(server)
+    sock.send(query)
+    while True:
+        response = await asyncio.get_running_loop().sock_recv(sock, wire.TCP_BYTES_MAX)
+        if wire.responds_to(query, response):
+            return response
+
+
+async def _by_tcp(sock: socket.socket, server: Server, query: bytes) -> bytes:
+    loop, received = asyncio.get_running_loop(), b""
+    await loop.sock_connect(sock, server)
+    await loop.sock_sendall(sock, len(query).to_bytes(2) + query)
+    while len(received) < (end := 2 + int.from_bytes(received[:2])):
+        if not (more := await loop.sock_recv(sock, wire.TCP_BYTES_MAX)):
+            raise EOFError("the server closed the connection")
+        received += more
+    if not wire.responds_to(query, received[2:end]):
+        raise EOFError("the server sent no response to our query")
+    return received[2:end]
