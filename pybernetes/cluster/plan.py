@@ -141,6 +141,8 @@ def processes(spec: ClusterSpec) -> list[Process]:
             "proxy",
             *proxy_flags(spec),
             *_network(spec),
+            f"--load-balancer-cidr={spec.load_balancer_range}",
+            f"--reserved-addresses={spec.api_address}:{spec.api_port}",
             f"--dns-address={spec.dns_address}",
             f"--cluster-domain={spec.cluster_domain}",
             *((f"--no-masquerade={spec.no_masquerade}",) if spec.no_masquerade else ()),

@@ -88,21 +88,21 @@ class Netlink:
     def hardware_address(self, index: int) -> bytes:
         """Return the MAC address of a link."""
         (answer,) = self._ask(RTM_GETLINK, 0, _link(index))
-        return _attributes(answer[IFINFOMSG.size :])[IFLA_ADDRESS]
+        return attributes_in(answer[IFINFOMSG.size :])[IFLA_ADDRESS]
 
     def set_hardware_address(self, index: int, address: bytes) -> None:
         """Give a link a MAC address; a bridge keeps one that it was given."""
-        self._do(RTM_NEWLINK, 0, _link(index) + attribute(IFLA_ADDRESS, address))
+        self.change(RTM_NEWLINK, 0, _link(index) + attribute(IFLA_ADDRESS, address))
 
     def add_bridge(self, name: str, hardware_address: bytes) -> None:
         """Make a bridge. Raises FileExistsError."""
         body = _text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
-        self._do(RTM_NEWLINK, MAKE, _link() + body + _kind("bridge"))
+        self.change(RTM_NEWLINK, MAKE, _link() + body + _kind("bridge"))
 
     def filter_bridge(self, index: int) -> None:
         """Pass a bridge's IPv4 packets through netfilter, if the kernel has br_netfilter."""
         option = attribute(IFLA_BR_NF_CALL_IPTABLES, b"\1")
-        self._do(RTM_NEWLINK, 0, _link(index) + _kind("bridge", option))
+        self.change(RTM_NEWLINK, 0, _link(index) + _kind("bridge", option))
 
     def add_pair(
         self, name: str, bridge: int, peer: str, hardware_address: bytes, namespace: int
@@ -112,18 +112,18 @@ class Netlink:
         `name` is the interface on the bridge, `peer` the one inside; neither is up yet.
         """
         inside = _link() + _text(IFLA_IFNAME, peer) + attribute(IFLA_ADDRESS, hardware_address)
-        inside += _number(IFLA_NET_NS_FD, namespace)
-        outside = _link() + _text(IFLA_IFNAME, name) + _number(IFLA_MASTER, bridge)
+        inside += number_attribute(IFLA_NET_NS_FD, namespace)
+        outside = _link() + _text(IFLA_IFNAME, name) + number_attribute(IFLA_MASTER, bridge)
         veth = _kind("veth", attribute(VETH_INFO_PEER, inside))
-        self._do(RTM_NEWLINK, MAKE, outside + veth)
+        self.change(RTM_NEWLINK, MAKE, outside + veth)
 
     def set_up(self, index: int) -> None:
         """Switch a link on."""
-        self._do(RTM_NEWLINK, 0, _link(index, is_up=True))
+        self.change(RTM_NEWLINK, 0, _link(index, is_up=True))
 
     def remove_link(self, index: int) -> None:
         """Remove a link, and what it is paired with."""
-        self._do(RTM_DELLINK, 0, _link(index))
+        self.change(RTM_DELLINK, 0, _link(index))
 
     def addresses(self, index: int) -> list[IPv4Interface]:
         """Return the addresses of a link."""
@@ -131,40 +131,40 @@ class Netlink:
         for answer in self._ask(RTM_GETADDR, NLM_F_DUMP, _address()):
             _, prefix, _, _, of = IFADDRMSG.unpack_from(answer)
             if of == index:
-                raw = _attributes(answer[IFADDRMSG.size :])[IFA_LOCAL]
+                raw = attributes_in(answer[IFADDRMSG.size :])[IFA_LOCAL]
                 found.append(IPv4Interface((raw, prefix)))
         return found
 
     def add_address(self, index: int, address: IPv4Interface) -> None:
         """Give a link an address. Raises FileExistsError."""
-        self._do(RTM_NEWADDR, MAKE, _address(index, address))
+        self.change(RTM_NEWADDR, MAKE, _address(index, address))
 
     def remove_address(self, index: int, address: IPv4Interface) -> None:
         """Take an address off a link; EADDRNOTAVAIL when it has it not."""
-        self._do(RTM_DELADDR, 0, _address(index, address))
+        self.change(RTM_DELADDR, 0, _address(index, address))
 
     def add_default_route(self, gateway: IPv4Address) -> None:
         """Send what is not for a network of ours to a gateway. Raises FileExistsError."""
         where = (RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_UNIVERSE, RTN_UNICAST)
         body = RTMSG.pack(socket.AF_INET, 0, 0, 0, *where, 0)
-        self._do(RTM_NEWROUTE, MAKE, body + attribute(RTA_GATEWAY, gateway.packed))
+        self.change(RTM_NEWROUTE, MAKE, body + attribute(RTA_GATEWAY, gateway.packed))
 
     def add_route(self, network: IPv4Network, gateway: IPv4Address) -> None:
         """Send what is for a network to a gateway; may be repeated. `routes` returns it."""
         flags = NLM_F_CREATE | NLM_F_REPLACE
-        self._do(RTM_NEWROUTE, flags, _route(network) + attribute(RTA_GATEWAY, gateway.packed))
+        self.change(RTM_NEWROUTE, flags, _route(network) + attribute(RTA_GATEWAY, gateway.packed))
 
     def remove_route(self, network: IPv4Network) -> None:
         """Undo `add_route`; ESRCH when there is nothing to undo."""
-        self._do(RTM_DELROUTE, 0, _route(network))
+        self.change(RTM_DELROUTE, 0, _route(network))
 
     def routes(self) -> dict[IPv4Network, IPv4Address]:
         """Return all routes that `add_route` has made, whoever called it."""
         found = {}
-        for answer in self._ask(RTM_GETROUTE, NLM_F_DUMP, RTMSG.pack(socket.AF_INET, *[0] * 8)):
+        for answer in self.dump(RTM_GETROUTE):
             _, prefix, _, _, table, protocol, _, _, _ = RTMSG.unpack_from(answer)
             if (table, protocol) == (RT_TABLE_MAIN, RTPROT_OURS):
-                attributes = _attributes(answer[RTMSG.size :])
+                attributes = attributes_in(answer[RTMSG.size :])
                 network = IPv4Network((attributes[RTA_DST], prefix))
                 found[network] = IPv4Address(attributes[RTA_GATEWAY])
         return found
@@ -175,23 +175,36 @@ class Netlink:
         `owner` is stored as the route's metric, so that its creator can find it after a crash.
         """
         flags = NLM_F_CREATE | NLM_F_REPLACE
-        self._do(RTM_NEWROUTE, flags, self._local_route(network, owner))
+        self.change(RTM_NEWROUTE, flags, self._local_route(network, owner))
 
     def disown_network(self, network: IPv4Network, owner: int = 0) -> None:
         """Undo `own_network`; ESRCH when there is nothing to undo."""
-        self._do(RTM_DELROUTE, 0, self._local_route(network, owner))
+        self.change(RTM_DELROUTE, 0, self._local_route(network, owner))
 
     def local_networks(self) -> list[tuple[IPv4Network, int]]:
         """Return all addresses and networks of this host, each with its owner, or 0."""
         found = []
-        for answer in self._ask(RTM_GETROUTE, NLM_F_DUMP, RTMSG.pack(socket.AF_INET, *[0] * 8)):
+        for answer in self.dump(RTM_GETROUTE):
             _, prefix, _, _, table, protocol, _, kind, _ = RTMSG.unpack_from(answer)
             if (table, kind) == (RT_TABLE_LOCAL, RTN_LOCAL):
-                attributes = _attributes(answer[RTMSG.size :])
+                attributes = attributes_in(answer[RTMSG.size :])
                 metric = attributes.get(RTA_PRIORITY, b"") if protocol == RTPROT_OURS else b""
                 network = IPv4Network((attributes.get(RTA_DST, 0), prefix))
                 found.append((network, int.from_bytes(metric, sys.byteorder)))
         return found
+
+    def routed_networks(self) -> list[IPv4Network]:
+        """Return the destinations of the main table, without default routes."""
+        found = []
+        for answer in self.dump(RTM_GETROUTE):
+            _, prefix, _, _, table, _, _, _, _ = RTMSG.unpack_from(answer)
+            if prefix and table == RT_TABLE_MAIN:
+                found.append(IPv4Network((attributes_in(answer[RTMSG.size :])[RTA_DST], prefix)))
+        return found
+
+    def dump(self, kind: int) -> list[bytes]:
+        """Return all IPv4 routes or rules. Each starts with an RTMSG."""
+        return self._ask(kind, NLM_F_DUMP, RTMSG.pack(socket.AF_INET, *[0] * 8))
 
     def _local_route(self, network: IPv4Network, owner: int) -> bytes:
         loopback = self.index("lo")
@@ -199,9 +212,9 @@ class Netlink:
         where = (RT_TABLE_LOCAL, RTPROT_OURS if owner else RTPROT_STATIC, RT_SCOPE_HOST, RTN_LOCAL)
         body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, 0)
         body += attribute(RTA_DST, network.network_address.packed)
-        return body + _number(RTA_OIF, loopback) + _number(RTA_PRIORITY, owner)
+        return body + number_attribute(RTA_OIF, loopback) + number_attribute(RTA_PRIORITY, owner)
 
-    def _do(self, kind: int, flags: int, body: bytes) -> None:
+    def change(self, kind: int, flags: int, body: bytes) -> None:
         """Ask for a change, and wait until it is made."""
         self._ask(kind, flags | NLM_F_ACK, body)
 
@@ -231,7 +244,7 @@ def messages_in(data: bytes) -> Iterator[tuple[int, bytes]]:
         data = data[_aligned(size) :]
 
 
-def _attributes(data: bytes) -> Mapping[int, bytes]:
+def attributes_in(data: bytes) -> Mapping[int, bytes]:
     """Return the attributes that follow a message's head."""
     found = {}
     while data:
@@ -255,7 +268,8 @@ def _text(kind: int, value: str) -> bytes:
     return attribute(kind, value.encode() + b"\0")
 
 
-def _number(kind: int, value: int) -> bytes:
+def number_attribute(kind: int, value: int) -> bytes:
+    """Return an attribute that holds a 32-bit number."""
     return attribute(kind, struct.pack("=I", value))
 
 

@@ -9,8 +9,10 @@ from pybernetes.component.run import run
 
 from . import anyip, machines, snapshot
 from .app import start
-from .config import Config, told
+from .config import Config, cluster_networks, has_host_bridge, told
 from .firewall import Firewall
+from .port_rules import PortRules
+from .service_networks import ServiceNetworks
 
 PROGRAM = "pybernetes-proxy"
 
@@ -26,6 +28,9 @@ def main() -> int:
         config = told(config)
         if config.data_dir is not None:
             snapshot.remove(config.data_dir)
+        if has_host_bridge(config):
+            networks = cluster_networks(config)
+            ServiceNetworks(networks, Firewall(config), PortRules(networks.services)).remove()
         anyip.remove(config.service_cidr)
         if anyip.is_needed(config.service_cidr):
             machines.apply({}, IPv4Network(config.cluster_cidr))

@@ -24,11 +24,10 @@ from pybernetes.component.tls import tls_files
 
 from . import anyip
 from .client_addresses import ClientAddresses
-from .config import Config, has_host_bridge, joined
+from .config import Config, cluster_networks, has_host_bridge, joined, reserved_fronts
 from .core.balancer import Load
 from .core.compiler import Compiler
 from .core.outliers import Outliers
-from .core.table import PROTOCOLS, Front
 from .core.zone import Zone
 from .dns import start_dns
 from .engine import Engine
@@ -37,6 +36,8 @@ from .follower import MACHINES, Follower
 from .listeners import Listeners
 from .machines import Machines
 from .metrics import ProxyMetrics
+from .port_rules import PortRules
+from .service_networks import ServiceNetworks
 from .service_warnings import ServiceWarnings
 from .servicer import RoutesServicer
 from .sockets import Network, is_here, raise_descriptor_limit
@@ -64,13 +65,14 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     informers = Informers(client, tasks, managed_fields=False)
     events = EventRecorder(client, component=FIELD_MANAGER, clock=clock, ids=SystemIds())
     warnings = ServiceWarnings(events, informers.of(KubeService))
-    rng = random.SystemRandom()
-    listeners = Listeners(engine, load, outliers, rng, warnings.unbound)
+    networks = cluster_networks(config)
+    rules = PortRules(networks.services) if has_host_bridge(config) else None
+    listeners = Listeners(engine, load, outliers, random.SystemRandom(), warnings.unbound, rules)
     resources.callback(listeners.stop)
     zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1")
     follower = Follower(
         informers,
-        Compiler(Front(config.dns_address, config.dns_port, each) for each in PROTOCOLS),
+        Compiler(reserved_fronts(config), networks),
         zone,
         listeners,
         warnings.refused,
@@ -87,6 +89,12 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     await status.start(is_serving=False)
     if config.dns_address:
         start_dns(config, zone, engine.network, informers, events, tasks)
+    firewall = Firewall(config)
+    if rules is not None:
+        further = ServiceNetworks(networks, firewall, rules)
+        further.restore()  # before the firewall writes its table
+        tasks.create_task(further.run(follower.synced, informers, events), name="service-networks")
+    tasks.create_task(firewall.run(), name="firewall")
     await _configure_host(config, tasks, informers, engine.network)
 
     async def announce() -> None:
@@ -128,9 +136,7 @@ def _engine(config: Config, load: Load, outliers: Outliers) -> Engine:
 async def _configure_host(
     config: Config, tasks: asyncio.TaskGroup, informers: Informers, network: Network
 ) -> None:
-    """Set up routes and the firewall; without the right to, log that and serve the rest."""
-    firewall = Firewall(config)
-    tasks.create_task(firewall.run(), name="firewall")
+    """Set up routes; without the right to, log that and serve the rest."""
     if anyip.is_needed(config.service_cidr):
         nodes = informers.of(Node, label_selector=MACHINES)
         elsewhere = Machines(nodes, config.cluster_cidr, network.clients)

@@ -1,12 +1,15 @@
 """Settings of pybernetes-proxy."""
 
 import ipaddress
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError, checking, option, overlaid
 from pybernetes.machinery.dataclass import dataclass
+
+from .core.service_routes import Networks
+from .core.table import PROTOCOLS, Front
 
 INTERFACE_NAME_BYTES_MAX = 15
 
@@ -24,6 +27,12 @@ class Config:
     cluster_cidr: str = option("10.244.0.0/16", "IP range of all pods")
     service_cidr: str = option(
         "10.96.0.0/16", "IP range of Services; within 127.0.0.0/8 when rootless"
+    )
+    load_balancer_cidr: str = option(
+        "", "IP range of load balancers; this machine takes all its addresses as its own"
+    )
+    reserved_addresses: tuple[str, ...] = option(
+        (), "comma-separated ip:port addresses that no Service may take, such as the API server's"
     )
     dns_address: str = option("10.96.0.10", "IP address of cluster DNS; empty disables DNS")
     dns_port: int = option(
@@ -58,6 +67,12 @@ class Config:
             ipaddress.IPv4Network(self.service_cidr)
         with checking("--cluster-cidr", self.cluster_cidr):
             ipaddress.IPv4Network(self.cluster_cidr)
+        if self.load_balancer_cidr:
+            with checking("--load-balancer-cidr", self.load_balancer_cidr):
+                ipaddress.IPv4Network(self.load_balancer_cidr)
+        for address in self.reserved_addresses:
+            with checking("--reserved-addresses", address):
+                _front(address)
         for cidr in self.no_masquerade:
             with checking("--no-masquerade", cidr):
                 ipaddress.IPv4Network(cidr)
@@ -66,6 +81,26 @@ class Config:
         if self.dns_address:
             with checking("--dns-address", self.dns_address):
                 ipaddress.IPv4Address(self.dns_address)
+
+
+def cluster_networks(config: Config) -> Networks:
+    """Return the cluster's address ranges."""
+    services, pods = map(ipaddress.IPv4Network, (config.service_cidr, config.cluster_cidr))
+    pool = ipaddress.IPv4Network(config.load_balancer_cidr or services)
+    return Networks(services, pods, None if pool.subnet_of(services) else pool)
+
+
+def reserved_fronts(config: Config) -> list[Front]:
+    """Return where cluster DNS and the API server listen."""
+    fronts = [Front(config.dns_address, config.dns_port, each) for each in PROTOCOLS]
+    with suppress(ValueError):  # it may be a host name
+        fronts.append(_front(config.apiserver))
+    return [*fronts, *map(_front, config.reserved_addresses)]
+
+
+def _front(text: str) -> Front:
+    address, _, port = text.rpartition(":")
+    return Front(str(ipaddress.IPv4Address(address)), int(port))
 
 
 def has_host_bridge(config: Config) -> bool:

@@ -15,12 +15,13 @@ from pybernetes.client.kinds import key_of
 from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Progress
 from pybernetes.machinery import host_ports
-from pybernetes.machinery.node_labels import SIMULATED
+from pybernetes.machinery.node_labels import SIMULATED, ZONE
 
 from . import snapshot
 from .core.compiler import SERVICE_NAME_LABEL, Compiler, Key
 from .core.host_ports import NodeClaims
 from .core.machines import address_of, external_ip
+from .core.nodes import NodeInfo
 from .core.table import LOOPBACK, Refusal
 from .core.zone import Zone
 from .listeners import Listeners
@@ -186,7 +187,8 @@ class Follower:
     def _serve(self, update: Update) -> None:
         if (nodes := update.nodes) is not None:
             self._served_nodes = nodes
-            self._compiler.update_nodes(nodes.nodes, nodes.host_ports, nodes.machine)
+            infos = {k: NodeInfo(v) if isinstance(v, str) else v for k, v in nodes.nodes.items()}
+            self._compiler.update_nodes(infos, nodes.host_ports, nodes.machine)
         for entry in update.entries:
             if entry.service is None and not entry.slices:
                 self._served.pop(entry.key, None)
@@ -208,7 +210,19 @@ def _service_of(part: EndpointSlice | None) -> list[Key]:
 
 def _observe_nodes(nodes: list[Node]) -> Observed:
     return Observed(
-        nodes=node_addresses(nodes), host_ports=tuple(claims_here(nodes)), machine=machine(nodes)
+        nodes={node.metadata.name: info for node in nodes if (info := _info(node)).address},
+        host_ports=tuple(claims_here(nodes)),
+        machine=machine(nodes),
+    )
+
+
+def _info(node: Node) -> NodeInfo:
+    return NodeInfo(
+        address_of(node, "InternalIP"),
+        node.spec.pod_cidr,
+        node.metadata.labels.get(ZONE, ""),
+        external_ip(node),
+        node.status.daemon_endpoints.kubelet_endpoint.port,
     )
 
 
@@ -235,7 +249,7 @@ def claims_here(nodes: Iterable[Node]) -> Iterator[NodeClaims]:
 
 
 def _place(node: Node) -> object:
-    return node.status.addresses, node.metadata.annotations.get(host_ports.ANNOTATION)
+    return _info(node), node.metadata.annotations.get(host_ports.ANNOTATION)
 
 
 def _age(node: Node) -> tuple[str, str]:

@@ -5,20 +5,27 @@ that somebody else holds) is reported once and tried again until it works or is 
 """
 
 import asyncio
+import errno
 import random
 import socket
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from itertools import chain
+from typing import TYPE_CHECKING
 
 from pybernetes.component.logs import get_logger
 
 from .core.balancer import Balancer, Load
 from .core.outliers import Outliers
-from .core.table import UDP, Backend, Front, Route
+from .core.table import UDP, Backend, Front, Origin, Route
 from .datagrams import Datagrams
 from .engine import Engine
-from .sockets import Place, datagram_socket, listening_socket
+from .port_rules import PortRules
+from .sockets import Place, datagram_socket, is_here, listening_socket
+
+if TYPE_CHECKING:
+    from .health_checks import HealthChecks
 
 RETRY_S = 1.0
 RECEIVE_BYTES = 1 << 20
@@ -40,7 +47,9 @@ class Listeners:
         outliers: Outliers,
         rng: random.Random,
         report: Report,
+        rules: PortRules | None = None,
     ) -> None:
+        """Without `rules`, only addresses of this machine can be served."""
         self.routes: dict[Front, Route] = {}
         """What is being served."""
         self._loop = asyncio.get_running_loop()
@@ -50,10 +59,13 @@ class Listeners:
         self._outliers = outliers
         self._rng = rng
         self._report = report
+        self._rules = rules
+        self._health_checks: HealthChecks | None = None
         self._backends: Counter[Backend] = Counter()
         """How many routes have each backend."""
         self._balancers: dict[Front, Balancer] = {}
-        self._sockets: dict[Front, dict[Place, socket.socket]] = {}
+        self._sockets: dict[Front, dict[Place, Callable[[], None]]] = {}
+        """What closes each socket."""
         self._unbound: dict[Front, str] = {}
         self._retry: asyncio.TimerHandle | None = None
 
@@ -73,16 +85,13 @@ class Listeners:
         return [0 if each is None else counts[each] for each in balancers]
 
     def apply(self, changes: Mapping[Front, Route | None]) -> None:
-        """Serve these routes from now on; None removes one. Established connections go on.
-
-        A route without backends has no listener, so the kernel refuses connections at once.
-        """
+        """Serve these routes from now on; None removes one. Established connections go on."""
         for front, route in changes.items():
-            self._replace(front, route)
-            if front in self._balancers and (route is None or not route.backends):
+            if front in self._balancers and _listener_of(route) != _listener_of(self.routes[front]):
                 self._close(front)
+            self._replace(front, route)
         for front, route in changes.items():
-            if route is None or not route.backends:
+            if route is None or not route.needs_listener:
                 continue
             if front in self._balancers:
                 self._balancers[front].swap(route)
@@ -102,6 +111,8 @@ class Listeners:
     def stop(self) -> None:
         """Try nothing again, and carry no datagrams. Other sockets are the engine's."""
         self._datagrams.stop()
+        if self._health_checks is not None:
+            self._health_checks.stop()
         if self._retry is not None:
             self._retry.cancel()
 
@@ -119,7 +130,7 @@ class Listeners:
         try:
             for place in self._engine.network.places(front):
                 if place not in self._sockets.get(front, ()):
-                    self._listen(front, place)
+                    self._listen(self.routes[front], place)
         except OSError as error:
             reason = error.strerror or str(error)
             if self._unbound.get(front) != reason:
@@ -128,21 +139,48 @@ class Listeners:
             return
         self._unbound.pop(front, None)
 
-    def _listen(self, front: Front, place: Place) -> None:
+    def _listen(self, route: Route, place: Place) -> None:
+        front = route.front
         if front.protocol == UDP:
             sock = datagram_socket(*place, receive_bytes=RECEIVE_BYTES)
         else:
             sock = listening_socket(*place)
-        self._sockets.setdefault(front, {})[place] = sock
-        carrier = self._datagrams if front.protocol == UDP else self._engine
-        carrier.open(sock, self._balancers[front])
+        try:
+            self._intercept(route, sock)
+        except OSError:
+            sock.close()
+            raise
+        carrier: Datagrams | Engine | HealthChecks
+        if route.local_endpoints is None:
+            carrier = self._datagrams if front.protocol == UDP else self._engine
+            carrier.open(sock, self._balancers[front])
+        else:
+            from . import health_checks  # few clusters have one
+
+            carrier = self._health_checks = self._health_checks or health_checks.HealthChecks()
+            carrier.open(sock, lambda: self.routes[front])
+        self._sockets.setdefault(front, {})[place] = partial(carrier.close, sock)
+
+    def _intercept(self, route: Route, sock: socket.socket) -> None:
+        """Make the packets for a route arrive at its socket. Raises OSError."""
+        if route.origin is Origin.CLUSTER or is_here(route.front.address):
+            return
+        if route.origin is Origin.HOST:
+            raise OSError(errno.EADDRNOTAVAIL, "this machine does not have the address")
+        if self._rules is None:
+            raise OSError(errno.EADDRNOTAVAIL, "without root, the address must be this machine's")
+        self._rules.add(route.front, sock)
 
     def _close(self, front: Front) -> None:
         del self._balancers[front]
         self._unbound.pop(front, None)
-        for sock in self._sockets.pop(front, {}).values():
-            carrier = self._datagrams if front.protocol == UDP else self._engine
-            carrier.close(sock)
+        for close in self._sockets.pop(front, {}).values():
+            close()
+        if self._rules is not None:
+            try:
+                self._rules.discard(front)
+            except OSError as error:
+                log.error("cannot remove a routing rule", front=str(front), error=str(error))
 
     def _retry_later(self) -> None:
         if self._unbound and self._retry is None:
@@ -153,3 +191,8 @@ class Listeners:
         for front in list(self._unbound):
             self._open(front)
         self._retry_later()
+
+
+def _listener_of(route: Route | None) -> object:
+    """Routes for which this is equal can use the same sockets."""
+    return route and (route.needs_listener, route.origin, route.local_endpoints is None)

@@ -21,6 +21,7 @@ from pybernetes.component.logs import get_logger
 
 from .core.compiler import Key, by_service
 from .core.host_ports import NodeClaims
+from .core.nodes import NodeInfo
 from .core.table import LOOPBACK
 
 FILE_NAME = "table.json"
@@ -36,8 +37,8 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
 
     services: tuple[Service, ...] = ()
     slices: tuple[EndpointSlice, ...] = ()
-    nodes: dict[str, str] = {}
-    """Name → address on which node ports answer."""
+    nodes: dict[str, NodeInfo | str] = {}
+    """By name. Earlier releases saved only the address."""
     host_ports: tuple[NodeClaims, ...] = ()
     """Of nodes on this machine."""
     machine: tuple[str, ...] = (LOOPBACK,)

@@ -62,7 +62,13 @@ OFF: Final = frozenset(
 
 
 ALWAYS: Final = frozenset(
-    {"DeviceAdminAccess", "LoopbackEndpoints", "ResourceClaimStatus", "RoleEscalation"}
+    {
+        "DeviceAdminAccess",
+        "LoopbackEndpoints",
+        "PublishedPorts",
+        "ResourceClaimStatus",
+        "RoleEscalation",
+    }
 )
 """Those that are no plugins in Kubernetes: nobody can disable them."""
 

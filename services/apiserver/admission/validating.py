@@ -22,6 +22,7 @@ from .pod_security import PodSecurity
 from .policies import ValidatingAdmissionPolicy
 from .policy_types import PolicyTypes
 from .priority import Priority
+from .published_ports import PublishedPorts
 from .resource_quota import ResourceQuota
 from .role_escalation import RoleEscalation
 from .runtime_class import RuntimeClass
@@ -91,6 +92,7 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
         yield DenyServiceExternalIPs()
     if not settings.is_rootless:
         yield LoopbackEndpoints()
+    yield PublishedPorts(settings.authorizers)
     yield PodResizeValidator(caches)
     yield PolicyTypes(settings.policies.resources)
     yield ValidatingAdmissionPolicy(settings.policies)

@@ -51,6 +51,7 @@ class Balancer:
     def swap(self, route: Route) -> None:
         """Choose by this route from now on."""
         self._backends = route.backends
+        self._by_client, self._front = route.clients, route.front
         self._affinity_s = route.affinity_s
         if not route.affinity_s:
             self._clients.clear()
@@ -64,7 +65,10 @@ class Balancer:
 
         Resting backends are chosen only if nobody else is left.
         """
-        candidates = self._candidates(now_s, tried)
+        backends = self._backends
+        if self._by_client is not None:
+            backends = self._by_client.backends(client_ip, self._front)
+        candidates = self._candidates(backends, now_s, tried)
         if not candidates:
             return None
         if not self._affinity_s:
@@ -79,10 +83,12 @@ class Balancer:
             del self._clients[next(iter(self._clients))]
         return chosen
 
-    def _candidates(self, now_s: float, tried: Collection[Backend]) -> Sequence[Backend]:
+    def _candidates(
+        self, backends: Sequence[Backend], now_s: float, tried: Collection[Backend]
+    ) -> Sequence[Backend]:
         if not tried and not self._outliers:
-            return self._backends
-        untried = [backend for backend in self._backends if backend not in tried]
+            return backends
+        untried = [backend for backend in backends if backend not in tried]
         awake = [backend for backend in untried if not self._outliers.rests(backend, now_s)]
         return awake or untried
 

@@ -2,10 +2,13 @@
 
 import ipaddress
 from collections.abc import Hashable, Iterable, Mapping
+from enum import Enum
 from functools import lru_cache
 from typing import NamedTuple
 
 from pybernetes.machinery.dataclass import dataclass
+
+from .nodes import HOST, Nodes
 
 LOOPBACK = "127.0.0.1"
 TCP, UDP = "TCP", "UDP"
@@ -38,6 +41,47 @@ class Front(NamedTuple):
         return f"{self.address}:{self.port}{suffix}"
 
 
+Backends = tuple[Backend, ...]
+"""Sorted."""
+
+
+class Origin(Enum):
+    """Where a front's address comes from."""
+
+    CLUSTER = "the Service network or a node: it is local, or will be"
+    HOST = "the user says that this machine has it"
+    EXTERNAL = "this machine may not have it, and must intercept the port"
+
+
+@dataclass(frozen=True, slots=True)
+class Clients:
+    """Which backends a client gets, depending on where it runs."""
+
+    nodes: Nodes
+    by_node: Mapping[str, Backends]
+    """For the pods of this machine's nodes, and for HOST."""
+    others: Backends
+    source_ranges: tuple[ipaddress.IPv4Network, ...] | None = None
+    """Clients outside them get none."""
+
+    def backends(self, client_ip: str, front: Front) -> Backends:
+        """Return the backends of one client."""
+        # When a host connects to one of its own addresses, that is also the source.
+        node = HOST if client_ip == front.address else self.nodes.locate(client_ip)
+        if (ranges := self.source_ranges) is not None:
+            address = ipaddress.IPv4Address(client_ip)
+            is_within = any(address in each for each in ranges)
+            if not is_within and not (node == HOST and self.nodes.is_host_within(ranges)):
+                return ()
+        return self.others if node is None else self.by_node.get(node, self.others)
+
+    def split(self) -> "tuple[Backends, Clients | None]":
+        """Return all backends, and these rules unless they treat all clients alike."""
+        if self.source_ranges is None and all(x == self.others for x in self.by_node.values()):
+            return self.others, None
+        return tuple(sorted(set(self.others).union(*self.by_node.values()))), self
+
+
 @dataclass(frozen=True, slots=True)
 class Route:
     """One front and who stands behind it."""
@@ -46,12 +90,22 @@ class Route:
     """namespace/name, for people."""
     port_name: str
     front: Front
-    backends: tuple[Backend, ...]
-    """Sorted; empty: connections are refused."""
+    backends: Backends
+    """Of all clients; empty: connections are refused."""
     affinity_s: int = 0
     """A client keeps its backend this long after its last connection; 0: no affinity."""
     pod_uid: str = ""
     """Of the pod whose host port this is; then `service` is its name."""
+    clients: Clients | None = None
+    """None: every client gets every backend."""
+    origin: Origin = Origin.CLUSTER
+    local_endpoints: int | None = None
+    """Set for a healthCheckNodePort, which reports this number and has no backends."""
+
+    @property
+    def needs_listener(self) -> bool:
+        """Without a listener, the kernel refuses connections at once."""
+        return bool(self.backends) or self.local_endpoints is not None
 
     def __post_init__(self) -> None:
         """Refuse what no socket could serve."""

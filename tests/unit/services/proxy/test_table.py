@@ -9,8 +9,10 @@ from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.kinds import key_of
 from pybernetes.machinery.host_ports import Claim
-from pybernetes.services.proxy.core.compiler import AFFINITY_DEFAULT_S, Compiler, by_service
+from pybernetes.services.proxy.core.compiler import Compiler, by_service
 from pybernetes.services.proxy.core.host_ports import NodeClaims
+from pybernetes.services.proxy.core.nodes import NodeInfo
+from pybernetes.services.proxy.core.service_routes import AFFINITY_DEFAULT_S
 from pybernetes.services.proxy.core.table import (
     Backend,
     Changes,
@@ -21,7 +23,7 @@ from pybernetes.services.proxy.core.table import (
 )
 
 WEB = Front("10.96.0.20", 80)
-NODES = {"node-1": "10.244.1.1"}
+NODES = {"node-1": NodeInfo("10.244.1.1")}
 
 
 def service(name: str = "web", created: str = "2026-01-01T00:00:00Z", **spec: Any) -> Service:
@@ -58,7 +60,7 @@ def update(compiler: Compiler, services: list[Service], slices: list[EndpointSli
 
 def table(services: list[Service], slices: list[EndpointSlice], **nodes: str) -> Changes:
     compiler = Compiler()
-    compiler.update_nodes(nodes)
+    compiler.update_nodes({name: NodeInfo(address) for name, address in nodes.items()})
     return update(compiler, services, slices)
 
 
@@ -115,17 +117,6 @@ def test_a_node_port_answers_on_loopback_and_every_node() -> None:
     made = table([exposed], [part(endpoint("10.244.1.5"))], n1="10.244.1.1", n2="10.244.2.1")
     addresses = ["127.0.0.1", "10.244.1.1", "10.244.2.1"]
     assert set(made.routes) == {WEB, *(Front(address, 30080) for address in addresses)}
-
-
-def test_a_local_node_port_sends_only_to_its_own_node() -> None:
-    slices = part(endpoint("10.244.1.5"), endpoint("10.244.2.5", node="node-2"))
-    spec: dict[str, Any] = {
-        "type": "NodePort",
-        "externalTrafficPolicy": "Local",
-        "ports": [{"port": 80, "nodePort": 30080}],
-    }
-    assert backends(slices, front=Front("10.244.1.1", 30080), **spec) == ["10.244.1.5"]
-    assert backends(slices, **spec) == ["10.244.1.5", "10.244.2.5"]
 
 
 def test_client_ip_affinity_has_kubernetes_default() -> None:

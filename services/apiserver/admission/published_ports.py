@@ -1,0 +1,55 @@
+"""PublishedPorts: only users with the verb `publish` may put a Service on a port of the host.
+
+The right to edit Services is not enough: it would let any namespace listen on the host's loopback.
+"""
+
+from pybernetes.machinery import errors, published_ports
+from pybernetes.machinery.published_ports import ANNOTATION
+from pybernetes.machinery.resource import Resource
+
+from ..auth.authz import Authorizers
+from ..core import trees
+from ..core.auth.grants import Access
+from ..core.rules import checks
+from .chain import Attributes
+
+VERB = "publish"
+
+
+class PublishedPorts:
+    """Checks the annotation when it is added or changed."""
+
+    name = "PublishedPorts"
+
+    def __init__(self, authorizers: Authorizers) -> None:
+        self._authorizers = authorizers
+
+    def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
+        """Services that are created or updated; a status update can change annotations too."""
+        return verb in ("create", "update") and (resource.group, resource.plural) == (
+            "",
+            "services",
+        )
+
+    async def validate(self, attributes: Attributes) -> None:
+        """Raise Forbidden without the right, and Invalid for a value that cannot be served."""
+        text = trees.annotations_of(attributes.new).get(ANNOTATION)
+        if text is None or text == trees.annotations_of(attributes.old).get(ANNOTATION):
+            return
+        resource, name, user = attributes.resource, attributes.shown_name, attributes.user
+        access = Access(verb=VERB, resource="services", namespace=attributes.namespace, name=name)
+        if user is not None and not (await self._authorizers.judge(user, access)).allowed:
+            why = f'the annotation {ANNOTATION} needs the verb "{VERB}" on services'
+            raise errors.forbidden(resource, name, why)
+        ports = {each.get("port") for each in trees.items(attributes.new, "spec.ports")}
+        try:
+            for each in published_ports.parse(text):
+                if each.port not in ports:
+                    raise ValueError(f"the Service has no port {each.port}")
+        except ValueError as error:
+            cause = checks.invalid(f"metadata.annotations[{ANNOTATION}]", text, str(error))
+            raise errors.invalid(resource, name, [cause]) from error
+
+    def basis(self, attributes: Attributes) -> str | None:
+        """With the annotation, every write is checked."""
+        return None if ANNOTATION in trees.annotations_of(attributes.new) else ""

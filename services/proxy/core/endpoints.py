@@ -1,0 +1,95 @@
+"""Selects the endpoints of a Service port by readiness, node and topology hints.
+
+Source: kube-proxy, pkg/proxy/topology.go and endpointslicecache.go.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
+
+from pybernetes.api.core_v1 import ServicePort
+from pybernetes.api.discovery_v1 import Endpoint, EndpointConditions, EndpointSlice
+
+from .nodes import Nodes
+from .table import TCP, Backend, Backends
+
+HEADLESS_LABEL = "service.kubernetes.io/headless"
+
+_Index = dict[str, list[Backend]]
+
+
+class Endpoints:
+    """The usable endpoints of one port. Clients are described by the names of their nodes."""
+
+    def __init__(self, port: ServicePort, slices: Iterable[EndpointSlice], nodes: Nodes) -> None:
+        self._nodes = nodes
+        self._ready: _Index = {}
+        self._terminating: _Index = {}
+        self._for_node: _Index = {}
+        self._for_zone: _Index = {}
+        all_name_nodes = all_name_zones = True
+        for backend, endpoint in _backends(port, slices):
+            conditions, hints, node = endpoint.conditions, endpoint.hints, endpoint.node_name or ""
+            if is_ready(conditions):
+                self._ready.setdefault(node, []).append(backend)
+                all_name_nodes &= bool(hints and hints.for_nodes)
+                all_name_zones &= bool(hints and hints.for_zones)
+                for for_node in hints.for_nodes if hints else ():
+                    self._for_node.setdefault(for_node.name, []).append(backend)
+                for for_zone in hints.for_zones if hints else ():
+                    self._for_zone.setdefault(for_zone.name, []).append(backend)
+            elif conditions.terminating and conditions.serving is not False:
+                self._terminating.setdefault(node, []).append(backend)
+        if not all_name_nodes:
+            self._for_node = {}
+        if not all_name_zones:
+            self._for_zone = {}
+        usable = self._ready or self._terminating
+        self._all = _select(usable, usable)
+
+    @property
+    def has_hints(self) -> bool:
+        """Whether `cluster` depends on the client."""
+        return bool(self._for_node or self._for_zone)
+
+    def cluster(self, nodes: Collection[str]) -> Backends:
+        """Return the backends under the traffic policy Cluster."""
+        if not self.has_hints:
+            return self._all
+        zones = {self._nodes.by_name[name].zone for name in nodes}
+        return _select(self._for_node, nodes) or _select(self._for_zone, zones) or self._all
+
+    def local(self, nodes: Collection[str]) -> Backends:
+        """Return the backends under the traffic policy Local."""
+        return self.ready_on(nodes) or _select(self._terminating, nodes)
+
+    def ready_on(self, nodes: Collection[str]) -> Backends:
+        """Return the ready backends on some nodes."""
+        return _select(self._ready, nodes)
+
+
+def is_ready(conditions: EndpointConditions) -> bool:
+    """Tell whether an endpoint takes new connections; unknown means yes."""
+    return conditions.ready is not False
+
+
+def _select(index: _Index, keys: Iterable[str]) -> Backends:
+    return tuple(sorted({backend for key in keys for backend in index.get(key, ())}))
+
+
+def _backends(
+    port: ServicePort, slices: Iterable[EndpointSlice]
+) -> Iterator[tuple[Backend, Endpoint]]:
+    for part in slices:
+        is_proxied = part.address_type == "IPv4" and HEADLESS_LABEL not in part.metadata.labels
+        if is_proxied and (number := _target(part, port)) is not None:
+            for endpoint in part.endpoints:
+                if endpoint.addresses:
+                    yield Backend(endpoint.addresses[0], number), endpoint
+
+
+def _target(part: EndpointSlice, port: ServicePort) -> int | None:
+    """Return the number under which a slice's endpoints offer a service's port."""
+    for candidate in part.ports:
+        same = (candidate.protocol or TCP) == (port.protocol or TCP)
+        if same and (candidate.name or "") == port.name:
+            return candidate.port
+    return None

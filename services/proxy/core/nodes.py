@@ -1,0 +1,68 @@
+"""What routing needs to know of nodes, and on which of them a client runs."""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from ipaddress import IPv4Address, IPv4Network
+from socket import inet_aton
+
+import msgspec
+
+HOST = ""
+"""In place of a node's name: a client in this machine's own network namespace."""
+ADDRESS_BITS = 32
+
+
+class NodeInfo(msgspec.Struct, frozen=True):
+    """One node."""
+
+    address: str
+    """Its InternalIP, on which node ports listen."""
+    pod_cidr: str = ""
+    zone: str = ""
+    external_ip: str = ""
+    agent_port: int = 0
+
+
+class Nodes:
+    """All nodes, seen from this machine. Immutable."""
+
+    def __init__(
+        self, by_name: Mapping[str, NodeInfo], machine: Collection[str], services: IPv4Network
+    ) -> None:
+        """`machine`: this machine's addresses on which the ports of its nodes listen too."""
+        self.by_name = by_name
+        self.machine = machine
+        self.here = [name for name, node in by_name.items() if node.external_ip in ("", *machine)]
+        """The names of the nodes on this machine."""
+        self.addresses = {node.address for node in by_name.values()}
+        self.other_machines = {node.external_ip for node in by_name.values()} - {"", *machine}
+        self.agents = {
+            (address, node.agent_port)
+            for node in by_name.values()
+            for address in (node.address, node.external_ip)
+        }
+        self._owners: dict[int, dict[int, str]] = {}
+        """By the number of host bits, then by prefix."""
+        for name in self.here:
+            with suppress(ValueError):  # it has none, or one for IPv6
+                self._add(IPv4Network(by_name[name].pod_cidr, strict=False), name)
+        for network in (services, *map(IPv4Network, machine)):
+            self._add(network, HOST)
+        self._owners = dict(sorted(self._owners.items()))
+
+    def locate(self, client_ip: str) -> str | None:
+        """Return the node of a client on this machine, or HOST; None for any other client."""
+        number = int.from_bytes(inet_aton(client_ip))
+        for bits, owners in self._owners.items():
+            if (owner := owners.get(number >> bits)) is not None:
+                return owner
+        return None
+
+    def is_host_within(self, networks: Collection[IPv4Network]) -> bool:
+        """Return whether one of the networks has an address of this machine or of its nodes."""
+        own = (*self.machine, *(self.by_name[name].address for name in self.here))
+        return any(IPv4Address(address) in network for address in own for network in networks)
+
+    def _add(self, network: IPv4Network, owner: str) -> None:
+        bits = ADDRESS_BITS - network.prefixlen
+        self._owners.setdefault(bits, {})[int(network.network_address) >> bits] = owner

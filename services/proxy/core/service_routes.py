@@ -1,0 +1,250 @@
+"""One Service → the routes that it asks for.
+
+Source: kube-proxy, pkg/proxy/serviceport.go and nftables/proxier.go.
+Differs: one proxy serves all nodes of a machine. It knows a pod's node by the pod's IP; for any
+other client, all these nodes count as local. Addresses that the cluster needs are refused.
+"""
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
+from enum import IntEnum
+from ipaddress import IPv4Address, IPv4Network, ip_network
+from typing import Any, NamedTuple
+
+from pybernetes.api.core_v1 import Service, ServicePort
+from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.machinery import published_ports
+
+from .endpoints import HEADLESS_LABEL, Endpoints
+from .nodes import HOST, Nodes
+from .table import (
+    PROTOCOLS,
+    TCP,
+    Backends,
+    Clients,
+    Front,
+    Inconsistent,
+    Origin,
+    Refusal,
+    Request,
+    Route,
+)
+
+PROXY_NAME_LABEL = "service.kubernetes.io/service-proxy-name"
+SOURCE_RANGES_ANNOTATION = "service.beta.kubernetes.io/load-balancer-source-ranges"
+AFFINITY_DEFAULT_S = 10_800
+"""Kubernetes' default of sessionAffinityConfig.clientIP.timeoutSeconds."""
+SPECIAL = tuple(map(IPv4Network, ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")))
+
+
+class Rank(IntEnum):
+    """Who gets a contested front: the lowest rank, and then the older Service."""
+
+    ALLOCATED = 0
+    LOAD_BALANCER = 1
+    HOST_PORT = 2
+    PUBLISHED = 3
+    EXTERNAL_IP = 4
+
+
+class Networks(NamedTuple):
+    """The cluster's own address ranges."""
+
+    services: IPv4Network = IPv4Network("10.96.0.0/16")
+    pods: IPv4Network = IPv4Network("10.244.0.0/16")
+    load_balancers: IPv4Network | None = None
+    """If they are outside the Service network."""
+
+
+class ServiceRoutes:
+    """Compiles one Service."""
+
+    def __init__(self, service: Service, nodes: Nodes, networks: Networks) -> None:
+        self.uses_nodes = False
+        """After `compile`: whether a change of the nodes can change the result."""
+        self._service = service
+        self._nodes = nodes
+        self._networks = networks
+        self._is_local = service.spec.external_traffic_policy == "Local"
+        meta = service.metadata
+        created = meta.creation_timestamp.isoformat() if meta.creation_timestamp else ""
+        self._name = f"{meta.namespace}/{meta.name}"
+        self._seniority = f"{created} {self._name}"
+        self._found: list[Request | Refusal] = []
+
+    def compile(self, slices: tuple[EndpointSlice, ...]) -> list[Request | Refusal]:
+        """Return the routes, and why some are missing."""
+        spec = self._service.spec
+        if not _is_proxied(self._service):
+            return []
+        published = self._published()
+        self.uses_nodes = bool(published or spec.external_ips) or spec.type != "ClusterIP"
+        ready: dict[str, set[str]] = {}
+        for port in spec.ports:
+            if (port.protocol or TCP) not in PROTOCOLS:
+                continue
+            endpoints = Endpoints(port, slices, self._nodes)
+            self._cluster_ip(port, endpoints)
+            if port.node_port and spec.type in ("NodePort", "LoadBalancer"):
+                self._node_port(port, endpoints)
+            if self.uses_nodes:
+                self._external_addresses(port, endpoints)
+            for address, host_port, number in published:
+                if number == port.port and address not in self._nodes.other_machines:
+                    clients = self._by_client(endpoints.cluster)
+                    self._add(Rank.PUBLISHED, port, address, host_port, clients, Origin.HOST)
+            for name in self._nodes.here if spec.health_check_node_port else ():
+                ready.setdefault(name, set()).update(x.address for x in endpoints.ready_on([name]))
+        if spec.health_check_node_port:
+            self._health_checks(ready)
+        return self._found
+
+    def _cluster_ip(self, port: ServicePort, endpoints: Endpoints) -> None:
+        spec, clients = self._service.spec, endpoints.cluster(self._nodes.here)
+        is_local = spec.internal_traffic_policy == "Local"
+        is_further = _parsed(spec.cluster_ip) not in self._networks.services
+        origin = Origin.EXTERNAL if is_further else Origin.CLUSTER
+        if is_local or endpoints.has_hints:
+            self.uses_nodes = True
+            by_client = self._by_client(endpoints.local if is_local else endpoints.cluster)
+            self._add(Rank.ALLOCATED, port, spec.cluster_ip, port.port, by_client, origin)
+        else:
+            self._add(Rank.ALLOCATED, port, spec.cluster_ip, port.port, clients, origin)
+
+    def _node_port(self, port: ServicePort, endpoints: Endpoints) -> None:
+        for name, node in self._nodes.by_name.items():
+            clients: Clients | Backends = endpoints.cluster([name])
+            if self._is_local:  # the policy does not apply to the node's own pods
+                own = {name: endpoints.cluster([name])}
+                clients = Clients(self._nodes, own, endpoints.local([name]))
+            self._add(Rank.ALLOCATED, port, node.address, port.node_port, clients)
+        external = self._external_clients(endpoints)
+        for address in self._nodes.machine:
+            self._add(Rank.ALLOCATED, port, address, port.node_port, external)
+
+    def _external_addresses(self, port: ServicePort, endpoints: Endpoints) -> None:
+        ingress = self._service.status.load_balancer.ingress
+        balanced = [each.ip for each in ingress if each.ip and each.ip_mode != "Proxy"]
+        clients = self._external_clients(endpoints)
+        restricted = replace(clients, source_ranges=_source_ranges(self._service))
+        for address in dict.fromkeys((*balanced, *self._service.spec.external_ips)):
+            rank = Rank.LOAD_BALANCER if address in balanced else Rank.EXTERNAL_IP
+            if fault := self._fault_of(address, rank):
+                self._found.append(Refusal(self._name, f"cannot serve {address}: {fault}"))
+            else:
+                allowed = restricted if address in balanced else clients
+                self._add(rank, port, address, port.port, allowed, Origin.EXTERNAL)
+
+    def _fault_of(self, text: str, rank: Rank) -> str:
+        address, networks = _parsed(text), self._networks
+        if text in self._nodes.addresses:
+            return ""
+        if address.is_unspecified:
+            return "it is not a specific IPv4 address"
+        if address in networks.services or address in (networks.load_balancers or ()):
+            return "" if rank is Rank.LOAD_BALANCER else "the cluster allocates this range"
+        if address in networks.pods:
+            return "it is in the pod network"
+        if any(address in each for each in SPECIAL):
+            return "it is a loopback, link-local, multicast or reserved address"
+        return ""
+
+    def _health_checks(self, ready: Mapping[str, Collection[str]]) -> None:
+        counts = dict.fromkeys(self._nodes.machine, sum(map(len, ready.values())))
+        for name in self._nodes.here:
+            counts[self._nodes.by_name[name].address] = len(ready.get(name, ()))
+        for address, count in counts.items():
+            front = Front(address, self._service.spec.health_check_node_port)
+            self._request(Rank.ALLOCATED, "healthCheckNodePort", front, (), local_endpoints=count)
+
+    def _published(self) -> list[published_ports.PublishedPort]:
+        text = self._service.metadata.annotations.get(published_ports.ANNOTATION)
+        try:
+            found = [] if text is None else published_ports.parse(text)
+        except ValueError as error:
+            self._found.append(Refusal(self._name, f"{published_ports.ANNOTATION}: {error}"))
+            return []
+        for missing in {x.port for x in found} - {x.port for x in self._service.spec.ports}:
+            why = f"{published_ports.ANNOTATION}: the Service has no port {missing}"
+            self._found.append(Refusal(self._name, why))
+        return found
+
+    def _by_client(self, select: Callable[[Collection[str]], Backends]) -> Clients:
+        here = self._nodes.here
+        return Clients(self._nodes, {name: select([name]) for name in here}, select(here))
+
+    def _external_clients(self, endpoints: Endpoints) -> Clients:
+        """The external traffic policy applies only to clients outside the cluster."""
+        clients = self._by_client(endpoints.cluster)
+        if not self._is_local:
+            return clients
+        by_node = {**clients.by_node, HOST: clients.others}
+        return Clients(self._nodes, by_node, endpoints.local(self._nodes.here))
+
+    def _add(
+        self,
+        rank: Rank,
+        port: ServicePort,
+        address: str,
+        number: int,
+        clients: Clients | Backends,
+        origin: Origin = Origin.CLUSTER,
+    ) -> None:
+        front = Front(address, number, port.protocol or TCP)
+        if rank is not Rank.ALLOCATED and (address, number) in self._nodes.agents:
+            self._found.append(Refusal(self._name, f"{front} is the port of a node agent"))
+            return
+        backends, differing = clients.split() if isinstance(clients, Clients) else (clients, None)
+        more = {"affinity_s": _affinity_s(self._service), "clients": differing, "origin": origin}
+        self._request(rank, port.name, front, backends, **more)
+
+    def _request(
+        self, rank: Rank, port_name: str, front: Front, backends: Backends, **more: Any
+    ) -> None:
+        try:
+            route = Route(self._name, port_name, front, backends, **more)
+        except Inconsistent as error:
+            self._found.append(Refusal(self._name, str(error)))
+        else:
+            self._found.append(Request((rank, self._seniority), route))
+
+
+def _is_proxied(service: Service) -> bool:
+    spec, labels = service.spec, service.metadata.labels
+    if spec.type == "ExternalName" or spec.cluster_ip in ("", "None") or ":" in spec.cluster_ip:
+        return False
+    return PROXY_NAME_LABEL not in labels and HEADLESS_LABEL not in labels
+
+
+def _parsed(text: str) -> IPv4Address:
+    """Return 0.0.0.0 for what is not an IPv4 address."""
+    try:
+        return IPv4Address(text)
+    except ValueError:
+        return IPv4Address(0)
+
+
+def _source_ranges(service: Service) -> tuple[IPv4Network, ...] | None:
+    """Return who may use the load balancer address; None: everybody."""
+    annotation = service.metadata.annotations.get(SOURCE_RANGES_ANNOTATION, "").strip()
+    texts = service.spec.load_balancer_source_ranges or (annotation and annotation.split(","))
+    if not texts:
+        return None
+    found = []
+    for text in texts:
+        try:
+            network = ip_network(text.strip(), strict=False)
+        except ValueError:  # the API server refuses these; one that got by admits nobody
+            continue
+        if isinstance(network, IPv4Network):
+            found.append(network)
+    return tuple(found)
+
+
+def _affinity_s(service: Service) -> int:
+    if service.spec.session_affinity != "ClientIP":
+        return 0
+    config = service.spec.session_affinity_config
+    client_ip = config.client_ip if config is not None else None
+    given = client_ip.timeout_seconds if client_ip is not None else None
+    return AFFINITY_DEFAULT_S if given is None else given
