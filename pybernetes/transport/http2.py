@@ -102,7 +102,7 @@ class ServerStream(Stream):
         return self._connection
 
     def respond(self, headers: Headers, *, end: bool = False) -> None:
-        """Send the status and headers. This and the next two do nothing on a closed stream."""
+        """Send the status and headers. This and `answer` do nothing on a closed stream."""
         if self.is_open and not self.is_ended:
             try:
                 self.engine.send_response(self.stream_id, headers, end_stream=end)
@@ -110,16 +110,6 @@ class ServerStream(Stream):
                 self.lost(error)
                 return
             self.sent(end=end)
-
-    def trailers(self, headers: Headers) -> None:
-        """End the response with trailers, after all that is queued."""
-        if self.is_open and not self.is_ended:
-            try:
-                self.engine.send_trailers(self.stream_id, headers)
-            except NGH2Error as error:
-                self.lost(error)
-                return
-            self.sent(end=True)
 
     def answer(self, headers: Headers, body: bytes, trailers: Headers) -> None:
         """Send a whole small response: `respond`, `send` and `trailers` in one."""

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from .engine import ConnectionStateError, ErrorCode, Http2Connection, NGH2Error
+from .engine import ConnectionStateError, ErrorCode, Headers, Http2Connection, NGH2Error
 from .log import get_logger
 
 log = get_logger("http2")
@@ -59,6 +59,16 @@ class Stream:
                 self.sent(end=True)
             else:
                 self._carrier.sending()
+
+    def trailers(self, headers: Headers) -> None:
+        """End the message with trailers, after all that is queued."""
+        if self.is_open and not self.is_ended:
+            try:
+                self.engine.send_trailers(self.stream_id, headers)
+            except NGH2Error as error:
+                self.lost(error)
+                return
+            self.sent(end=True)
 
     def sent(self, *, end: bool) -> None:
         """Have it written."""

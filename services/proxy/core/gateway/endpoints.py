@@ -1,0 +1,26 @@
+"""Selects the endpoints of a Service's port from its EndpointSlices."""
+
+from collections.abc import Iterable
+
+from pybernetes.api.discovery_v1 import EndpointSlice
+
+from ..table import TCP, Backend
+
+
+def backends_of(slices: Iterable[EndpointSlice], port_name: str) -> tuple[Backend, ...]:
+    """Return the ready endpoints; if there is none, the terminating ones that still serve."""
+    ready: set[Backend] = set()
+    terminating: set[Backend] = set()
+    for part in slices:
+        ports = {each.name or "": each.port for each in part.ports if (each.protocol or TCP) == TCP}
+        number = ports.get(port_name)
+        if part.address_type != "IPv4" or not number:
+            continue
+        for endpoint in part.endpoints:
+            conditions = endpoint.conditions
+            backends = [Backend(address, number) for address in endpoint.addresses[:1]]
+            if conditions.ready is not False:
+                ready.update(backends)
+            elif conditions.serving and conditions.terminating:
+                terminating.update(backends)
+    return tuple(sorted(ready or terminating))

@@ -1,0 +1,116 @@
+"""What a rule does to a request: backend selection, redirects, rewrites and header changes."""
+
+import random
+import re
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Final
+
+from . import paths
+from .hosts import parse_authority
+from .messages import HOP_BY_HOP, Fields, HttpError, Origin, Request, Response
+from .model import HeaderChanges, Match, PathChange, Redirect, Rule, Target
+from .routing import path_groups
+
+HEADER_CHANGES_MAX: Final = 4_096
+"""Kept in encoded form."""
+
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+_GROUP: Final = re.compile(r"\$([1-9])")
+_NAME: Final = re.compile(rb"[\w!#$%&'*+.^`|~-]+")
+_VALUE: Final = re.compile(rb"[\t\x20-\x7e\x80-\xff]*")
+
+
+def pick_target(targets: Sequence[Target], rng: random.Random) -> Target | None:
+    """Return a target, with a probability proportional to its weight."""
+    if len(targets) == 1:
+        return targets[0] if targets[0].weight > 0 else None
+    weights = [target.weight for target in targets]
+    return rng.choices(targets, weights)[0] if any(weights) else None
+
+
+def changed_target(change: PathChange | None, match: Match, path: str, query: str) -> str:
+    """Return the path and query after a rewrite. Raises HttpError."""
+    if change is None:
+        return path + query
+    value = paths.escape(change.value)
+    if change.kind == "prefix":
+        matched = paths.rule_path(match.path).rstrip("/")
+        value = value.rstrip("/") + path[len(matched) :]
+    elif change.kind == "template":
+        groups = path_groups(match, path) if match.path_type == "regex" else None
+        padded = (*(groups or ()), *[None] * 9)
+        value = _GROUP.sub(lambda found: padded[int(found[1]) - 1] or "", value)
+        paths.lenient_reading(value.partition("?")[0])  # a group may begin or end within a segment
+    if "?" in value and query:
+        query = "&" + query[1:]
+    return (value if value.startswith("/") else "/" + value) + query
+
+
+def redirect_response(
+    redirect: Redirect, request: Request, origin: Origin, port: int, target: str
+) -> Response:
+    """Return a redirect to `target` (path and query); `port` is the listener's."""
+    if redirect.location:
+        location = paths.escape(redirect.location)
+    else:
+        scheme = redirect.scheme or ("http" if origin.server_name is None else "https")
+        port = redirect.port or _DEFAULT_PORTS.get(redirect.scheme, port)
+        host = paths.escape(redirect.hostname) or parse_authority(request.authority)[0]
+        suffix = "" if port == _DEFAULT_PORTS.get(scheme) else f":{port}"
+        location = f"{scheme}://{host}{suffix}{target}"
+    return Response(redirect.status, [(b"Location", location.encode("latin-1"))], 0)
+
+
+def backend_request(
+    request: Request, origin: Origin, port: int, rule: Rule, target: Target, path_and_query: str
+) -> Request:
+    """Return the request as `target` gets it. Raises HttpError."""
+    authority, client_ip = request.authority, origin.client_ip.encode()
+    headers = [
+        *request.headers,
+        (b"X-Forwarded-For", client_ip),
+        (b"X-Forwarded-Host", authority),
+        (b"X-Forwarded-Port", parse_authority(authority)[1] or b"%d" % port),
+        (b"X-Forwarded-Proto", b"http" if origin.server_name is None else b"https"),
+        (b"X-Real-IP", client_ip),
+    ]
+    if rule.rewrite_host:
+        authority = _checked(b"Host", rule.rewrite_host)
+    for changes in (rule.request_headers, target.request_headers):
+        if changes is not None:
+            headers = changed_headers(headers, changes)
+            authority = _encoded(changes)[2] or authority
+    sent = Request(
+        request.method, path_and_query.encode("latin-1"), authority, headers, request.length
+    )
+    sent.upgrade = request.upgrade
+    sent.accepts_trailers = request.accepts_trailers
+    return sent
+
+
+def changed_headers(headers: Fields, changes: HeaderChanges) -> Fields:
+    """Return headers after the changes, except those to framing. Raises HttpError."""
+    removed, added, _ = _encoded(changes)
+    return [field for field in headers if field[0].lower() not in removed] + added
+
+
+@lru_cache(maxsize=HEADER_CHANGES_MAX)
+def _encoded(changes: HeaderChanges) -> tuple[frozenset[bytes], Fields, bytes]:
+    """Return the names to remove, the headers to append, and the new Host if there is one."""
+    names = (*changes.remove, *(name for name, _ in changes.set))
+    added, host = [], b""
+    for text, value in (*changes.set, *changes.add):
+        name = text.encode()
+        if name.lower() == b"host":
+            host = _checked(name, value)
+        elif name.lower() not in HOP_BY_HOP:
+            added.append((name, _checked(name, value)))
+    return frozenset(name.lower().encode() for name in names), added, host
+
+
+def _checked(name: bytes, text: str) -> bytes:
+    value = text.encode()
+    if not _NAME.fullmatch(name) or not _VALUE.fullmatch(value):
+        raise HttpError(500, "the route sets an invalid header")
+    return value

@@ -1,0 +1,50 @@
+"""Host names: parsing, and lookup with wildcards at a cost independent of the number of names."""
+
+import re
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Final, Generic, TypeVar
+
+from .messages import HttpError
+
+T = TypeVar("T")
+
+AUTHORITIES_MAX: Final = 4_096
+_AUTHORITY: Final = re.compile(rb"([\w.-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::(\d{0,5}))?")
+
+
+@lru_cache(maxsize=AUTHORITIES_MAX)
+def parse_authority(authority: bytes) -> tuple[str, bytes]:
+    """Return the host name in lower case, and the port if there is one. Raises HttpError."""
+    found = _AUTHORITY.fullmatch(authority)
+    if found is None:
+        raise HttpError(400, "malformed Host header")
+    return found[1].decode().lower().removesuffix("."), found[2] or b""
+
+
+class HostTable(Generic[T]):
+    """Values by host name, by `*.suffix`, or for any host (the empty name)."""
+
+    def __init__(self, entries: Iterable[tuple[str, T]]) -> None:
+        self._values: dict[str, list[T]] = {}
+        for name, value in entries:
+            self._values.setdefault(name, []).append(value)
+        self._any = self._values.pop("", [])
+        self._has_wildcards = any(name.startswith("*") for name in self._values)
+
+    def matches(self, host: str) -> list[T]:
+        """Return the values for a host, the most specific first. The list must not be changed."""
+        found = self._values.get(host)
+        if not self._has_wildcards:
+            return self._any if found is None else found + self._any
+        found = [*found] if found else []
+        dot = host.find(".", 1)
+        while dot > 0:
+            found += self._values.get("*" + host[dot:], ())
+            dot = host.find(".", dot + 1)
+        return found + self._any
+
+    def best(self, host: str) -> T | None:
+        """Return the most specific value for a host."""
+        found = self.matches(host)
+        return found[0] if found else None

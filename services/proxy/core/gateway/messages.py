@@ -1,0 +1,145 @@
+"""Requests and responses as the gateway forwards them, independent of the HTTP version.
+
+Framing and hop-by-hop headers are never in `headers`. Each hop writes its own from the other
+attributes, so a backend cannot disagree with the gateway about where a message ends.
+"""
+
+from collections.abc import Iterable
+from http import HTTPStatus
+from typing import Final, NamedTuple
+
+Fields = list[tuple[bytes, bytes]]
+
+HOP_BY_HOP: Final = frozenset(
+    b"connection content-length http2-settings keep-alive proxy-connection te "
+    b"transfer-encoding upgrade".split()
+)
+_FORWARDING: Final = (
+    b"forwarded proxy x-real-ip x-forwarded-for x-forwarded-host x-forwarded-port "
+    b"x-forwarded-prefix x-forwarded-proto x-forwarded-scheme x-forwarded-ssl"
+)
+NOT_FORWARDED: Final = HOP_BY_HOP.union(
+    (b"host", b"expect", b"proxy-authorization"),
+    _FORWARDING.split(),
+    _FORWARDING.replace(b"-", b"_").split(),  # CGI and WSGI read both spellings as one
+)
+"""Request headers that the gateway consumes, or does not trust a client with."""
+
+BODILESS: Final = (204, 304)
+CONTINUE, SWITCHING_PROTOCOLS = 100, 101
+REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus}
+
+_GRPC_STATUSES: Final = {401: 16, 403: 7, 404: 12, 408: 4, 413: 8, 431: 8, 504: 4}
+_GRPC_UNAVAILABLE_FOR: Final = (421, 429, 502, 503)
+_GRPC_INTERNAL, _GRPC_UNAVAILABLE = 13, 14
+
+
+class HttpError(Exception):
+    """A request that the gateway responds to itself, with an error."""
+
+    def __init__(self, status: int, reason: str) -> None:
+        super().__init__(reason)
+        self.status = status
+        self.reason = reason
+
+
+class Origin(NamedTuple):
+    """The connection that a request came on."""
+
+    client_ip: str
+    server_name: str | None = None
+    """From SNI, and empty if the client sent none. None without TLS."""
+
+
+class Request:
+    """The head of a request."""
+
+    __slots__ = (
+        "accepts_trailers",
+        "authority",
+        "expects_continue",
+        "headers",
+        "length",
+        "method",
+        "target",
+        "upgrade",
+    )
+
+    def __init__(
+        self, method: bytes, target: bytes, authority: bytes, headers: Fields, length: int | None
+    ) -> None:
+        self.method = method
+        self.target = target
+        self.authority = authority
+        self.headers = headers
+        self.length = length
+        """Content-Length, if it was given."""
+        self.upgrade = b""
+        self.expects_continue = False
+        self.accepts_trailers = False
+
+    @property
+    def is_grpc(self) -> bool:
+        """Whether the client expects errors as gRPC statuses."""
+        kind = value_of(self.headers, b"content-type") or b""
+        return kind == b"application/grpc" or kind.startswith(
+            (b"application/grpc+", b"application/grpc;")
+        )
+
+
+class Response:
+    """The head of a response."""
+
+    __slots__ = ("headers", "length", "status", "upgrade")
+
+    def __init__(self, status: int, headers: Fields, length: int | None = None) -> None:
+        self.status = status
+        self.headers = headers
+        self.length = length
+        """Content-Length, if it was given."""
+        self.upgrade = b""
+
+
+def value_of(headers: Fields, name: bytes) -> bytes | None:
+    """Return a header by its lower-case name; repeated values are joined with commas."""
+    values = [value.rstrip(b" \t") for key, value in headers if key.lower() == name]
+    return b",".join(values) if values else None
+
+
+def tokens(value: bytes) -> list[bytes]:
+    """Return the elements of a comma-separated header, in lower case."""
+    return [token.strip() for token in value.lower().split(b",")]
+
+
+def trailers_of(fields: Iterable[tuple[bytes, bytes]]) -> Fields:
+    """Return the trailers that may be forwarded."""
+    return [(name, value) for name, value in fields if name.lower() not in NOT_FORWARDED]
+
+
+def read_options(request: Request, consumed: dict[bytes, bytes]) -> None:
+    """Apply a request's Expect and TE headers. Raises HttpError."""
+    if b"expect" in consumed:
+        if tokens(consumed[b"expect"]) != [b"100-continue"]:
+            raise HttpError(417, "only Expect: 100-continue is supported")
+        request.expects_continue = True
+    if b"te" in consumed:
+        request.accepts_trailers = b"trailers" in tokens(consumed[b"te"])
+
+
+def grpc_status(error: HttpError) -> Fields:
+    """Return the trailers that report an error to a gRPC client."""
+    other = _GRPC_UNAVAILABLE if error.status in _GRPC_UNAVAILABLE_FOR else _GRPC_INTERNAL
+    code = _GRPC_STATUSES.get(error.status, other)
+    return [(b"grpc-status", b"%d" % code), (b"grpc-message", error.reason.encode())]
+
+
+def error_response(error: HttpError, *, is_grpc: bool) -> tuple[Response, bytes]:
+    """Return the head and body of the response to an error."""
+    if is_grpc:
+        return Response(200, [(b"content-type", b"application/grpc"), *grpc_status(error)]), b""
+    body = f"{error.reason}\n".encode()
+    headers = [
+        (b"Content-Type", b"text/plain; charset=utf-8"),
+        (b"X-Content-Type-Options", b"nosniff"),
+    ]
+    return Response(error.status, headers, len(body)), body

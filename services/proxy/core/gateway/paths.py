@@ -1,0 +1,73 @@
+"""URL path normalization (RFC 3986, section 6.2.2), so that routes and backends see one path."""
+
+import re
+from functools import lru_cache
+from typing import Final
+from urllib.parse import quote, unquote_to_bytes
+
+from .messages import HttpError
+
+RULE_PATHS_MAX: Final = 16_384
+
+_UNESCAPED: Final = "/!$&'()*+,;=:@"
+"""Allowed in a path, besides letters, digits and `-._~`."""
+
+is_plain: Final = re.compile(r"(?:/[\w~-][\w.~-]*+)*+/?", re.ASCII).fullmatch
+"""Matches paths that are normalized, and that every backend reads in the same way."""
+
+_MALFORMED: Final = re.compile(r"%(?![0-9A-Fa-f]{2})|%00")
+_ESCAPE_OR_RAW: Final = re.compile(r"%[0-9A-Fa-f]{2}|[^!-~]")
+_UNRESERVED: Final = re.compile(r"[\w.~-]", re.ASCII)
+_PARAMETERS: Final = re.compile(rb";[^/]*")
+
+
+def normalize(path: str) -> str:
+    """Decode needless escapes, merge slashes and resolve dot segments. Raises HttpError.
+
+    Each character of `path` stands for one byte. Escapes that change the meaning, like %2F, stay.
+    """
+    if _MALFORMED.search(path):
+        raise HttpError(400, "malformed percent-encoding in the path")
+    segments = _ESCAPE_OR_RAW.sub(_canonical, path).split("/")
+    kept: list[str] = []
+    for segment in segments:
+        if segment == "..":
+            del kept[-1:]
+        elif segment not in ("", "."):
+            kept.append(segment)
+    if segments[-1] in ("", ".", ".."):
+        kept.append("")
+    return "/" + "/".join(kept)
+
+
+def _canonical(found: re.Match[str]) -> str:
+    text = found[0]
+    code = ord(text) if len(text) == 1 else int(text[1:], 16)
+    return chr(code) if _UNRESERVED.match(chr(code)) else f"%{code:02X}"
+
+
+def lenient_reading(path: str) -> str:
+    """Return a path as the most lenient backend reads it. Raises HttpError for dot segments.
+
+    Such a backend decodes every escape, takes a backslash for a slash, and drops `;parameters`.
+    """
+    decoded = unquote_to_bytes(path).replace(b"\\", b"/")
+    segments = _PARAMETERS.sub(b"", decoded).split(b"/")
+    if b".." in segments or b"." in segments:
+        raise HttpError(400, "ambiguous dot segment in the path")
+    return normalize(quote(b"/".join(segments), _UNESCAPED))
+
+
+def escape(text: str) -> str:
+    """Return a configured path or URL without the characters that would break a request line."""
+    return quote(text, _UNESCAPED + "%?#[]")
+
+
+@lru_cache(maxsize=RULE_PATHS_MAX)
+def rule_path(path: str) -> str:
+    """Return a rule's path in the form that `normalize` gives to the requests for it."""
+    return normalize(_MALFORMED.sub(lambda found: "%25" + found[0][1:], _bytewise(path)))
+
+
+def _bytewise(text: str) -> str:
+    return text.encode().decode("latin-1")

@@ -1,0 +1,141 @@
+"""Finds the rule for a request, and the certificate or backends for a TLS connection."""
+
+import re
+from typing import Final
+from urllib.parse import parse_qsl
+
+from pybernetes.machinery import regexps
+
+from . import paths
+from .hosts import HostTable, parse_authority
+from .messages import HttpError, Request, value_of
+from .model import Certificate, Listener, Match, Port, Rule, Target, ValueMatch
+
+_ABSOLUTE_FORM: Final = re.compile(rb"https?://([^/?#]+)/?(.*)", re.IGNORECASE | re.DOTALL)
+_NOT_IN_TARGET: Final = re.compile(rb"[\x00-\x20\x7f#]")
+
+
+class _Listener:
+    """A listener, indexed by host name."""
+
+    def __init__(self, listener: Listener) -> None:
+        self.hosts = HostTable((host.hostname, host) for host in listener.hosts)
+        self.passthrough = HostTable(listener.passthrough)
+        self.certificates = HostTable(listener.certificates)
+        self.first_certificate = listener.certificates[0][1] if listener.certificates else None
+
+    def rule_for(self, host: str, path: str, query: str, request: Request) -> Rule | None:
+        for virtual in self.hosts.matches(host):
+            if virtual.is_one_label and virtual.hostname.count(".") not in (0, host.count(".")):
+                continue
+            for rule in virtual.rules:
+                match = rule.match
+                if _has_path(match, path) and (
+                    not (match.method or match.headers or match.query)
+                    or _has_others(match, query, request)
+                ):
+                    return rule
+        return None
+
+
+class Router:
+    """The listeners of one port."""
+
+    def __init__(self, port: Port) -> None:
+        self.port = port
+        self._listeners = HostTable((each.hostname, _Listener(each)) for each in port.listeners)
+
+    def for_handshake(
+        self, server_name: str
+    ) -> tuple[Certificate | None, tuple[Target, ...] | None]:
+        """Return the certificate to terminate TLS with, and the backends of a TLSRoute.
+
+        With neither, the connection is refused.
+        """
+        listener = self._listeners.best(server_name)
+        if listener is None:
+            return None, None
+        certificate = listener.certificates.best(server_name) or listener.first_certificate
+        return certificate, listener.passthrough.best(server_name)
+
+    def route(self, request: Request, server_name: str | None) -> tuple[Rule, str, str]:
+        """Return the rule, the normalized path, and the query with its `?`. Raises HttpError.
+
+        A target in absolute form replaces the request's authority.
+        """
+        target = request.target
+        if not target.startswith(b"/"):
+            request.authority, target = _split_absolute(request)
+        path, mark, query = target.decode("latin-1").partition("?")
+        lenient = None
+        if not paths.is_plain(path):
+            _check_characters(target)
+            path = paths.normalize(path)
+            lenient = paths.lenient_reading(path)
+        elif query:
+            _check_characters(target)
+        host = parse_authority(request.authority)[0]
+        listener = self._listeners.best(host)
+        if listener is None:
+            raise HttpError(404, "no route matches the request")
+        if server_name is not None and listener is not self._listeners.best(server_name):
+            raise HttpError(421, "the TLS connection was made for another host")
+        if lenient is not None and lenient != path:
+            other = listener.rule_for(host, lenient, query, request)
+            if other is not None and other.status:  # the backend might serve the closed path
+                return other, lenient, mark + query
+        rule = listener.rule_for(host, path, query, request)
+        if rule is None:
+            raise HttpError(404, "no route matches the request")
+        return rule, path, mark + query
+
+
+def _check_characters(target: bytes) -> None:
+    if _NOT_IN_TARGET.search(target):
+        raise HttpError(400, "malformed request target")
+
+
+def _split_absolute(request: Request) -> tuple[bytes, bytes]:
+    if request.method == b"CONNECT":
+        raise HttpError(405, "CONNECT is not supported")
+    found = _ABSOLUTE_FORM.fullmatch(request.target)
+    if found is None:
+        raise HttpError(400, "malformed request target")
+    return found[1], b"/" + found[2]
+
+
+def path_groups(match: Match, path: str) -> tuple[str | None, ...] | None:
+    """Return the groups of a regex path, or None if it does not match."""
+    found = regexps.compile(f"^(?:{match.path})").search(path)
+    return None if found is None else tuple(found.groups())
+
+
+def _has_path(match: Match, path: str) -> bool:
+    if match.path_type == "regex":
+        return path_groups(match, path) is not None
+    if match.path_type == "exact":
+        return path == paths.rule_path(match.path)
+    if match.path == "/":
+        return True
+    prefix = paths.rule_path(match.path).rstrip("/")
+    return path.startswith(prefix) and path[len(prefix) : len(prefix) + 1] in ("", "/")
+
+
+def _has_others(match: Match, query: str, request: Request) -> bool:
+    if match.method and match.method.encode() != request.method:
+        return False
+    for condition in match.headers:
+        name = condition.name.lower().encode()
+        value = request.authority if name == b"host" else value_of(request.headers, name)
+        if value is None or not _has_value(condition, value.decode(errors="replace")):
+            return False
+    if not match.query:
+        return True
+    first = dict(reversed(parse_qsl(query, keep_blank_values=True)))
+    return all(each.name in first and _has_value(each, first[each.name]) for each in match.query)
+
+
+def _has_value(condition: ValueMatch, value: str) -> bool:
+    if condition.is_regex:
+        return regexps.compile(f"^(?:{condition.value})$").search(value) is not None
+    return value == condition.value

@@ -1,0 +1,7 @@
+"""The HTTP data plane for Ingress and Gateway API.
+
+`server.py` accepts connections. A client connection (`client_http1.py`, `client_http2.py`) hands
+each request to `dispatch.py`, which responds or starts an `Exchange` with a pooled backend
+connection (`backend_http1.py`, `backend_http2.py`). All of it runs in protocol callbacks: only
+accepting and connecting use a task.
+"""

@@ -1,0 +1,209 @@
+"""An HTTP/1.1 connection to a backend."""
+
+import asyncio
+import fcntl
+import termios
+from time import monotonic
+from typing import cast
+
+from ..core.gateway import http1
+from ..core.gateway.messages import SWITCHING_PROTOCOLS, Fields, HttpError, Request, Response
+from .peers import Connection, ResponseSink
+
+IDLE_MAX = 512
+"""Pooled connections to one endpoint."""
+
+
+class IdleConnections(list["Http1Backend"]):
+    """The pooled connections to one endpoint; the last one is reused first."""
+
+    is_open = True
+    """False once the endpoint is removed."""
+
+
+class Http1Backend(asyncio.Protocol):
+    """Carries one request at a time, and returns to its pool in between."""
+
+    def __init__(self, pool: IdleConnections, connections: set[Connection], idle_s: float) -> None:
+        self._pool = pool
+        self._connections = connections
+        self._idle_s = idle_s
+        self._transport = cast("asyncio.Transport", None)
+        self._reader = http1.ResponseReader()
+        self._exchange: ResponseSink | None = None
+        self._method = b""
+        self._is_chunked = False
+        self._is_sent = False
+        self._is_paused = False
+        self._is_blocked = False
+        self._released_s = 0.0
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether a request can be sent."""
+        return not self._transport.is_closing()
+
+    def release(self) -> None:
+        """Return to the pool, or close."""
+        pool = self._pool
+        if pool.is_open and len(pool) < IDLE_MAX and self.is_usable:
+            self._released_s = monotonic()
+            pool.append(self)
+            if self._is_paused:
+                self.resume_reading()
+        else:
+            self._transport.abort()
+
+    # --- Upstream ---
+
+    def start(self, exchange: ResponseSink, request: Request, body: bytes, is_end: bool) -> None:
+        """Send the head of the request and the beginning of its body."""
+        self._exchange = exchange
+        self._method = request.method
+        self._is_sent = is_end
+        self._is_chunked = request.length is None
+        self._transport.write(http1.format_request(request, body, is_end=is_end))
+
+    def send(self, data: bytes) -> None:
+        """Send a piece of the body."""
+        if self.is_usable:
+            self._transport.write(http1.format_chunk(data) if self._is_chunked else data)
+
+    def finish(self, trailers: Fields) -> None:
+        """End the request."""
+        self._is_sent = True
+        if self._is_chunked and self.is_usable:
+            self._transport.write(http1.format_last_chunk(trailers))
+
+    def pause_reading(self) -> None:
+        """Stop reading the response."""
+        if not self._is_paused and self.is_usable:
+            self._is_paused = True
+            self._transport.pause_reading()
+
+    def resume_reading(self) -> None:
+        """Go on reading the response."""
+        if self._is_paused and self.is_usable:
+            self._is_paused = False
+            self._transport.resume_reading()
+
+    def cancel(self) -> None:
+        """Give up the request."""
+        self._exchange = None
+        self._transport.abort()
+
+    # --- Connection ---
+
+    def check(self, now_s: float) -> None:
+        """Close after a long time in the pool."""
+        if self._released_s and now_s - self._released_s > self._idle_s:
+            self.drain()
+
+    def drain(self) -> None:
+        """Close if idle."""
+        if self._exchange is None:
+            self._transport.abort()
+
+    def abort(self) -> None:
+        """Close at once."""
+        self._transport.abort()
+
+    # --- asyncio's protocol ---
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Register the connection."""
+        self._transport = cast("asyncio.Transport", transport)
+        self._connections.add(self)
+
+    def data_received(self, data: bytes) -> None:
+        """Forward the response."""
+        exchange, reader = self._exchange, self._reader
+        if exchange is None:  # it belongs to no request, and must not be taken for the next one's
+            self._transport.abort()
+            return
+        reader.pending = data
+        try:
+            response = None
+            if reader.is_complete:
+                response = reader.read_head(self._method)
+                if response is not None and response.status < 200:
+                    response = self._after_interim(exchange, response)
+                if response is None:
+                    return
+            body = b"" if reader.is_complete else reader.read_body()
+        except HttpError as error:
+            exchange.fail(HttpError(502, f"invalid response from the backend: {error.reason}"))
+            return
+        trailers = reader.trailers
+        if response is not None and reader.is_complete and not trailers:
+            self._complete()
+            exchange.response_head(response, body, True)
+            return
+        if response is not None:
+            exchange.response_head(response, body, False)
+        elif body:
+            exchange.response_data(body)
+        if reader.is_complete and self._exchange is exchange:
+            self._complete()
+            exchange.response_end(trailers)
+
+    def _after_interim(self, exchange: ResponseSink, response: Response | None) -> Response | None:
+        """Forward 1xx responses; return the final one if it has arrived."""
+        while response is not None and response.status < 200:
+            if response.status == SWITCHING_PROTOCOLS:
+                self._connections.discard(self)
+                exchange.switched(response, self._transport, self._reader.pending)
+                return None
+            exchange.response_head(response, b"", False)
+            response = self._reader.read_head(self._method)
+        return response
+
+    def _complete(self) -> None:
+        self._exchange = None
+        reader = self._reader
+        if self._is_sent and reader.keeps_alive and not reader.pending and not self._is_blocked:
+            self.release()
+        else:
+            self._transport.abort()
+
+    def eof_received(self) -> None:
+        """End a body that has no length; anything else is cut short."""
+        exchange, self._exchange = self._exchange, None
+        is_unread = exchange is not None and self._has_unacknowledged_bytes()
+        self._transport.abort()
+        if exchange is None:
+            return
+        if self._reader.ends_with_connection:
+            exchange.response_end([])
+        else:
+            exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unread)
+
+    def _has_unacknowledged_bytes(self) -> bool:
+        """Tell whether the backend closed before the request reached it.
+
+        Its FIN acknowledges everything that it has received.
+        """
+        descriptor = self._transport.get_extra_info("socket").fileno()
+        return any(fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4)))
+
+    def pause_writing(self) -> None:
+        """Stop the client."""
+        self._is_blocked = True
+        if self._exchange is not None:
+            self._exchange.pause_request()
+
+    def resume_writing(self) -> None:
+        """Let the client go on."""
+        self._is_blocked = False
+        if self._exchange is not None:
+            self._exchange.resume_request()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Leave the pool, or tell the exchange."""
+        self._connections.discard(self)
+        exchange, self._exchange = self._exchange, None
+        if exchange is not None:
+            is_unread = isinstance(exc, BrokenPipeError)  # we wrote after its FIN
+            exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unread)
+        elif self in self._pool:
+            self._pool.remove(self)

@@ -1,0 +1,208 @@
+"""An HTTP/2 connection to a backend, shared by many requests."""
+
+import asyncio
+from time import monotonic
+from typing import Any, Final
+
+from pybernetes.transport.engine import (
+    DataReceived,
+    ErrorCode,
+    Event,
+    InformationalResponseReceived,
+    NGH2Error,
+    ResponseReceived,
+    Setting,
+)
+from pybernetes.transport.http2_client import ClientConnection, ClientStream
+from pybernetes.transport.limits import Limits
+
+from ..core.gateway import http1, http2
+from ..core.gateway.messages import Fields, HttpError, Request, trailers_of
+from .peers import Connection, ResponseSink
+
+STREAMS_MAX: Final = 100
+WINDOW_BYTES: Final = 256 << 10
+
+LIMITS: Final = Limits(
+    streams_max=STREAMS_MAX,
+    stream_window_bytes=WINDOW_BYTES,
+    connection_window_bytes=STREAMS_MAX * WINDOW_BYTES,  # a slow stream never blocks the others
+    header_bytes_max=http1.HEAD_BYTES_MAX,
+    headers_max=http1.HEADERS_MAX,
+    keepalive_s=None,  # gRPC servers close connections that ping often
+)
+
+
+class Http2Backend(ClientConnection):
+    """A connection. It is in its pool from the backend's SETTINGS until its GOAWAY."""
+
+    def __init__(
+        self,
+        pool: list["Http2Backend"],
+        connections: set[Connection],
+        idle_s: float,
+        scheme: bytes,
+    ) -> None:
+        super().__init__(
+            LIMITS, on_ready=self._settle, on_lost=self._settle, on_goaway=self._settle
+        )
+        self.scheme = scheme
+        self.settled = asyncio.Event()
+        """Set when the connection has become usable, or has failed."""
+        self._pool = pool
+        self._connections = connections
+        self._idle_s = idle_s
+        self.used_s = monotonic()
+
+    @property
+    def has_room(self) -> bool:
+        """Whether another request can be sent now."""
+        allowed = self.engine.remote_settings.get(Setting.MAX_CONCURRENT_STREAMS, STREAMS_MAX)
+        return (
+            self.is_usable
+            and len(self._streams) < min(allowed, STREAMS_MAX)
+            and self.engine.can_send_request
+        )
+
+    def open_stream(self, block: Fields, handler: "Http2Upstream", *, is_end: bool) -> ClientStream:
+        """Send a request's headers. Raises NGH2Error."""
+        stream_id = self.engine.send_request(block, end_stream=is_end)
+        stream = self._streams[stream_id] = ClientStream(self, stream_id, handler)
+        stream.sent(end=is_end)
+        return stream
+
+    def _settle(self, _: ClientConnection) -> None:
+        self.settled.set()
+        if not self.is_usable and self in self._pool:
+            self._pool.remove(self)
+        if not self.is_open:
+            self._connections.discard(self)
+
+    def _dispatch(self, kind: type[Event], stream: ClientStream, event: Any) -> None:
+        handler: Any = stream.handler
+        if kind is ResponseReceived or kind is InformationalResponseReceived:
+            handler.headers_received(event.headers, kind is ResponseReceived and event.end_stream)
+            return
+        super()._dispatch(kind, stream, event)
+        if kind is DataReceived and event.end_stream:
+            handler.trailers_received(())
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Register the connection."""
+        self._connections.add(self)
+        super().connection_made(transport)
+
+    def check(self, now_s: float) -> None:
+        """Close after a long time without a request."""
+        if self._streams:
+            self.used_s = now_s
+        elif now_s - self.used_s > self._idle_s:
+            self.abort()
+
+    def drain(self) -> None:
+        """Close when the last response is complete."""
+        self.leave()
+
+
+class Http2Upstream:
+    """One request on a connection."""
+
+    def __init__(self, connection: Http2Backend, *, is_reused: bool) -> None:
+        self._connection = connection
+        self._is_reused = is_reused
+        self._exchange: ResponseSink | None = None
+        self._stream: ClientStream | None = None
+        self._is_paused = False
+
+    # --- Upstream ---
+
+    def start(self, exchange: ResponseSink, request: Request, body: bytes, is_end: bool) -> None:
+        """Send the head of the request and the beginning of its body."""
+        connection = self._connection
+        connection.used_s = monotonic()
+        block = http2.format_request(request, connection.scheme)
+        try:
+            self._stream = connection.open_stream(block, self, is_end=is_end and not body)
+        except NGH2Error:
+            exchange.disconnected(is_reused=self._is_reused, is_unprocessed=True)
+            return
+        self._exchange = exchange
+        if body:
+            self.send(body, is_end=is_end)
+
+    def send(self, data: bytes, *, is_end: bool = False) -> None:
+        """Send a piece of the body."""
+        if self._stream is not None and self._exchange is not None:
+            self._stream.send(data, end=is_end)
+            if not self._stream.is_writable:
+                self._exchange.pause_request()
+
+    def finish(self, trailers: Fields) -> None:
+        """End the request."""
+        if not trailers:
+            self.send(b"", is_end=True)
+        elif self._stream is not None:
+            self._stream.trailers(http2.format_fields(trailers))
+
+    def pause_reading(self) -> None:
+        """Let the stream's window close."""
+        self._is_paused = True
+
+    def resume_reading(self) -> None:
+        """Open the window."""
+        self._is_paused = False
+        if self._stream is not None:
+            self._stream.consumed(self._stream.unconsumed)
+
+    def cancel(self) -> None:
+        """Give up the request."""
+        self._exchange = None
+        if self._stream is not None:
+            self._stream.reset(ErrorCode.CANCEL)
+
+    # --- what the stream calls ---
+
+    def headers_received(self, headers: http2.Block, is_end: bool = False) -> None:
+        """Forward the head of a response."""
+        exchange = self._exchange
+        if exchange is None:
+            return
+        try:
+            response = http2.parse_response(headers)
+        except HttpError as error:
+            exchange.fail(HttpError(502, f"invalid response from the backend: {error.reason}"))
+            return
+        if is_end:
+            self._complete()
+        exchange.response_head(response, b"", is_end)
+
+    def data_received(self, data: bytes) -> None:
+        """Forward a piece of the body."""
+        if self._exchange is not None:
+            self._exchange.response_data(data)
+        if not self._is_paused:
+            self.resume_reading()
+
+    def trailers_received(self, headers: http2.Block) -> None:
+        """Forward the end of the response."""
+        if (exchange := self._exchange) is not None:
+            self._complete()
+            exchange.response_end(trailers_of(headers))
+
+    def _complete(self) -> None:
+        self._exchange = None
+        stream = self._stream
+        if stream is not None and (not stream.is_ended or not stream.is_writable):
+            stream.reset(ErrorCode.CANCEL)
+
+    def writable(self) -> None:
+        """Let the client go on."""
+        if self._exchange is not None:
+            self._exchange.resume_request()
+
+    def closed(self, error_code: int | None) -> None:
+        """Tell the exchange, if the response is not complete."""
+        exchange, self._exchange, self._stream = self._exchange, None, None
+        if exchange is not None:
+            is_refused = error_code == ErrorCode.REFUSED_STREAM  # also after a GOAWAY
+            exchange.disconnected(is_reused=self._is_reused, is_unprocessed=is_refused)

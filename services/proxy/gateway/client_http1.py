@@ -1,0 +1,304 @@
+"""A client's HTTP/1.1 connection."""
+
+import asyncio
+from time import monotonic
+from typing import Final, cast
+
+from ..core.gateway import http1
+from ..core.gateway.messages import (
+    BODILESS,
+    CONTINUE,
+    Fields,
+    HttpError,
+    Origin,
+    Request,
+    Response,
+)
+from .client_http2 import Http2Client
+from .dispatch import dispatch, refuse
+from .peers import RequestSink
+from .state import Gateway, Site
+
+HTTP2_PREFACE: Final = b"PRI * HTTP/2.0\r\n"
+PIPELINED_BYTES_MAX: Final = 64 << 10
+"""Received after the current request; beyond, the connection is not read."""
+
+
+class Http1Client(asyncio.Protocol):
+    """Serves one request at a time. It hands the connection over if the client speaks HTTP/2."""
+
+    def __init__(self, gateway: Gateway, site: Site, origin: Origin) -> None:
+        self.exchange: RequestSink | None = None
+        self._gateway = gateway
+        self._site = site
+        self._origin = origin
+        self._transport = cast("asyncio.Transport", None)
+        self._reader = http1.RequestReader()
+        self._is_new = True
+        self._is_responding = False
+        self._is_advancing = False
+        self._is_head = False
+        self._is_chunked = False
+        self._is_last = False
+        """The connection closes after this response."""
+        self._is_closing = False
+        self._is_blocked = False
+        self._is_paused = False
+        self._awaits_continue = False
+        self._is_discarding = False
+        """The response has ended before the request's body."""
+        self._since_s = monotonic()
+        """The end of the last response, or the start of the next request."""
+
+    # --- requests ---
+
+    def data_received(self, data: bytes) -> None:
+        """Read requests."""
+        if self._is_closing:
+            return
+        reader = self._reader
+        reader.pending = reader.pending + data if reader.pending else data
+        if self._is_new and self._is_http2():
+            return
+        self._advance()
+
+    def _is_http2(self) -> bool:
+        """Tell whether the first bytes are, or may become, the preface of HTTP/2."""
+        data = self._reader.pending
+        if data.startswith(HTTP2_PREFACE):
+            self._unregister()
+            successor = Http2Client(self._gateway, self._site, self._origin)
+            self._transport.set_protocol(successor)
+            successor.connection_made(self._transport)
+            successor.data_received(data)
+            return True
+        self._is_new = HTTP2_PREFACE.startswith(data)
+        return self._is_new
+
+    def _advance(self) -> None:
+        """Use what has been received, as far as possible."""
+        if self._is_advancing:  # a response that ended at once
+            return
+        self._is_advancing = True
+        reader = self._reader
+        try:
+            while reader.pending and not self._is_closing:
+                if not reader.is_complete:
+                    self._forward_body()
+                elif self._is_responding or self._is_blocked:
+                    if len(reader.pending) > PIPELINED_BYTES_MAX:
+                        self.pause_reading()
+                    break
+                else:
+                    is_begun = reader.head_bytes
+                    if (request := reader.read_head()) is not None:
+                        self._begin(request)
+                    elif not is_begun:
+                        self._since_s = monotonic()
+        except HttpError as error:
+            self._refuse(error)
+        finally:
+            self._is_advancing = False
+
+    def _begin(self, request: Request) -> None:
+        reader = self._reader
+        self._is_discarding = False
+        self._is_head = request.method == b"HEAD"
+        self._is_last = self._is_last or not reader.keeps_alive
+        body = b"" if reader.is_complete else reader.read_body()
+        is_end = reader.is_complete and not reader.trailers
+        self._awaits_continue = request.expects_continue and not reader.is_complete
+        self._is_responding = True
+        dispatch(self._gateway, self._site.router, self, self._origin, request, body, is_end)
+        if reader.trailers and self.exchange is not None:
+            self.exchange.request_end(reader.trailers)
+
+    def _forward_body(self) -> None:
+        reader = self._reader
+        data = reader.read_body()
+        if data and self.exchange is not None:
+            self.exchange.request_data(data)
+        if reader.is_complete and self.exchange is not None:
+            self.exchange.request_end(reader.trailers)
+
+    def _refuse(self, error: HttpError) -> None:
+        """End a connection whose next byte cannot be interpreted."""
+        is_answered = not self._reader.is_complete and self._is_discarding
+        self._is_last = True
+        self._reader.is_complete = False  # makes `_close` linger
+        if self.exchange is not None:
+            self.exchange.fail(error)
+        elif is_answered:
+            self._close()
+        else:
+            self._is_head = False
+            refuse(self._gateway, self, error)
+
+    # --- Client ---
+
+    def inform(self, response: Response) -> None:
+        """Send an interim response."""
+        if response.status == CONTINUE:
+            self._awaits_continue = False
+        if not self._reader.is_http_10:
+            self._write(http1.format_response(response, b"", b""))
+
+    def respond(self, response: Response, body: bytes, is_end: bool) -> None:
+        """Send the head of the response and the beginning of its body."""
+        length, is_http_10 = response.length, self._reader.is_http_10
+        self._is_chunked = False
+        if self._is_head or response.status in BODILESS:
+            body = b""
+            length = None if response.status == 204 else length
+        elif length is None:
+            if is_end:
+                length = len(body)
+            elif is_http_10:
+                self._is_last = True
+            else:
+                self._is_chunked, body = True, http1.format_chunk(body)
+        if length is not None:
+            hop = b"Content-Length: %d\r\n" % length
+        else:
+            hop = http1.CHUNKED if self._is_chunked else b""
+        if self._is_last or self._awaits_continue:  # whether the body will come is unknown
+            self._is_last = True
+            hop += b"Connection: close\r\n"
+        elif is_http_10:
+            hop += b"Connection: keep-alive\r\n"
+        self._write(http1.format_response(response, hop, body))
+        if is_end:
+            self._responded()
+
+    def send(self, data: bytes) -> None:
+        """Send a piece of the body."""
+        self._write(http1.format_chunk(data) if self._is_chunked else data)
+
+    def finish(self, trailers: Fields) -> None:
+        """End the response."""
+        if self._is_chunked:
+            self._write(http1.format_last_chunk(trailers))
+        self._responded()
+
+    def interrupt(self, error: HttpError) -> None:
+        """Close in the middle of a response."""
+        self.abort()
+
+    def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
+        """Send a 101 response, and give up the connection."""
+        hop = b"Connection: Upgrade\r\nUpgrade: %b\r\n" % response.upgrade
+        self._write(http1.format_response(response, hop, b""))
+        self._is_closing = True
+        self._unregister()
+        return self._transport, self._reader.pending
+
+    def pause_reading(self) -> None:
+        """Stop reading."""
+        if not self._is_paused and not self._transport.is_closing():
+            self._is_paused = True
+            self._transport.pause_reading()
+
+    def resume_reading(self) -> None:
+        """Go on reading."""
+        if self._is_paused and not self._transport.is_closing():
+            self._is_paused = False
+            self._transport.resume_reading()
+
+    def _write(self, data: bytes) -> None:
+        if not self._transport.is_closing():
+            self._transport.write(data)
+
+    def _responded(self) -> None:
+        self._is_responding = False
+        self._is_discarding = not self._reader.is_complete
+        self._since_s = monotonic()
+        if self._is_paused:
+            self.resume_reading()
+        if self._is_last:
+            self._close()
+        elif self._reader.pending:
+            self._advance()
+
+    def _close(self) -> None:
+        """Close; but a reset for unread bytes could destroy the response, so read those first."""
+        self._is_closing = True
+        transport, reader = self._transport, self._reader
+        if transport.is_closing():
+            return
+        if reader.is_complete and not reader.pending:
+            transport.close()
+        elif transport.can_write_eof():
+            transport.write_eof()
+
+    # --- Connection ---
+
+    def check(self, now_s: float) -> None:
+        """Enforce the timeouts outside an exchange."""
+        if self._is_responding:
+            return
+        limits, reader, waited_s = self._gateway.limits, self._reader, now_s - self._since_s
+        if self._is_blocked or self._transport.get_write_buffer_size():
+            if waited_s > limits.stall_s:
+                self.abort()
+        elif self._is_closing or not reader.is_complete:
+            if waited_s > limits.linger_s:
+                self.abort()
+        elif reader.head_bytes or reader.pending:
+            if waited_s > limits.head_s:
+                self._refuse(HttpError(408, "the request headers took too long"))
+        elif waited_s > limits.idle_s:
+            self._since_s = now_s
+            self._close()
+
+    def drain(self) -> None:
+        """Close after the current request."""
+        self._is_last = True
+        if not self._is_responding and not self._reader.head_bytes and not self._is_closing:
+            self._close()
+
+    def abort(self) -> None:
+        """Close at once."""
+        self._is_closing = True
+        self._transport.abort()
+
+    # --- asyncio's protocol ---
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Register the connection."""
+        self._transport = cast("asyncio.Transport", transport)
+        self._gateway.clients.add(self)
+        self._site.connections.add(self)
+        self._is_last = not self._site.is_open
+
+    def eof_received(self) -> None:
+        """Cancel the request, as nginx and Go do: a client that left looks the same."""
+        self._is_closing = True
+        self._is_responding = False
+        self._since_s = monotonic()
+        if self.exchange is not None:
+            self.exchange.cancel()
+
+    def pause_writing(self) -> None:
+        """Stop the backend, and begin no further request."""
+        self._is_blocked = True
+        if self.exchange is not None:
+            self.exchange.pause_response()
+
+    def resume_writing(self) -> None:
+        """Go on."""
+        self._is_blocked = False
+        if self.exchange is not None:
+            self.exchange.resume_response()
+        elif not self._is_closing:
+            self._since_s = monotonic()
+            self.resume_reading()
+            asyncio.get_running_loop().call_soon(self._advance)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Cancel the request."""
+        self.eof_received()
+        self._unregister()
+
+    def _unregister(self) -> None:
+        self._gateway.clients.discard(self)
+        self._site.connections.discard(self)

@@ -1,0 +1,180 @@
+"""A client's HTTP/2 connection and its streams."""
+
+import asyncio
+from dataclasses import replace
+from typing import Final
+
+from pybernetes.transport.engine import ErrorCode, Event, NGH2Error, TrailersReceived
+from pybernetes.transport.http2 import ServerConnection, ServerStream
+
+from ..core.gateway import http2
+from ..core.gateway.messages import (
+    BODILESS,
+    Fields,
+    HttpError,
+    Origin,
+    Request,
+    Response,
+    grpc_status,
+    trailers_of,
+)
+from .backend_http2 import LIMITS
+from .dispatch import dispatch, refuse
+from .peers import RequestSink
+from .state import Gateway, Site
+
+RESET_DELAY_S: Final = 0.5
+"""curl 7.88 drops an early response if the reset of the request arrives with it."""
+
+
+class Http2Client(ServerConnection):
+    """A connection. Its base class enforces the idle timeout and the limits on floods."""
+
+    def __init__(self, gateway: Gateway, site: Site, origin: Origin) -> None:
+        limits = replace(
+            LIMITS,
+            handshake_timeout_s=gateway.limits.head_s,
+            idle_timeout_s=gateway.limits.idle_s,
+            stall_timeout_s=gateway.limits.stall_s,
+        )
+        super().__init__(self._accept_stream, limits)
+        self.gateway = gateway
+        self.site = site
+        self.origin = origin
+        self._stalled: dict[ServerStream, tuple[int, float]] = {}
+        """Streams whose response has ended: the bytes still queued, and since when."""
+
+    def _accept_stream(self, stream: ServerStream) -> "Http2Stream":
+        return Http2Stream(self, stream)
+
+    def control(self, event: Event) -> None:
+        """Deliver a request's trailers."""
+        if not isinstance(event, TrailersReceived):
+            super().control(event)
+        elif (stream := self._streams.get(event.stream_id)) is not None and stream.is_open:
+            stream.is_complete = True
+            assert isinstance(stream.handler, Http2Stream)
+            stream.handler.end_received(trailers_of(event.headers))
+
+    def check(self, now_s: float) -> None:
+        """Reset streams whose client does not take the rest of the response."""
+        before, self._stalled = self._stalled, {}
+        for stream in self.streams:
+            if stream.is_ended:
+                queued, since_s = before.get(stream, (-1, now_s))
+                if queued != stream.queued_bytes:
+                    queued, since_s = stream.queued_bytes, now_s
+                self._stalled[stream] = queued, since_s
+                if now_s - since_s > self.gateway.limits.stall_s:
+                    stream.reset(ErrorCode.CANCEL)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Register the connection."""
+        self.gateway.clients.add(self)
+        self.site.connections.add(self)
+        super().connection_made(transport)
+        self.peer.authenticated()  # the limits for anonymous API clients do not apply
+        if not self.site.is_open:
+            self.drain()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Cancel the requests."""
+        self.gateway.clients.discard(self)
+        self.site.connections.discard(self)
+        super().connection_lost(exc)
+
+
+class Http2Stream:
+    """One request and its response."""
+
+    def __init__(self, connection: Http2Client, stream: ServerStream) -> None:
+        self.exchange: RequestSink | None = None
+        self._stream = stream
+        self._request: Request | None = None
+        self._is_paused = False
+        self._has_no_body = stream.is_complete
+        stream.reset_delay_s = RESET_DELAY_S
+        try:
+            self._request = request = http2.parse_request(stream.headers)
+        except HttpError as error:
+            refuse(connection.gateway, self, error)
+            return
+        router, origin = connection.site.router, connection.origin
+        dispatch(connection.gateway, router, self, origin, request, b"", stream.is_complete)
+
+    # --- what the stream calls ---
+
+    def data_received(self, data: bytes) -> None:
+        """Forward a piece of the body. libnghttp2 has checked it against Content-Length."""
+        if self.exchange is not None:
+            self.exchange.request_data(data)
+        if not self._is_paused or self.exchange is None:
+            self.resume_reading()
+
+    def end_received(self, trailers: Fields | None = None) -> None:
+        """Forward the end of the request."""
+        if self.exchange is not None and not self._has_no_body:
+            self.exchange.request_end(trailers or [])
+
+    def writable(self) -> None:
+        """Let the backend go on."""
+        if self.exchange is not None:
+            self.exchange.resume_response()
+
+    def closed(self, error_code: int | None) -> None:
+        """Cancel the request, if the response is not complete."""
+        if self.exchange is not None:
+            self.exchange.cancel()
+
+    # --- Client ---
+
+    def inform(self, response: Response) -> None:
+        """Send an interim response."""
+        stream = self._stream
+        try:
+            block = http2.format_response(response)
+            stream.engine.send_informational_response(stream.stream_id, block)
+        except NGH2Error as error:
+            stream.lost(error)
+        stream.sent(end=False)
+
+    def respond(self, response: Response, body: bytes, is_end: bool) -> None:
+        """Send the head of the response and the beginning of its body."""
+        if self._stream.method == b"HEAD" or response.status in BODILESS:
+            body = b""
+        self._stream.respond(http2.format_response(response), end=is_end and not body)
+        if body:
+            self.send(body, is_end=is_end)
+
+    def send(self, data: bytes, *, is_end: bool = False) -> None:
+        """Send a piece of the body."""
+        self._stream.send(data, end=is_end)
+        if not self._stream.is_writable and self.exchange is not None:
+            self.exchange.pause_response()
+
+    def finish(self, trailers: Fields) -> None:
+        """End the response."""
+        if trailers:
+            self._stream.trailers(http2.format_fields(trailers))
+        else:
+            self._stream.send(b"", end=True)
+
+    def interrupt(self, error: HttpError) -> None:
+        """End a gRPC call with a status, and reset any other stream."""
+        if self._request is not None and self._request.is_grpc and self._stream.is_writable:
+            self._stream.trailers(grpc_status(error))
+        else:
+            self._stream.reset(ErrorCode.INTERNAL_ERROR)
+
+    def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
+        """Raise an error: an HTTP/2 request cannot ask for an upgrade."""
+        raise AssertionError("HTTP/2 has no upgrades")
+
+    def pause_reading(self) -> None:
+        """Let the stream's window close."""
+        self._is_paused = True
+
+    def resume_reading(self) -> None:
+        """Open the window."""
+        self._is_paused = False
+        self._stream.consumed(self._stream.unconsumed)

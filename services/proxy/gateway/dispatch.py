@@ -1,0 +1,151 @@
+"""Routes a request, and responds to it or starts its exchange."""
+
+import asyncio
+from dataclasses import replace
+from time import monotonic
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+
+from ..core.gateway import filters
+from ..core.gateway.messages import Fields, HttpError, Origin, Request, Response, error_response
+from ..core.gateway.model import Rule
+from ..core.gateway.routing import Router
+from .exchange import Exchange, respond_directly
+from .metrics import NO_OWNER
+from .peers import Client, RequestSink
+from .state import Gateway
+
+MIRRORS_MAX: Final = 1_024
+"""Mirrored requests in flight; further ones are not mirrored."""
+MIRROR_TIMEOUT_S: Final = 30.0
+MIRROR_LAG_BYTES_MAX: Final = 1 << 20
+"""A mirror never slows down the client. One that falls this far behind is cancelled."""
+
+log = get_logger("gateway")
+
+
+def dispatch(
+    gateway: Gateway,
+    router: Router,
+    client: Client,
+    origin: Origin,
+    request: Request,
+    body: bytes,
+    is_end: bool,
+) -> None:
+    """Serve a request, of whose body `body` has arrived."""
+    owner, began_s = NO_OWNER, monotonic()
+    try:
+        rule, path, query = router.route(request, origin.server_name)
+        owner, port = rule.owner, router.port.number
+        if rule.status:
+            raise HttpError(rule.status, "the route is closed or invalid; see its status or events")
+        if rule.redirect is not None:
+            where = filters.changed_target(rule.redirect.path, rule.match, path, query)
+            response = filters.redirect_response(rule.redirect, request, origin, port, where)
+            if rule.response_headers is not None:
+                response.headers = filters.changed_headers(response.headers, rule.response_headers)
+            gateway.metrics.observe(owner, response.status, monotonic() - began_s)
+            respond_directly(client, response)
+            return
+        if 0 < rule.body_bytes_max < (request.length or len(body)):
+            raise HttpError(413, "the request body is too large")
+        target = filters.pick_target(rule.targets, gateway.rng)
+        if target is None or target.service is None:
+            raise HttpError(rule.invalid_status, "the route has no valid backend")
+        where = filters.changed_target(rule.rewrite_path, rule.match, path, query)
+        sent = filters.backend_request(request, origin, port, rule, target, where)
+        mirrors = _mirrors(gateway, origin, request, port, rule, where) if rule.mirrors else ()
+    except HttpError as error:
+        refuse(gateway, client, error, is_grpc=request.is_grpc, owner=owner, began_s=began_s)
+        return
+    except Exception:
+        log.exception("cannot route a request", route=owner)
+        failure = HttpError(500, "internal error")
+        refuse(gateway, client, failure, is_grpc=request.is_grpc, owner=owner, began_s=began_s)
+        return
+    exchange = Exchange(gateway, client, origin.client_ip, sent, rule, target)
+    exchange.owes_continue = request.expects_continue and not is_end
+    if mirrors:
+        exchange.mirrors = mirrors
+        for mirror in mirrors:
+            mirror.start(body, is_end)
+    exchange.start(body, is_end)
+
+
+def refuse(
+    gateway: Gateway,
+    client: Client,
+    error: HttpError,
+    *,
+    is_grpc: bool = False,
+    owner: str = NO_OWNER,
+    began_s: float = 0.0,
+) -> None:
+    """Respond with an error to a request that has no exchange."""
+    gateway.metrics.observe(owner, error.status, monotonic() - began_s if began_s else 0.0)
+    respond_directly(client, *error_response(error, is_grpc=is_grpc))
+
+
+def _mirrors(
+    gateway: Gateway, origin: Origin, request: Request, port: int, rule: Rule, where: str
+) -> tuple["_Mirror", ...]:
+    mirrors = []
+    for target, fraction in rule.mirrors:
+        is_possible = target.service and not request.upgrade and gateway.mirrors < MIRRORS_MAX
+        if is_possible and gateway.rng.random() < fraction:
+            sent = filters.backend_request(request, origin, port, rule, target, where)
+            limited = replace(rule, request_timeout_s=MIRROR_TIMEOUT_S)
+            mirror = _Mirror(gateway)
+            mirror.forwarding = Exchange(gateway, mirror, origin.client_ip, sent, limited, target)
+            mirrors.append(mirror)
+    return tuple(mirrors)
+
+
+class _Mirror:
+    """The client of a mirrored request: it discards the response."""
+
+    forwarding: Exchange
+
+    def __init__(self, gateway: Gateway) -> None:
+        self.exchange: RequestSink | None = None
+        self._gateway = gateway
+        self._lag_bytes: int | None = None
+
+    def start(self, body: bytes, is_end: bool) -> None:
+        self._gateway.mirrors += 1
+        self.forwarding.is_counted = False
+        self.forwarding.start(body, is_end)
+
+    def copy(self, data: bytes) -> None:
+        if self._lag_bytes is not None:
+            self._lag_bytes += len(data)
+            if self._lag_bytes > MIRROR_LAG_BYTES_MAX:
+                self.forwarding.cancel()
+        if self.exchange is not None:
+            self.exchange.request_data(data)
+
+    def pause_reading(self) -> None:
+        self._lag_bytes = self._lag_bytes or 0
+
+    def resume_reading(self) -> None:
+        self._lag_bytes = None
+
+    def inform(self, response: Response) -> None:
+        """Discard it."""
+
+    def respond(self, response: Response, body: bytes, is_end: bool) -> None:
+        """Discard it."""
+
+    def send(self, data: bytes) -> None:
+        """Discard it."""
+
+    def finish(self, trailers: Fields) -> None:
+        """Discard them."""
+
+    def interrupt(self, error: HttpError) -> None:
+        """Ignore it."""
+
+    def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
+        raise AssertionError("upgrades are not mirrored")

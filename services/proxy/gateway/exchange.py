@@ -1,0 +1,372 @@
+"""One request on its way to a backend, and the response on its way back."""
+
+import asyncio
+from email.utils import formatdate
+from functools import partial
+from time import monotonic
+from typing import Final
+
+from ..core.gateway.filters import changed_headers
+from ..core.gateway.messages import (
+    CONTINUE,
+    Fields,
+    HttpError,
+    Request,
+    Response,
+    error_response,
+)
+from ..core.gateway.model import Rule, Target
+from ..core.table import Backend
+from .endpoints import TRIES_MAX
+from .peers import Client, Mirror, Upstream
+from .state import Gateway
+from .tunnel import Tunnel
+
+REPLAY_BYTES_MAX: Final = 64 << 10
+"""A request with a larger body is not sent a second time."""
+
+CLIENT_CLOSED: Final = 499
+"""nginx's status code for a client that left before the response; only in metrics."""
+
+_IDEMPOTENT: Final = frozenset((b"GET", b"HEAD", b"OPTIONS", b"PUT", b"DELETE", b"TRACE"))
+_HTTP1_FOR: Final = {"h2c": "http", "h2": "https"}
+
+
+def respond_directly(client: Client, response: Response, body: bytes = b"") -> None:
+    """Send a response of the gateway's own."""
+    response.headers.append((b"Date", formatdate(usegmt=True).encode()))
+    client.respond(response, body, True)
+
+
+class Exchange:
+    """Forwards both messages with backpressure, and retries where that is safe."""
+
+    __slots__ = (
+        "_active_s",
+        "_backend",
+        "_began_s",
+        "_body",
+        "_body_bytes",
+        "_client",
+        "_client_ip",
+        "_gateway",
+        "_is_done",
+        "_is_request_paused",
+        "_is_response_paused",
+        "_request",
+        "_rule",
+        "_status",
+        "_target",
+        "_timer",
+        "_trailers",
+        "_tried",
+        "_tries",
+        "_upstream",
+        "is_counted",
+        "mirrors",
+        "owes_continue",
+    )
+
+    def __init__(
+        self,
+        gateway: Gateway,
+        client: Client,
+        client_ip: str,
+        request: Request,
+        rule: Rule,
+        target: Target,
+    ) -> None:
+        """`request` is as the backend gets it."""
+        self.mirrors: tuple[Mirror, ...] = ()
+        self.is_counted = True
+        self.owes_continue = False
+        self._gateway = gateway
+        self._client = client
+        self._client_ip = client_ip
+        self._request = request
+        self._rule = rule
+        self._target = target
+        self._backend: Backend | None = None
+        self._upstream: Upstream | None = None
+        self._tried: tuple[Backend, ...] = ()
+        self._tries = 0
+        self._body: bytes | bytearray | None = b""
+        """All of it so far; None once a retry is impossible."""
+        self._body_bytes = 0
+        self._trailers: Fields | None = None
+        """None until the request is complete."""
+        self._status = 0
+        self._is_done = False
+        self._is_request_paused = False
+        self._is_response_paused = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._began_s = self._active_s = monotonic()
+        client.exchange = self
+
+    def start(self, body: bytes, is_end: bool) -> None:
+        """Begin, with as much of the body as has arrived."""
+        self._gateway.exchanges.add(self)
+        self._body, self._body_bytes = body, len(body)
+        if is_end:
+            self._trailers = []
+        if timeout_s := self._rule.request_timeout_s:
+            error = HttpError(504, "the request timed out")
+            self._timer = asyncio.get_running_loop().call_later(timeout_s, self.fail, error)
+        self._attempt(may_reuse=True)
+
+    # --- finding a connection ---
+
+    def _attempt(self, *, may_reuse: bool) -> None:
+        endpoints, target = self._gateway.endpoints, self._target
+        protocol: str = target.protocol
+        if self._request.upgrade:
+            protocol = _HTTP1_FOR.get(protocol, protocol)
+        assert target.service is not None
+        try:
+            backend, pool = endpoints.pick(
+                target.service, protocol, self._client_ip, self._active_s, self._tried
+            )
+        except HttpError as error:
+            self.fail(error)
+            return
+        self._backend = backend
+        self._tries += 1
+        endpoints.load.opened(backend)
+        if may_reuse and (upstream := pool.take()) is not None:
+            self._send(upstream)
+            return
+        if self._body_bytes > REPLAY_BYTES_MAX:
+            self.pause_request()
+        pool.connect(self, self._rule.connect_timeout_s)
+
+    def connected(self, upstream: Upstream) -> None:
+        """Send the request on a new connection."""
+        if self._backend is None:
+            upstream.cancel()
+            return
+        self._gateway.endpoints.outliers.worked(self._backend)
+        self.resume_request()
+        self._send(upstream)
+
+    def _send(self, upstream: Upstream) -> None:
+        body, trailers = self._body, self._trailers
+        assert body is not None
+        self._upstream = upstream
+        upstream.start(self, self._request, bytes(body), trailers == [])
+        if self._upstream is not upstream:
+            return
+        if trailers:
+            upstream.finish(trailers)
+        if self._body_bytes > REPLAY_BYTES_MAX:
+            self._body = None
+        if self._is_response_paused:
+            upstream.pause_reading()
+        if self.owes_continue:
+            self.owes_continue = False
+            self._client.inform(Response(CONTINUE, []))
+
+    def not_connected(self, error: OSError) -> None:
+        """Try another endpoint."""
+        if self._backend is None:
+            return
+        try:
+            self._gateway.endpoints.refused(self._backend, error, monotonic())
+        except HttpError as ours:
+            self.fail(ours)
+        else:
+            self._retry(is_reused=False)
+
+    def disconnected(self, *, is_reused: bool, is_unprocessed: bool) -> None:
+        """Retry, unless the backend may have acted on a request that is not idempotent."""
+        self._upstream = None
+        if self._body is not None and (is_unprocessed or self._request.method in _IDEMPOTENT):
+            self._retry(is_reused=is_reused)
+        else:
+            self.fail(HttpError(502, "the backend closed the connection"))
+
+    def _retry(self, *, is_reused: bool) -> None:
+        backend, self._backend = self._backend, None
+        assert backend is not None
+        self._gateway.endpoints.load.closed(backend)
+        if not is_reused:  # a pooled connection that was closed says nothing about its endpoint
+            self._tried += (backend,)
+        if self._tries >= TRIES_MAX:
+            self.fail(HttpError(502, "no endpoint of the Service responded"))
+        else:
+            self._active_s = monotonic()
+            self._attempt(may_reuse=False)
+
+    # --- the request ---
+
+    def request_data(self, data: bytes) -> None:
+        """Forward a piece of the body."""
+        self._active_s = monotonic()
+        self._body_bytes += len(data)
+        if 0 < self._rule.body_bytes_max < self._body_bytes:
+            self.fail(HttpError(413, "the request body is too large"))
+            return
+        for mirror in self.mirrors:
+            mirror.copy(data)
+        upstream, is_large = self._upstream, self._body_bytes > REPLAY_BYTES_MAX
+        if upstream is not None and is_large:
+            self._body = None
+        elif self._body is not None:
+            if isinstance(self._body, bytes):
+                self._body = bytearray(self._body)
+            self._body += data
+        if upstream is not None:
+            upstream.send(data)
+        elif is_large:
+            self.pause_request()
+
+    def request_end(self, trailers: Fields) -> None:
+        """Forward the end of the request."""
+        self._active_s = monotonic()
+        self._trailers = trailers
+        for mirror in self.mirrors:
+            if mirror.exchange is not None:
+                mirror.exchange.request_end(trailers)
+        if self._upstream is not None:
+            self._upstream.finish(trailers)
+
+    def pause_request(self) -> None:
+        """Stop reading from the client."""
+        self._is_request_paused = True
+        self._client.pause_reading()
+
+    def resume_request(self) -> None:
+        """Go on reading from the client."""
+        self._active_s = monotonic()
+        if self._is_request_paused:
+            self._is_request_paused = False
+            self._client.resume_reading()
+
+    # --- the response ---
+
+    def response_head(self, response: Response, body: bytes, is_end: bool) -> None:
+        """Forward the head of a response."""
+        self._body = None
+        if response.status < 200:
+            if response.status != CONTINUE and not self._is_response_paused:
+                self._client.inform(response)
+            return
+        if self._rule.response_headers or self._target.response_headers:
+            try:
+                self._change_headers(response)
+            except HttpError as error:
+                if is_end:
+                    self._upstream = None
+                self.fail(error)
+                return
+        self._status = response.status
+        if is_end:
+            self._end()
+        else:
+            self._active_s = monotonic()
+        self._client.respond(response, body, is_end)
+
+    def _change_headers(self, response: Response) -> None:
+        for changes in (self._rule.response_headers, self._target.response_headers):
+            if changes is not None:
+                response.headers = changed_headers(response.headers, changes)
+
+    def response_data(self, data: bytes) -> None:
+        """Forward a piece of the body."""
+        self._active_s = monotonic()
+        self._client.send(data)
+
+    def response_end(self, trailers: Fields) -> None:
+        """Forward the end of the response."""
+        self._end()
+        self._client.finish(trailers)
+
+    def switched(self, response: Response, transport: asyncio.Transport, rest: bytes) -> None:
+        """Join the two connections."""
+        try:
+            if not self._request.upgrade or not response.upgrade:
+                raise HttpError(502, "the backend switched protocols unexpectedly")
+            self._change_headers(response)
+        except HttpError as error:
+            self.fail(error)
+            return
+        gateway, backend, self._backend = self._gateway, self._backend, None
+        assert backend is not None
+        self._status = response.status
+        self._end()
+        tunnel = Tunnel(
+            gateway.clients,
+            partial(gateway.endpoints.load.closed, backend),
+            idle_s=self._rule.read_timeout_s,
+            stall_s=gateway.limits.stall_s,
+        )
+        tunnel.client.adopt(*self._client.switch(response))
+        tunnel.backend.adopt(transport, rest)
+
+    def pause_response(self) -> None:
+        """Stop reading from the backend."""
+        self._is_response_paused = True
+        if self._upstream is not None:
+            self._upstream.pause_reading()
+
+    def resume_response(self) -> None:
+        """Go on reading from the backend."""
+        self._active_s = monotonic()
+        self._is_response_paused = False
+        if self._upstream is not None:
+            self._upstream.resume_reading()
+
+    # --- the end ---
+
+    def check(self, now_s: float) -> None:
+        """Fail if the side that it waits for has been silent for too long."""
+        if self._is_response_paused:
+            limit_s, status, reason = self._gateway.limits.stall_s, 408, "the client is not reading"
+        elif self._upstream is None:
+            return  # connecting has its own timeout
+        elif self._is_request_paused:
+            limit_s, status, reason = self._rule.send_timeout_s, 504, "the backend is not reading"
+        elif self._trailers is None and not self._status and not self._request.is_grpc:
+            limit_s, status, reason = self._gateway.limits.stall_s, 408, "the body is incomplete"
+        else:
+            limit_s, status, reason = self._rule.read_timeout_s, 504, "the backend timed out"
+        if limit_s and now_s - self._active_s > limit_s:
+            self.fail(HttpError(status, reason))
+
+    def fail(self, error: HttpError) -> None:
+        """Respond with an error, or break off the response."""
+        if self._is_done:
+            return
+        has_responded = self._status != 0
+        self._status = self._status or error.status
+        self.cancel()
+        if has_responded:
+            self._client.interrupt(error)
+        else:
+            respond_directly(self._client, *error_response(error, is_grpc=self._request.is_grpc))
+
+    def cancel(self) -> None:
+        """Give up the request."""
+        if not self._is_done:
+            if self._upstream is not None:
+                self._upstream.cancel()
+            self._end()
+
+    def _end(self) -> None:
+        gateway = self._gateway
+        self._is_done = True
+        self._upstream = self._client.exchange = None
+        gateway.exchanges.discard(self)
+        if self._backend is not None:
+            gateway.endpoints.load.closed(self._backend)
+            self._backend = None
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._trailers is None:
+            for mirror in self.mirrors:
+                if mirror.exchange is not None:
+                    mirror.exchange.cancel()
+        if self.is_counted:
+            status = self._status or CLIENT_CLOSED
+            gateway.metrics.observe(self._rule.owner, status, monotonic() - self._began_s)
+        else:
+            gateway.mirrors -= 1

@@ -1,0 +1,182 @@
+"""Connections to backends: opening them, and keeping them for the next request."""
+
+import asyncio
+import errno
+import socket
+import ssl
+from collections.abc import Callable
+from functools import cache, partial
+
+from ..core.table import Backend
+from ..sockets import Network, backend_socket
+from .backend_http1 import Http1Backend, IdleConnections
+from .backend_http2 import STREAMS_MAX, Http2Backend, Http2Upstream
+from .limits import GatewayLimits
+from .peers import Connection, ResponseSink, Spawn, Upstream
+
+
+class Dialer:
+    """Opens connections to backends, up to a limit."""
+
+    def __init__(self, network: Network, limits: GatewayLimits, spawn: Spawn, room: int) -> None:
+        self.connections: set[Connection] = set()
+        self.idle_s = limits.backend_idle_s
+        self.spawn = spawn
+        self._network = network
+        self._room = room
+        self._dialing = 0
+
+    async def dial(
+        self, backend: Backend, protocol: Callable[[], asyncio.Protocol], alpn: str = ""
+    ) -> None:
+        """Connect a protocol, with TLS if `alpn` is given. Raises OSError."""
+        if len(self.connections) + self._dialing >= self._room:
+            raise OSError(errno.EMFILE, "too many backend connections")
+        loop = asyncio.get_running_loop()
+        sock: socket.socket | None = backend_socket(self._network, backend.address)
+        assert sock is not None
+        self._dialing += 1
+        try:
+            await loop.sock_connect(sock, backend)
+            owned, sock = sock, None
+            if alpn:
+                context = _unverified_context(alpn)
+                await loop.create_connection(protocol, sock=owned, ssl=context, server_hostname="")
+            else:
+                await loop.create_connection(protocol, sock=owned)
+        finally:
+            self._dialing -= 1
+            if sock is not None:
+                sock.close()
+
+
+@cache
+def _unverified_context(alpn: str) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    context.set_alpn_protocols([alpn])
+    return context
+
+
+class Http1Pool:
+    """The HTTP/1.1 connections to one endpoint."""
+
+    def __init__(self, dialer: Dialer, backend: Backend, *, is_tls: bool) -> None:
+        self._dialer = dialer
+        self._backend = backend
+        self._alpn = "http/1.1" if is_tls else ""
+        self._idle = IdleConnections()
+
+    def take(self) -> Upstream | None:
+        """Return a connection that is open already."""
+        while self._idle:
+            connection = self._idle.pop()
+            if connection.is_usable:
+                return connection
+        return None
+
+    def connect(self, exchange: ResponseSink, timeout_s: float) -> None:
+        """Open a connection, and tell the exchange the result."""
+        self._dialer.spawn(self._connect, exchange, timeout_s)
+
+    async def _connect(self, exchange: ResponseSink, timeout_s: float) -> None:
+        dialer = self._dialer
+        connection = Http1Backend(self._idle, dialer.connections, dialer.idle_s)
+        try:
+            async with asyncio.timeout(timeout_s or None):
+                await dialer.dial(self._backend, lambda: connection, self._alpn)
+            if not connection.is_usable:
+                raise ConnectionResetError(errno.ECONNRESET, "closed by the backend")
+        except OSError as error:
+            exchange.not_connected(error)
+        else:
+            exchange.connected(connection)
+
+    def close(self) -> None:
+        """Close idle connections now, and the others after their requests."""
+        self._idle.is_open = False
+        while self._idle:
+            self._idle.pop().abort()
+
+
+class Http2Pool:
+    """The HTTP/2 connections to one endpoint."""
+
+    def __init__(self, dialer: Dialer, backend: Backend, *, is_tls: bool) -> None:
+        self._dialer = dialer
+        self._backend = backend
+        self._is_tls = is_tls
+        self._connections: list[Http2Backend] = []
+        self._waiting: list[ResponseSink] = []
+        """Those that will share the connection being opened."""
+        self._is_open = True
+
+    def take(self) -> Upstream | None:
+        """Return a stream on a connection that is open already."""
+        for connection in self._connections:
+            if connection.has_room:
+                return Http2Upstream(connection, is_reused=True)
+        return None
+
+    def connect(self, exchange: ResponseSink, timeout_s: float) -> None:
+        """Wait for a new connection, and tell the exchange the result."""
+        if not 0 < len(self._waiting) < STREAMS_MAX:
+            self._waiting = []
+            self._dialer.spawn(self._connect, self._waiting, timeout_s)
+        self._waiting.append(exchange)
+
+    async def _connect(self, waiting: list[ResponseSink], timeout_s: float) -> None:
+        try:
+            connection = await self._open(timeout_s)
+        except OSError as error:
+            for exchange in self._detach(waiting):
+                exchange.not_connected(error)
+            return
+        for exchange in self._detach(waiting):
+            if connection.has_room:
+                exchange.connected(Http2Upstream(connection, is_reused=False))
+            else:
+                self.connect(exchange, timeout_s)
+        if self._is_open:
+            self._connections.append(connection)
+        else:
+            connection.leave()
+
+    def _detach(self, waiting: list[ResponseSink]) -> list[ResponseSink]:
+        if waiting is self._waiting:
+            self._waiting = []
+        return waiting
+
+    async def _open(self, timeout_s: float) -> Http2Backend:
+        dialer = self._dialer
+        scheme, alpn = (b"https", "h2") if self._is_tls else (b"http", "")
+        connection = Http2Backend(self._connections, dialer.connections, dialer.idle_s, scheme)
+        try:
+            async with asyncio.timeout(timeout_s or None):
+                await dialer.dial(self._backend, lambda: connection, alpn)
+                await connection.settled.wait()
+            if not connection.has_room:
+                raise ConnectionError(errno.EPROTO, "the backend accepts no HTTP/2 requests")
+        except OSError:
+            if connection.is_open:
+                connection.abort()
+            raise
+        return connection
+
+    def close(self) -> None:
+        """Close each connection after its last request."""
+        self._is_open = False
+        while self._connections:
+            self._connections.pop().leave()
+
+
+Pool = Http1Pool | Http2Pool
+
+POOLS: dict[str, Callable[[Dialer, Backend], Pool]] = {
+    "http": partial(Http1Pool, is_tls=False),
+    "https": partial(Http1Pool, is_tls=True),
+    "h2c": partial(Http2Pool, is_tls=False),
+    "h2": partial(Http2Pool, is_tls=True),
+}
+"""By a target's protocol."""

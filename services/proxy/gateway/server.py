@@ -1,0 +1,296 @@
+"""Serves the ports of the routing model: binds their addresses, and accepts connections."""
+
+import asyncio
+import errno
+import random
+import resource
+import socket
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
+from time import monotonic
+from typing import TYPE_CHECKING, Any, Final
+
+from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.client.informer import Informer
+from pybernetes.component.logs import get_logger
+from pybernetes.component.metrics import gauge
+
+from ..core.balancer import Load
+from ..core.gateway.client_hello import MalformedHello
+from ..core.gateway.messages import Origin
+from ..core.gateway.model import Port
+from ..core.gateway.routing import Router
+from ..core.outliers import Outliers
+from ..core.table import Front
+from ..sockets import Network, listening_socket
+from . import tls
+from .client_http1 import Http1Client
+from .endpoints import Endpoints
+from .limits import GatewayLimits
+from .pools import Dialer
+from .state import Gateway, Site
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric
+
+Address = tuple[str, int]
+Report = Callable[[str, Address, OSError | None], None]
+"""Takes an owner, an address of it, and why it cannot be bound; None once it is bound again."""
+
+ACCEPTS_MAX: Final = 64
+"""In one turn of the event loop."""
+ACCEPT_PAUSE_S: Final = 0.1
+"""Without file descriptors or memory; the backlog keeps the clients."""
+DESCRIPTOR_SHARE: Final = 4
+DRAIN_POLL_S: Final = 0.02
+PRUNE_MIN: Final = 16
+"""Metrics and SSL contexts of deleted routes are dropped when there may be this many."""
+
+_EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+
+log = get_logger("gateway")
+
+
+class GatewayServer:
+    """The data plane of all Ingresses and Gateways. It stops when its task group does."""
+
+    def __init__(
+        self,
+        network: Network,
+        slices: Informer[EndpointSlice],
+        load: Load,
+        outliers: Outliers,
+        rng: random.Random,
+        tasks: asyncio.TaskGroup,
+        report: Report,
+        limits: GatewayLimits | None = None,
+    ) -> None:
+        limits = limits or GatewayLimits()
+        descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        self._room = min(limits.connections_max, descriptors // DESCRIPTOR_SHARE)
+        rng = random.Random(rng.random())  # a SystemRandom would cost system calls per request
+        self._dialer = Dialer(network, limits, self._spawn, self._room)
+        endpoints = Endpoints(network, slices, load, outliers, rng, self._dialer)
+        self._gateway = Gateway(endpoints, limits, rng)
+        self._loop = asyncio.get_running_loop()
+        self._network = network
+        self._tasks = tasks
+        self._report = report
+        self._sites: dict[str, dict[Address, Site]] = {}
+        self._unbound: set[tuple[str, Address]] = set()
+        self._contexts = tls.Contexts()
+        self._accepted: set[socket.socket] = set()
+        """Sockets that have no transport yet."""
+        self._handshakes = 0
+        self._refused = 0
+        self._prune_at = PRUNE_MIN
+        self._has_work = asyncio.Event()
+        self._is_serving = True
+        tasks.create_task(self._run(), name="gateway")
+
+    def apply(self, owner: str, ports: Sequence[Port]) -> None:
+        """Replace an owner's ports. Open connections use the new rules from their next request."""
+        if not self._is_serving:
+            return
+        old, new = self._sites.pop(owner, {}), dict[Address, Site]()
+        for port in ports:
+            router = Router(port)
+            for address in [each for each in port.addresses if each not in new]:
+                site = new[address] = old.pop(address) if address in old else Site(router)
+                if site.router.port.is_tls != port.is_tls:
+                    self._drain_connections(site)
+                site.router = router
+        for address, site in old.items():
+            self._close(site)
+            self._unbound.discard((owner, address))
+        if new:
+            self._sites[owner] = new
+        for address, site in new.items():
+            if not site.closers or site.error is not None:
+                self._bind(owner, address)
+        if len(self._contexts) + len(self._gateway.metrics) >= self._prune_at:
+            self._prune()
+
+    async def drain(self) -> None:
+        """Stop listening, and return when the last client connection has closed."""
+        self._stop_listening()
+        while self._gateway.clients:  # noqa: ASYNC110  (an event would cost every connection)
+            await asyncio.sleep(DRAIN_POLL_S)
+
+    def metrics(self) -> "Iterator[Metric]":
+        """Yield the Prometheus metrics."""
+        self._prune()
+        yield from self._gateway.metrics.collect()
+        name, clients = "pybernetes_gateway_connections", len(self._gateway.clients)
+        yield gauge(name, "Open client connections of Ingresses and Gateways.", clients)
+
+    def _prune(self) -> None:
+        routers = {site.router for sites in self._sites.values() for site in sites.values()}
+        listeners = [listener for router in routers for listener in router.port.listeners]
+        self._contexts.retain({it for each in listeners for _, it in each.certificates})
+        hosts = (host for listener in listeners for host in listener.hosts)
+        self._gateway.metrics.retain({rule.owner for host in hosts for rule in host.rules})
+        self._prune_at = 2 * (len(self._contexts) + len(self._gateway.metrics)) + PRUNE_MIN
+
+    # --- listening ---
+
+    def _bind(self, owner: str, address: Address) -> None:
+        site = self._sites[owner][address]
+        before, site.error = site.error, None
+        try:
+            for place in self._network.places(Front(*address)):
+                if place not in site.closers:
+                    sock = listening_socket(*place)
+                    site.closers[place] = partial(self._close_listener, sock)
+                    self._listen(sock, site)
+        except OSError as error:
+            site.error = error.with_traceback(None)
+            self._unbound.add((owner, address))
+            self._has_work.set()
+        else:
+            self._unbound.discard((owner, address))
+        if str(site.error) != str(before):
+            self._report(owner, address, site.error)
+
+    def _listen(self, sock: socket.socket, site: Site) -> None:
+        if site.is_open:
+            self._loop.add_reader(sock.fileno(), self._accept, sock, site)
+
+    def _close_listener(self, sock: socket.socket) -> None:
+        self._loop.remove_reader(sock.fileno())
+        sock.close()
+
+    def _close(self, site: Site) -> None:
+        site.is_open = False
+        for close in site.closers.values():
+            close()
+        self._drain_connections(site)
+
+    def _drain_connections(self, site: Site) -> None:
+        for connection in list(site.connections):
+            connection.drain()
+
+    def _stop_listening(self) -> None:
+        self._is_serving = False
+        self._unbound.clear()
+        while self._sites:
+            for site in self._sites.popitem()[1].values():
+                self._close(site)
+
+    # --- accepting ---
+
+    def _accept(self, listener: socket.socket, site: Site) -> None:
+        self._has_work.set()
+        for _ in range(ACCEPTS_MAX):
+            try:
+                sock, address = listener.accept()
+            except BlockingIOError:
+                return
+            except OSError as error:
+                if error.errno in _EXHAUSTED:
+                    self._loop.remove_reader(listener.fileno())
+                    self._loop.call_later(ACCEPT_PAUSE_S, self._listen, listener, site)
+                    return
+                continue  # this client is gone already
+            if len(self._gateway.clients) + len(self._accepted) + self._handshakes >= self._room:
+                self._refused += 1
+                sock.close()
+                continue
+            sock.setblocking(False)
+            self._accepted.add(sock)
+            self._spawn(self._serve, sock, site, address[0])
+
+    async def _serve(self, sock: socket.socket, site: Site, client_ip: str) -> None:
+        try:
+            if site.router.port.is_tls:
+                await self._serve_tls(sock, site, client_ip)
+            else:
+                await self._attach(
+                    sock, partial(Http1Client, self._gateway, site, Origin(client_ip))
+                )
+        except (OSError, MalformedHello) as error:
+            log.debug("handshake failed", client=client_ip, error=repr(error))
+        finally:
+            if sock in self._accepted:
+                self._accepted.remove(sock)
+                sock.close()
+
+    async def _serve_tls(self, sock: socket.socket, site: Site, client_ip: str) -> None:
+        gateway = self._gateway
+        async with asyncio.timeout(gateway.limits.handshake_s):
+            name = await tls.peek_server_name(sock)
+        certificate, targets = site.router.for_handshake(name)
+        options: dict[str, Any] = {}
+        if certificate is not None:
+            options["ssl"] = self._contexts.get(certificate, is_http=targets is None)
+            options["ssl_handshake_timeout"] = gateway.limits.handshake_s
+        if targets is None:
+            if certificate is not None:
+                client = partial(Http1Client, gateway, site, Origin(client_ip, name))
+                await self._attach(sock, client, **options)
+        elif (tunnel := await tls.open_tunnel(gateway, targets, client_ip)) is not None:
+            try:
+                await self._attach(sock, lambda: tunnel.client, **options)
+            except OSError:
+                tunnel.abort()
+                raise
+
+    async def _attach(
+        self, sock: socket.socket, protocol: Callable[[], asyncio.Protocol], **options: Any
+    ) -> None:
+        self._accepted.remove(sock)  # from here on the event loop closes it
+        self._handshakes += 1
+        try:
+            await self._loop.connect_accepted_socket(protocol, sock, **options)
+        finally:
+            self._handshakes -= 1
+
+    def _spawn(self, function: Callable[..., Awaitable[None]], *arguments: Any) -> None:
+        coroutine = _logging_failure(function, arguments)
+        try:
+            self._tasks.create_task(coroutine, name="gateway-connection")
+        except RuntimeError:  # the task group is stopping, and `_run` closes everything
+            coroutine.close()
+
+    # --- timeouts, and the end ---
+
+    async def _run(self) -> None:
+        gateway = self._gateway
+        groups = (gateway.exchanges, gateway.clients, self._dialer.connections)
+        try:
+            while True:
+                if not (any(groups) or self._unbound or self._accepted or self._handshakes):
+                    self._has_work.clear()
+                    await self._has_work.wait()
+                await asyncio.sleep(gateway.limits.sweep_s)
+                self._sweep()
+        finally:
+            self._stop_listening()
+            for connection in (*gateway.clients, *self._dialer.connections):
+                connection.abort()
+            while self._accepted:
+                sock = self._accepted.pop()
+                self._loop.remove_reader(sock.fileno())
+                sock.close()
+
+    def _sweep(self) -> None:
+        gateway, now_s = self._gateway, monotonic()
+        for each in (*gateway.exchanges, *gateway.clients, *self._dialer.connections):
+            try:
+                each.check(now_s)
+            except Exception:
+                log.exception("cannot check a connection's timeouts")
+        for owner, address in list(self._unbound):
+            if (owner, address) in self._unbound:  # a report may have led to `apply`
+                self._bind(owner, address)
+        if self._refused:
+            log.warning("too many client connections", limit=self._room, refused=self._refused)
+            self._refused = 0
+
+
+async def _logging_failure(function: Callable[..., Awaitable[None]], arguments: Any) -> None:
+    """Run a connection's coroutine. Unlike in other tasks, a failure must not stop the proxy."""
+    try:
+        await function(*arguments)
+    except Exception:
+        log.exception("connection failed")

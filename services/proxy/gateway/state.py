@@ -1,0 +1,46 @@
+"""The state that all connections of a gateway server share."""
+
+import random
+from collections.abc import Callable
+from typing import Protocol
+
+from ..core.gateway.routing import Router
+from .endpoints import Endpoints
+from .limits import GatewayLimits
+from .metrics import RequestMetrics
+from .peers import Connection
+
+
+class Timed(Protocol):
+    """Something with timeouts."""
+
+    def check(self, now_s: float) -> None:
+        """Enforce them."""
+
+
+class Gateway:
+    """Backends, limits, metrics, and everything in flight."""
+
+    def __init__(self, endpoints: Endpoints, limits: GatewayLimits, rng: random.Random) -> None:
+        self.endpoints = endpoints
+        self.limits = limits
+        self.rng = rng
+        self.metrics = RequestMetrics()
+        self.clients: set[Connection] = set()
+        self.exchanges: set[Timed] = set()
+        self.mirrors = 0
+        """How many of the exchanges are mirrored requests."""
+
+
+class Site:
+    """One address of a port. Its connections use the current router for each request."""
+
+    def __init__(self, router: Router) -> None:
+        self.router = router
+        self.connections: set[Connection] = set()
+        """Those that speak HTTP, to drain when the port is removed."""
+        self.is_open = True
+        self.closers: dict[object, Callable[[], None]] = {}
+        """For each place where it listens."""
+        self.error: OSError | None = None
+        """Why it does not listen everywhere."""

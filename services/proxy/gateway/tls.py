@@ -1,0 +1,108 @@
+"""TLS on a listening port: the server name, certificates, and TLSRoutes."""
+
+import asyncio
+import socket
+import ssl
+from collections.abc import Callable, Collection
+from functools import partial
+from time import monotonic
+from typing import Final
+
+from pybernetes.transport import key_pairs
+
+from ..core.gateway import client_hello
+from ..core.gateway.filters import pick_target
+from ..core.gateway.messages import HttpError
+from ..core.gateway.model import Certificate, Target
+from ..core.table import Backend
+from .endpoints import TRIES_MAX
+from .state import Gateway
+from .tunnel import Tunnel
+
+CONNECT_TIMEOUT_S: Final = 5.0
+"""For each backend of a TLSRoute."""
+
+
+class Contexts:
+    """An SSL context for each certificate, made at its first handshake."""
+
+    def __init__(self) -> None:
+        self._contexts: dict[tuple[Certificate, bool], ssl.SSLContext] = {}
+
+    def __len__(self) -> int:
+        """Return how many there are."""
+        return len(self._contexts)
+
+    def get(self, certificate: Certificate, *, is_http: bool) -> ssl.SSLContext:
+        """Return the context of a certificate. Raises OSError."""
+        context = self._contexts.get((certificate, is_http))
+        if context is None:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.options |= ssl.OP_NO_RENEGOTIATION
+            if is_http:
+                context.set_alpn_protocols(["h2", "http/1.1"])
+            key_pairs.load(context, (certificate.chain, certificate.key))
+            self._contexts[certificate, is_http] = context
+        return context
+
+    def retain(self, certificates: Collection[Certificate]) -> None:
+        """Forget the keys of all other certificates."""
+        self._contexts = {key: it for key, it in self._contexts.items() if key[0] in certificates}
+
+
+async def peek_server_name(sock: socket.socket) -> str:
+    """Return a client's SNI name, and leave its ClientHello unread. Raises OSError, ValueError."""
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    needed = 1
+    descriptor = sock.fileno()
+    loop.add_reader(descriptor, readable.set)
+    try:
+        while True:
+            await readable.wait()
+            readable.clear()
+            try:
+                data = sock.recv(client_hello.HELLO_BYTES_MAX, socket.MSG_PEEK)
+            except BlockingIOError:
+                continue
+            found = client_hello.server_name(data)
+            if isinstance(found, str):
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
+                return found
+            if len(data) < needed and _has_closed(sock):
+                raise client_hello.MalformedHello("truncated ClientHello")
+            needed = found
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, needed)
+    finally:
+        loop.remove_reader(descriptor)
+
+
+def _has_closed(sock: socket.socket) -> bool:
+    established = b"\x01"  # the first byte of tcp_info is the state
+    return sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != established
+
+
+async def open_tunnel(
+    gateway: Gateway, targets: tuple[Target, ...], client_ip: str
+) -> Tunnel | None:
+    """Return a tunnel whose backend end is connected; None if no backend can be reached."""
+    target, endpoints = pick_target(targets, gateway.rng), gateway.endpoints
+    tried: list[Backend] = []
+    try:
+        while target is not None and target.service is not None and len(tried) < TRIES_MAX:
+            backend, _ = endpoints.pick(target.service, "http", client_ip, monotonic(), tried)
+            endpoints.load.opened(backend)
+            closed: Callable[[], None] = partial(endpoints.load.closed, backend)
+            tunnel = Tunnel(gateway.clients, closed, idle_s=0, stall_s=gateway.limits.stall_s)
+            try:
+                async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                    await endpoints.dialer.dial(backend, partial(getattr, tunnel, "backend"))
+            except OSError as error:
+                tunnel.abort()
+                tried.append(backend)
+                endpoints.refused(backend, error, monotonic())
+            else:
+                endpoints.outliers.worked(backend)
+                return tunnel
+    except HttpError:  # there is no way to tell the client why
+        return None
+    return None

@@ -1,0 +1,140 @@
+"""Copies bytes both ways between two connections: WebSockets and TLSRoutes."""
+
+import asyncio
+from collections.abc import Callable
+from time import monotonic
+from typing import cast
+
+from .peers import Connection
+
+
+class Tunnel:
+    """Two ends. Each is attached to a transport as its protocol."""
+
+    def __init__(
+        self,
+        connections: set[Connection],
+        on_closed: Callable[[], None],
+        *,
+        idle_s: float,
+        stall_s: float,
+    ) -> None:
+        """`idle_s` may be zero for no limit; `stall_s` applies once an end is closed."""
+        self.client, self.backend = End(self), End(self)
+        self.client.other, self.backend.other = self.backend, self.client
+        self.active_s = monotonic()
+        self._connections = connections
+        self._on_closed = on_closed
+        self._idle_s = idle_s
+        self._stall_s = stall_s
+        self.is_closing = False
+        connections.add(self)
+
+    def close(self) -> None:
+        """Close both ends, after what is buffered for them."""
+        self.is_closing = True
+        for end in (self.client, self.backend):
+            if end.transport is not None and not end.transport.is_closing():
+                end.transport.close()
+        if self.client.transport is None and self.backend.transport is None:
+            self._forget()
+
+    def check(self, now_s: float) -> None:
+        """Enforce timeouts."""
+        limit_s = self._stall_s if self.is_closing else self._idle_s
+        if limit_s and now_s - self.active_s > limit_s:
+            self.abort()
+
+    def drain(self) -> None:
+        """Go on: only the two peers know when they are done."""
+
+    def abort(self) -> None:
+        """Close at once."""
+        self.is_closing = True
+        for end in (self.client, self.backend):
+            if end.transport is not None:
+                end.transport.abort()
+        self._forget()
+
+    def _forget(self) -> None:
+        if self in self._connections:
+            self._connections.remove(self)
+            self._on_closed()
+
+
+class End(asyncio.Protocol):
+    """One connection of a tunnel."""
+
+    other: "End"
+
+    def __init__(self, tunnel: Tunnel) -> None:
+        self.transport: asyncio.Transport | None = None
+        self._tunnel = tunnel
+        self._early = b""
+        """Received before the other end was connected."""
+        self._is_eof = False
+
+    def adopt(self, transport: asyncio.Transport, received: bytes) -> None:
+        """Take over a connection from another protocol."""
+        transport.set_protocol(self)
+        transport.resume_reading()
+        self.connection_made(transport)
+        if received:
+            self.data_received(received)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Send what the other end has received so far."""
+        self.transport = cast("asyncio.Transport", transport)
+        other = self.other
+        if other._early and other.transport is not None and not other._is_eof:
+            other.transport.resume_reading()
+        early, other._early = other._early, b""
+        if early:
+            self.transport.write(early)
+        if self._tunnel.is_closing:
+            self._tunnel.close()
+        elif other._is_eof:
+            other.eof_received()
+
+    def data_received(self, data: bytes) -> None:
+        """Forward to the other end."""
+        self._tunnel.active_s = monotonic()
+        target = self.other.transport
+        if target is not None:
+            if not target.is_closing():
+                target.write(data)
+        elif self.transport is not None:
+            self._early += data
+            self.transport.pause_reading()
+
+    def eof_received(self) -> bool:
+        """Pass on a half-close where both connections allow it: TLS does not."""
+        self._is_eof = True
+        own, target = self.transport, self.other.transport
+        stays_open = own is not None and own.can_write_eof()
+        if target is not None and not target.is_closing():
+            if stays_open and target.can_write_eof() and not self.other._is_eof:
+                target.write_eof()
+            else:
+                self._tunnel.close()
+        return stays_open
+
+    def pause_writing(self) -> None:
+        """Stop reading from the other end."""
+        if (source := self._source()) is not None:
+            source.pause_reading()
+
+    def resume_writing(self) -> None:
+        """Go on reading from the other end."""
+        if (source := self._source()) is not None:
+            source.resume_reading()
+
+    def _source(self) -> asyncio.Transport | None:
+        source = self.other.transport
+        return None if source is None or source.is_closing() or self.other._is_eof else source
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Close the other end, too."""
+        self.transport = None
+        self._tunnel.active_s = monotonic()
+        self._tunnel.close()
