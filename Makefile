@@ -28,6 +28,7 @@ STORE ?= ours
 KUBE_APISERVER ?= kube-apiserver
 # Tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
+MYPY_WORKERS ?= auto
 
 .PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-network bench-store clean
 
@@ -71,7 +72,7 @@ check: lint unit  ## lint and run the unit tests; every change must pass this
 lint: setup  ## check formatting, lint, types, imports and generated code
 	$(BIN)/ruff format --check --quiet .
 	$(BIN)/ruff check --quiet .
-	$(BIN)/mypy --num-workers auto
+	$(BIN)/mypy --num-workers $(MYPY_WORKERS)
 	$(BIN)/lint-imports
 	bash tools/genproto.sh --check
 

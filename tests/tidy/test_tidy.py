@@ -4,8 +4,9 @@ import ast
 import re
 import subprocess
 import tomllib
-from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -69,10 +70,29 @@ def ours() -> list[str]:
     ]
 
 
-def functions(tree: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    for node in ast.walk(tree):
+class Outline(NamedTuple):
+    has_docstring: bool
+    functions: list[tuple[int, str, int]]
+    """Line, name and number of lines."""
+    handlers: list[tuple[int, str]]
+    """Line, and what is caught."""
+
+
+@cache
+def outline(path: str) -> Outline:
+    """Parse each file once, and skip expressions: they contain no statements."""
+    tree = ast.parse((ROOT / path).read_text())
+    found = Outline(bool(ast.get_docstring(tree)), [], [])
+    nodes: list[ast.AST] = [tree]
+    for node in nodes:
+        for block in ("body", "orelse", "finalbody", "handlers", "cases"):
+            nodes += getattr(node, block, ())
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            yield node
+            found.functions.append((node.lineno, node.name, node.end_lineno - node.lineno + 1))
+        elif isinstance(node, ast.ExceptHandler):
+            caught = ast.unparse(node.type) if node.type else "everything"
+            found.handlers.append((node.lineno, caught))
+    return found
 
 
 def test_no_file_is_longer_than_a_newcomer_reads_in_one_sitting() -> None:
@@ -81,12 +101,12 @@ def test_no_file_is_longer_than_a_newcomer_reads_in_one_sitting() -> None:
 
 
 def test_no_function_is_longer_than_a_screen() -> None:
-    long = []
-    for path in ours():
-        for function in functions(ast.parse((ROOT / path).read_text())):
-            size = (function.end_lineno or 0) - function.lineno + 1
-            if size > FUNCTION_LINES_MAX:
-                long.append(f"{path}:{function.lineno} {function.name} has {size} lines")
+    long = [
+        f"{path}:{line} {name} has {size} lines"
+        for path in ours()
+        for line, name, size in outline(path).functions
+        if size > FUNCTION_LINES_MAX
+    ]
     assert long == []
 
 
@@ -95,21 +115,19 @@ def test_every_module_says_what_it_is() -> None:
         path
         for path in ours()
         if not path.startswith("tests/unit/")  # these mirror a module and are named after it
-        and not ast.get_docstring(ast.parse((ROOT / path).read_text()))
+        and not outline(path).has_docstring
     ]
     assert silent == []
 
 
 def test_everything_is_caught_only_at_the_boundaries() -> None:
-    found = []
-    for path in ours():
-        if path.startswith("tests/") or path in CATCH_ALL_ALLOWED:
-            continue
-        for node in ast.walk(ast.parse((ROOT / path).read_text())):
-            if isinstance(node, ast.ExceptHandler):
-                caught = ast.unparse(node.type) if node.type else "everything"
-                if caught in ("Exception", "BaseException", "everything"):
-                    found.append(f"{path}:{node.lineno} catches {caught}")
+    found = [
+        f"{path}:{line} catches {caught}"
+        for path in ours()
+        if not path.startswith("tests/") and path not in CATCH_ALL_ALLOWED
+        for line, caught in outline(path).handlers
+        if caught in ("Exception", "BaseException", "everything")
+    ]
     assert found == []
 
 
