@@ -114,16 +114,25 @@ class Progress:
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
         while left := self.left(revision):
-            move: asyncio.Future[None] = loop.create_future()
-            self._moves.add(move)
             try:
                 async with asyncio.timeout_at(deadline_s):
-                    await move
+                    await self._next_move()
             except TimeoutError:
                 return left
-            finally:
-                self._moves.discard(move)
         return []
+
+    async def reach(self, cache: Cache, revision: int) -> None:
+        """Wait until one cache reflects a revision."""
+        while cache.revision < revision:
+            await self._next_move()
+
+    async def _next_move(self) -> None:
+        move: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._moves.add(move)
+        try:
+            await move
+        finally:
+            self._moves.discard(move)
 
 
 def _named(part: Part) -> Iterable[str]:

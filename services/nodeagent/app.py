@@ -36,6 +36,7 @@ from .node.shutdown import Shutdown
 from .node.statistics import Statistics
 from .pods.actions import PodActions
 from .pods.manager import PodManager
+from .pods.policy_gate import PolicyGate
 from .pods.prober import NoProber, Prober
 from .pods.references import ReferenceReader
 from .pods.reporter import MirrorReporter
@@ -84,6 +85,7 @@ async def start(
         recorder=recorder,
         addresses=addresses,
         groups=groups,
+        policies=(gate := PolicyGate(config, runtime, client)),
         backoff=Backoff(max_s=int(settings.crash_loop_back_off.max_container_restart_period)),
         seccomp_default=settings.seccomp_default,
     )
@@ -112,7 +114,7 @@ async def start(
         host_ports.fixed = extension.host_ports
         tasks.create_task(extension.run(pods, MirrorReporter(actions, client)), name="extension")
     heartbeat = Heartbeat(client, config, settings, runtime, clock, recorder, host_ports, evictions)
-    _connect(heartbeat, manager, devices)
+    _connect(heartbeat, manager, devices, gate)
     tasks.create_task(evictions.run(), name="evictions")
     tasks.create_task(groups.run(manager.pods), name="cgroups")
     tasks.create_task(heartbeat.run(), name="heartbeat")
@@ -120,7 +122,10 @@ async def start(
     return _running(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
 
 
-def _connect(heartbeat: Heartbeat, manager: PodManager, devices: PodDevices) -> None:
+def _connect(
+    heartbeat: Heartbeat, manager: PodManager, devices: PodDevices, gate: PolicyGate
+) -> None:
+    heartbeat.annotations = gate.annotations
     heartbeat.on_known = manager.tell_of_static
     heartbeat.devices, devices.plugins.on_capacity = devices.plugins.counts, heartbeat.poke
 

@@ -7,7 +7,7 @@ from ipaddress import IPv4Network
 from pybernetes.component.config import ConfigError, parse
 from pybernetes.component.run import run
 
-from . import anyip, machines, snapshot
+from . import anyip, machines, policies, snapshot
 from .app import start
 from .config import Config, cluster_networks, has_host_bridge, told
 from .firewall import Firewall
@@ -35,6 +35,7 @@ def main() -> int:
         if anyip.is_needed(config.service_cidr):
             machines.apply({}, IPv4Network(config.cluster_cidr))
         Firewall(config).remove()
+        policies.remove(config)
         return 0
     return run(PROGRAM, Config, start)
 

@@ -36,6 +36,7 @@ from .follower import MACHINES, Follower
 from .listeners import Listeners
 from .machines import Machines
 from .metrics import ProxyMetrics
+from .policies import Policies
 from .port_rules import PortRules
 from .service_networks import ServiceNetworks
 from .service_warnings import ServiceWarnings
@@ -80,6 +81,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         progress,
         syncs,
     )
+    policies = Policies(config, client, informers, events, engine.network, listeners)
     follower.restore()  # before the first await: clients are refused until this has run
     tasks.create_task(engine.run(), name="engine")
 
@@ -109,6 +111,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tasks.create_task(events.run(), name="events")
     tasks.create_task(follower.run(), name="follower")
     tasks.create_task(follower.save(), name="save")
+    tasks.create_task(policies.run(follower.synced), name="policies")
     tasks.create_task(announce(), name="announce")
     informers.start()
 

@@ -52,6 +52,7 @@ class Listeners:
         """Without `rules`, only addresses of this machine can be served."""
         self.routes: dict[Front, Route] = {}
         """What is being served."""
+        self.on_change: Callable[[Iterable[Front]], None] = lambda fronts: None
         self._loop = asyncio.get_running_loop()
         self._engine = engine
         self._datagrams = Datagrams(load, outliers, engine.network)
@@ -101,6 +102,7 @@ class Listeners:
         self._outliers.retain(self._backends)
         self._retry_later()
         if changes:
+            self.on_change(changes)
             log.info(
                 "table applied",
                 listeners=len(self._sockets),

@@ -66,6 +66,7 @@ ALWAYS: Final = frozenset(
         "DeviceAdminAccess",
         "LoopbackEndpoints",
         "PublishedPorts",
+        "NetworkPolicyEnforcement",
         "ResourceClaimStatus",
         "RoleEscalation",
     }

@@ -16,6 +16,7 @@ from .device_admins import DeviceAdmins
 from .limit_ranger import LimitRanger
 from .loopback_endpoints import LoopbackEndpoints
 from .namespace_lifecycle import ImmortalNamespaces
+from .network_policies import NetworkPolicyEnforcement
 from .node_restriction import NodeRestriction
 from .pod_resize import PodResizeValidator
 from .pod_security import PodSecurity
@@ -93,6 +94,7 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
     if not settings.is_rootless:
         yield LoopbackEndpoints()
     yield PublishedPorts(settings.authorizers)
+    yield NetworkPolicyEnforcement(caches)
     yield PodResizeValidator(caches)
     yield PolicyTypes(settings.policies.resources)
     yield ValidatingAdmissionPolicy(settings.policies)

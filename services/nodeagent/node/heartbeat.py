@@ -96,6 +96,8 @@ class Heartbeat:
         """Called when the API server knows of the node, at first and after it was away."""
         self.devices: Callable[[], Mapping[str, tuple[int, int]]] = dict
         """Returns capacity and allocatable of the resources of device plugins."""
+        self.annotations: Callable[[], Mapping[str, str]] = dict
+        """Returns further annotations of the Node."""
         self._poked = asyncio.Event()
         self._news = 0
         client.progress.add(self)
@@ -231,12 +233,15 @@ class Heartbeat:
         except NotFound:
             if not self._config.register_node:
                 raise
+            tree = self._registration.tree()
+            tree["metadata"]["annotations"] |= self.annotations()
             try:
-                node = await self._client.create(Node, self._registration.tree())
+                node = await self._client.create(Node, tree)
                 log.info("node registered", node=name)
             except AlreadyExists:
                 node = await self._client.get(Node, name)
-        correction = self._registration.correction(node, self._host_ports.annotations())
+        changing = {**self._host_ports.annotations(), **self.annotations()}
+        correction = self._registration.correction(node, changing)
         if correction:
             node = await self._client.patch(Node, name, correction)
         if node.spec.unschedulable != self._said.unschedulable:

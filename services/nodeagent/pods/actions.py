@@ -40,6 +40,7 @@ from ..uninterrupted import in_thread
 from ..volumes import files
 from ..volumes.pods import PodVolumes
 from . import env_files, hooks, termination
+from .policy_gate import PolicyGate
 from .prober import Prober
 from .references import ReferenceReader
 
@@ -64,6 +65,7 @@ class PodActions:
     backoff: Backoff = Backoff()
     """How long a container that ended for the first time waits, and any at most."""
     seccomp_default: bool = False
+    policies: PolicyGate | None = None
 
     async def create_sandbox(self, pod: Pod) -> None:
         """Make the pod's network. Raises StartError when no address is left, or Rejected."""
@@ -82,6 +84,8 @@ class PodActions:
                 ip = self.addresses.take(uid)
             except LookupError as error:
                 raise StartError("FailedCreatePodSandBox", str(error)) from error
+            if self.policies is not None:
+                await self.policies.wait(pod, ip)
         try:
             cgroup = await in_thread(self.groups.make, held(pod))
         except OSError as error:

@@ -190,6 +190,8 @@ class ContainerRuntime(Protocol):
     """Whether programs can be kept out of groups that only their image puts them into."""
     shares_network: bool = False
     """Whether all its pods are on the machine's own network."""
+    uses_bridge: bool = True
+    """False if another CNI plugin connects its pods."""
     folder: Path | None = None
     """Where images and writable layers are; None: with the node's own data."""
     fault: str = ""

@@ -158,6 +158,7 @@ system:node
   read storage.k8s.io csidrivers
   get,create,update,patch,delete storage.k8s.io csinodes
   read node.k8s.io runtimeclasses
+  list networking.k8s.io networkpolicies
   get resource.k8s.io resourceclaims
   deletecollection resource.k8s.io resourceslices
   get core serviceaccounts
@@ -173,6 +174,8 @@ system:node-proxier
   read core nodes
   create,update,patch core,events.k8s.io events
   list,watch networking.k8s.io servicecidrs
+  list,watch core namespaces,pods
+  list,watch networking.k8s.io networkpolicies
   list,watch discovery.k8s.io endpointslices
 system:persistent-volume-provisioner
   read,create,delete core persistentvolumes

@@ -84,6 +84,7 @@ class CriRuntime(ContainerRuntime):
         self._images.sandbox_image = settings.get("sandboxImage", "")
         self.folder = await self._images.folder()
         await self._sandboxes.start(status)
+        self.uses_bridge = self._sandboxes.joins
 
     async def run_events(self) -> None:
         """Follow what happens to containers, for ever, through restarts of the runtime too."""

@@ -35,7 +35,7 @@ class CriSandboxes:
         self._client = client
         self._files = files
         self._logs = logs
-        self._joins = True
+        self.joins = True
         """Whether pods come to our bridge; else to whatever network the runtime has."""
         self._by_systemd = False
 
@@ -46,8 +46,8 @@ class CriSandboxes:
         if not _has_network(status):
             await in_thread(network.install, where)
             await self._until_networked()
-        self._joins = await in_thread(network.is_ours, where)
-        if self._joins:
+        self.joins = await in_thread(network.is_ours, where)
+        if self.joins:
             await in_thread(network.install, where)
             node = bridges.within(self._config.node_ip, self._config.cluster_cidr)
             await in_thread(bridges.ensure_bridge, self._config.bridge, node)
@@ -72,7 +72,7 @@ class CriSandboxes:
         if found is None:
             return None
         pod = self._files.load(uid)
-        is_joined = pod.host_network or not self._joins
+        is_joined = pod.host_network or not self.joins
         if not is_joined:
             is_joined = await in_thread(bridges.is_joined, bridges.interface_of(uid))
         return Sandbox(pod.ip, moment(found.created_at)) if is_joined else None
@@ -97,7 +97,7 @@ class CriSandboxes:
         before = [each.metadata.attempt for each in await self._client.sandboxes(pod.uid)]
         self._files.save(pod)
         address = bridges.within(pod.ip, self._config.cluster_cidr)
-        if self._joins:
+        if self.joins:
             await in_thread(network.note, pod.uid, address)
         described = self.describe(pod, 1 + max(before, default=-1))
         request = pb.RunPodSandboxRequest(config=described, runtime_handler=pod.handler)
@@ -105,7 +105,7 @@ class CriSandboxes:
         id = (await asked("FailedCreatePodSandBox", call)).pod_sandbox_id
         if pod.host_network:
             return
-        if self._joins:
+        if self.joins:
             gateway, bridge = self._config.node_ip, self._config.bridge
             interface = bridges.interface_of(pod.uid)
             place = await self.namespace(id)

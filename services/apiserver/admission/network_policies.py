@@ -1,0 +1,50 @@
+"""NetworkPolicyEnforcement: warns when a new policy will not be enforced on some node.
+
+Differs: Kubernetes does not know whether its network plugin enforces policies.
+"""
+
+from typing import Final
+
+from pybernetes.machinery import policy_table
+from pybernetes.machinery.node_labels import SIMULATED
+from pybernetes.machinery.resource import Resource
+
+from ..core import trees
+from ..request_notes import warn
+from ..storage.cache import Caches
+from .chain import Attributes
+from .placement import NODES
+
+_POLICIES: Final = ("networking.k8s.io", "networkpolicies")
+
+
+class NetworkPolicyEnforcement:
+    """Reads what node agents say in an annotation."""
+
+    name = "NetworkPolicyEnforcement"
+
+    def __init__(self, caches: Caches) -> None:
+        self._caches = caches
+
+    def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
+        """NetworkPolicies that are created."""
+        return verb == "create" and (resource.group, resource.plural) == _POLICIES
+
+    async def validate(self, attributes: Attributes) -> None:
+        """Warn once for each cause. Simulated nodes have no traffic, and do not count."""
+        states = [
+            trees.members(node.tree(), "metadata.annotations").get(policy_table.ANNOTATION)
+            for segment in self._caches.of(NODES).segments("")
+            for node in segment.entries
+            if SIMULATED not in node.labels
+        ]
+        if not states:
+            warn("NetworkPolicies are not enforced: the cluster has no node that runs containers")
+        for state in sorted({*states} - {policy_table.ENFORCED}, key=str):
+            count = states.count(state)
+            where = "" if count == len(states) else f" on {count} of {len(states)} nodes"
+            cause = state or "the node agent does not support them"
+            warn(f"NetworkPolicies are not enforced{where}: {cause}")
+
+    def basis(self, attributes: Attributes) -> None:
+        """The nodes may have changed."""

@@ -1,0 +1,141 @@
+"""Holds a new pod back until the proxy has put its NetworkPolicies into the kernel.
+
+The agent reports the pod's IP before it creates the sandbox, and waits for the pod to appear in the
+proxy's nftables table. Like a CNI plugin that is down, a proxy that is down delays new pods.
+
+Source: linux/netfilter/nf_tables.h, nfnetlink.h.
+"""
+
+import asyncio
+import errno
+import os
+import socket
+import struct
+from contextlib import aclosing
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+from typing import Final
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.api.networking_v1 import NetworkPolicy
+from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.component import netlink
+from pybernetes.component.rootless_network import RootlessNetwork
+from pybernetes.machinery import policy_table
+from pybernetes.machinery.backoff import doubled_s
+from pybernetes.machinery.cached import cached_property
+from pybernetes.machinery.errors import Forbidden, NotFound
+
+from ..config import Config
+from ..core.pods.mirrors import is_static
+from ..runtime.protocol import ContainerRuntime, StartError
+
+NETLINK_NETFILTER, GET_TABLE, GET_ELEMENT, NESTED = 12, 10 << 8 | 1, 10 << 8 | 13, 0x8000
+NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL, errno.EPERM)
+BRIDGE_FILTER: Final = Path("/proc/sys/net/bridge")
+WAIT_S: Final = 10.0
+"""After that the pod gets an event, and the agent tries again with back-off."""
+POLL_INITIAL_S, POLL_MAX_S = 0.002, 0.05
+WAITING: Final = "the proxy has not applied the pod's NetworkPolicies yet; is it running?"
+
+
+class PolicyGate:
+    """For the pods of one node."""
+
+    def __init__(self, config: Config, runtime: ContainerRuntime, client: ObjectsClient) -> None:
+        self._config = config
+        self._runtime = runtime
+        self._client = client
+        self._table = _text(1, policy_table.name(IPv4Network(config.cluster_cidr)))
+
+    def annotations(self) -> dict[str, str]:
+        """Return what the Node says about policies. The proxy may load br_netfilter late."""
+        partly = "" if BRIDGE_FILTER.exists() else "the kernel module br_netfilter is not loaded"
+        return {policy_table.ANNOTATION: self._obstacle or partly or policy_table.ENFORCED}
+
+    async def wait(self, pod: Pod, ip: str) -> None:
+        """Return once the pod may have this address. Raises StartError, ApiError.
+
+        A static pod does not depend on the API server. It is closed until its mirror pod is known.
+        """
+        if self._obstacle or is_static(pod) or not await self._is_needed(pod):
+            return
+        meta, status = pod.metadata, {"podIP": ip, "podIPs": [{"ip": ip}]}
+        patch = {"metadata": {"uid": meta.uid}, "status": status}
+        await self._client.patch(
+            Pod, meta.name, patch, meta.namespace, patch_type=PatchType.MERGE, subresource="status"
+        )
+        element = policy_table.pod_key(IPv4Address(ip).packed, pod.metadata.uid)
+        key = _nested(3, _nested(1, _nested(1, netlink.attribute(1, element))))
+        loop, polls = asyncio.get_running_loop(), 0
+        deadline_s = loop.time() + WAIT_S
+        while not self._exists(GET_ELEMENT, self._table + _text(2, policy_table.PODS) + key):
+            if loop.time() > deadline_s:
+                raise StartError("FailedCreatePodSandBox", WAITING)
+            pause_s = doubled_s(polls, initial_s=POLL_INITIAL_S, max_s=POLL_MAX_S)
+            await asyncio.sleep(pause_s)
+            polls += 1
+            if pause_s >= POLL_MAX_S and not await self._is_needed(pod):
+                return
+
+    async def _is_needed(self, pod: Pod) -> bool:
+        """The first policy of a cluster may be newer than anything that the proxy has seen."""
+        if self._exists(GET_TABLE, self._table):
+            return True
+        pages = self._client.pages(NetworkPolicy, pod.metadata.namespace, limit=1)
+        try:
+            async with aclosing(pages):
+                return bool((await anext(pages)).items)
+        except (Forbidden, NotFound):  # not our API server, so not our proxy either
+            return False
+
+    @cached_property
+    def _holder(self) -> RootlessNetwork | None:
+        config = self._config
+        return RootlessNetwork.find(
+            config.rootless_network, config.cluster_cidr, config.service_cidr
+        )
+
+    @cached_property
+    def _obstacle(self) -> str:
+        """Why no proxy can enforce policies for this node; empty if one can."""
+        if self._runtime.name == "fake":
+            return "the fake runtime has no pod network"
+        is_loopback = IPv4Network(self._config.cluster_cidr).is_loopback
+        if self._runtime.shares_network or (is_loopback and self._holder is None):
+            return "pods share the host's network"
+        if not self._runtime.uses_bridge:
+            return "the container runtime has its own CNI configuration"
+        try:
+            self._exists(GET_TABLE, self._table)
+        except OSError as error:
+            if error.errno in NO_NFTABLES:
+                return f"nftables is not available: {error.strerror}"
+        return ""
+
+    def _exists(self, kind: int, attributes: bytes) -> bool:
+        """Ask nftables for one object. Blocks for microseconds. Raises OSError."""
+        body = struct.pack(">BBH", socket.AF_INET, 0, 0) + attributes
+        size = netlink.NLMSGHDR.size + len(body)
+        if self._holder is None:
+            kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
+        else:
+            (kernel,) = self._holder.sockets(
+                socket.SOCK_RAW, family=socket.AF_NETLINK, protocol=NETLINK_NETFILTER
+            )
+        with kernel:
+            kernel.send(netlink.NLMSGHDR.pack(size, kind, netlink.NLM_F_REQUEST, 0, 0) + body)
+            told, content = next(netlink.messages_in(kernel.recv(netlink.ANSWER_BYTES_MAX)))
+        if told != netlink.NLMSG_ERROR:
+            return True
+        if (code := -netlink.NLMSGERR.unpack_from(content)[0]) == errno.ENOENT:
+            return False
+        raise OSError(code, os.strerror(code))
+
+
+def _text(kind: int, text: str) -> bytes:
+    return netlink.attribute(kind, text.encode() + b"\0")
+
+
+def _nested(kind: int, content: bytes) -> bytes:
+    return netlink.attribute(kind | NESTED, content)

@@ -1,0 +1,252 @@
+"""Compiles policies, pods and Service backends to set elements, one change at a time.
+
+A change costs only as much as the elements that it affects. To that end, the rules of all policies
+with the same `podSelector` are merged into one *group* per direction, and elements name the group
+instead of its pods. Pods that give different numbers to a named ingress port get separate groups.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import field
+from itertools import chain, count
+from typing import NamedTuple, TypeVar
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.labels import EVERYTHING, Selector
+
+from ..table import Backend, Front
+from . import elements
+from .elements import ALL_PORTS, FIRST_GROUP, NODES, Element, Elements, PortKey, Shape
+from .index import Index
+from .model import EGRESS, INGRESS, Endpoint, NamedPort, Policy, Prefix, Rule, covers, packed
+
+T = TypeVar("T")
+
+
+class Layout(NamedTuple):
+    """What the chains must provide for. It only grows, so the chains rarely change."""
+
+    shapes: frozenset[Shape]
+    groups_per_pod: int
+    backends_per_front: int
+
+
+@dataclass(slots=True)
+class _Selection:
+    """The policies of one direction that have the same `podSelector`."""
+
+    policies: dict[str, Policy] = field(default_factory=dict)
+    port_names: Counter[str] = field(default_factory=Counter)
+    """Those that the ingress rules use."""
+    groups: dict[tuple[NamedPort, ...], "_Group"] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class _Group:
+    id: int
+    direction: str
+    selection: _Selection
+    ports: tuple[NamedPort, ...]
+    pods: int = 0
+
+
+class _Grant(NamedTuple):
+    """What a rule of a group allows for each pod that a peer selector matches."""
+
+    direction: str
+    group: int
+    ports: tuple[PortKey, ...]
+    names: frozenset[tuple[str, str]] = frozenset()
+    """Name and protocol of egress ports, which each peer resolves for itself."""
+    within: tuple[Prefix, ...] | None = None
+
+    def to(self, peer: Endpoint) -> Iterator[Element]:
+        named = [each for each in peer.ports if (each.name, each.protocol) in self.names]
+        ports = [*self.ports, *(elements.port_key(each.protocol, each.number) for each in named)]
+        if ports and (self.within is None or covers(self.within, peer.address)):
+            peer_prefix = elements.host(peer.address)
+            yield from elements.grants(self.direction, self.group, peer_prefix, ports)
+
+
+class Compiler:
+    """Holds the inputs, and keeps `elements` in line with them."""
+
+    def __init__(self) -> None:
+        self.elements = Elements()
+        self.policies: dict[str, Policy] = {}
+        self.backends: dict[Front, tuple[Backend, ...]] = {}
+        self._index = Index()
+        self._selections: dict[str, dict[Selector, _Selection]] = {INGRESS: {}, EGRESS: {}}
+        self._grants: dict[Selector, Counter[_Grant]] = {}
+        self._groups: dict[tuple[str, str], list[_Group]] = {}
+        """By direction and address."""
+        self._ids = count(FIRST_GROUP)
+        self._groups_per_pod = self._backends_per_front = 1
+
+    @property
+    def layout(self) -> Layout:
+        """What the chains need for the current elements."""
+        shapes = frozenset(self.elements.shapes)
+        return Layout(shapes, self._groups_per_pod, self._backends_per_front)
+
+    def pod(self, address: str) -> Endpoint | None:
+        """Return the pod that has an address."""
+        return self._index.pods.get(address)
+
+    def selecting(self, pod: Endpoint) -> Iterable[Policy]:
+        """Return the policies that select a pod."""
+        groups = (self._groups.get((each, pod.address), ()) for each in (INGRESS, EGRESS))
+        found = (group.selection.policies.items() for group in chain(*groups))
+        return dict(chain(*found)).values()
+
+    def count_node(self, address: str, step: int) -> None:
+        """Add (1) or remove (-1) an address of a node."""
+        self.elements.count([(NODES, packed(address), b"")], step)
+
+    def put_front(self, front: Front, backends: tuple[Backend, ...]) -> None:
+        """Set the distinct backends of a port on which the proxy listens."""
+        self.elements.count(elements.backends_of(front, self.backends.pop(front, ())), -1)
+        if backends:
+            self.backends[front] = backends
+            self.elements.count(elements.backends_of(front, backends), 1)
+            rounded = 1 << (len(backends) - 1).bit_length()
+            self._backends_per_front = max(self._backends_per_front, rounded)
+
+    def put_pod(self, address: str, pod: Endpoint | None) -> None:
+        """Set or remove the pod that has an address."""
+        old = self.pod(address)
+        if old == pod:
+            return
+        if old is not None:
+            self._count_pod(old, -1)
+            self._index.remove_pod(address)
+        if pod is not None:
+            self._index.add_pod(pod)
+            self._count_pod(pod, 1)
+        for direction in (INGRESS, EGRESS):
+            self._regroup(direction, address)
+
+    def put_policy(self, name: str, policy: Policy | None) -> None:
+        """Set or remove a policy."""
+        old = self.policies.pop(name, None)
+        if policy is not None:
+            self.policies[name] = policy
+        if old == policy:
+            return
+        for direction in (INGRESS, EGRESS):
+            steps = [
+                (each, step)
+                for each, step in ((old, -1), (policy, 1))
+                if each is not None and direction in each.rules
+            ]
+            before = {each.pods: self._grouping(direction, each.pods) for each, _ in steps}
+            for each, step in steps:
+                self._count_policy(direction, each, step)
+            for selector, grouping in before.items():
+                self._reselect(direction, selector, grouping)
+
+    def _count_pod(self, pod: Endpoint, step: int) -> None:
+        if pod.uid:
+            self.elements.count(elements.known_pod(pod), step)
+        for selector in self._index.matching[pod.address]:
+            for grant in self._grants.get(selector, ()):
+                self.elements.count(grant.to(pod), step)
+
+    def _count_policy(self, direction: str, policy: Policy, step: int) -> None:
+        self._index.add_selector(policy.pods)
+        selection = self._selections[direction].setdefault(policy.pods, _Selection())
+        if step > 0:
+            selection.policies[policy.name] = policy
+        else:
+            del selection.policies[policy.name]
+        for rule in policy.rules[direction]:
+            for port in rule.ports:
+                if port.name and direction == INGRESS:
+                    _add(selection.port_names, port.name, step)
+            for group in selection.groups.values():
+                self._count_rule(group, rule, step)
+
+    def _grouping(self, direction: str, selector: Selector) -> frozenset[str] | None:
+        """Return all that decides in which groups a selector puts its pods."""
+        found = self._selections[direction].get(selector)
+        return frozenset(found.port_names) if found is not None and found.policies else None
+
+    def _reselect(self, direction: str, selector: Selector, before: frozenset[str] | None) -> None:
+        after = self._grouping(direction, selector)
+        if after != before:
+            for address in self._index.members[selector]:
+                self._regroup(direction, address)
+        if after is None:
+            del self._selections[direction][selector]
+            self._release(selector)
+
+    def _regroup(self, direction: str, address: str) -> None:
+        """Put a pod into its groups. It joins before it leaves, so unchanged groups survive."""
+        old, pod = self._groups.pop((direction, address), None), self.pod(address)
+        if pod is not None and pod.uid:
+            found = [self._selections[direction].get(it) for it in self._index.matching[address]]
+            new = [self._join(direction, it, pod) for it in found if it is not None and it.policies]
+            new.sort(key=lambda group: group.id)
+            self._groups[direction, address] = new
+            self._groups_per_pod = max(self._groups_per_pod, len(new))
+            self.elements.count(elements.groups_of(direction, address, [it.id for it in new]), 1)
+        if old is not None:
+            self.elements.count(elements.groups_of(direction, address, [it.id for it in old]), -1)
+            for group in old:
+                group.pods -= 1
+                if not group.pods:
+                    del group.selection.groups[group.ports]
+                    self._count_group(group, -1)
+
+    def _join(self, direction: str, selection: _Selection, pod: Endpoint) -> _Group:
+        ports = tuple(each for each in pod.ports if each.name in selection.port_names)
+        if (group := selection.groups.get(ports)) is None:
+            group = selection.groups[ports] = _Group(next(self._ids), direction, selection, ports)
+            self._count_group(group, 1)
+        group.pods += 1
+        return group
+
+    def _count_group(self, group: _Group, step: int) -> None:
+        for policy in group.selection.policies.values():
+            for rule in policy.rules[group.direction]:
+                self._count_rule(group, rule, step)
+
+    def _count_rule(self, group: _Group, rule: Rule, step: int) -> None:
+        names = frozenset((each.name, each.protocol) for each in rule.ports if each.name)
+        ports = [key for each in rule.ports if not each.name for key in elements.port_keys(each)]
+        if not rule.ports:
+            ports = [ALL_PORTS]
+        if group.direction == INGRESS:
+            own = (each for each in group.ports if (each.name, each.protocol) in names)
+            ports += (elements.port_key(each.protocol, each.number) for each in own)
+            names = frozenset()
+        for network in rule.networks:
+            self.elements.count(elements.grants(group.direction, group.id, network, ports), step)
+        for selector in rule.selectors:
+            grant = _Grant(group.direction, group.id, tuple(ports), names)
+            self._count_grant(selector, grant, step)
+        if names and rule.networks:
+            self._count_grant(EVERYTHING, _Grant(EGRESS, group.id, (), names, rule.networks), step)
+
+    def _count_grant(self, peers: Selector, grant: _Grant, step: int) -> None:
+        self._index.add_selector(peers)
+        grants = self._grants.setdefault(peers, Counter())
+        was_granted = grant in grants
+        _add(grants, grant, step)
+        if was_granted != (grant in grants):
+            for address in self._index.members[peers]:
+                self.elements.count(grant.to(self._index.pods[address]), step)
+        if not grants:
+            del self._grants[peers]
+            self._release(peers)
+
+    def _release(self, selector: Selector) -> None:
+        is_subject = any(selector in each for each in self._selections.values())
+        if not is_subject and selector not in self._grants:
+            self._index.remove_selector(selector)
+
+
+def _add(counts: Counter[T], key: T, step: int) -> None:
+    counts[key] += step
+    if not counts[key]:
+        del counts[key]

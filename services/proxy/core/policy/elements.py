@@ -1,0 +1,131 @@
+"""The elements of the policy table's sets and maps. `ruleset` explains how they are used."""
+
+from collections.abc import Iterable, Iterator
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from pybernetes.machinery import policy_table
+
+from ..table import Backend, Front
+from .model import ADDRESS_BITS, PORT_BITS, Endpoint, Ports, Prefix, packed, prefixes
+
+NODES, SELF, FRONTS = "nodes", "self", "fronts"
+NEXT_ADDRESS, NEXT_PORT = "next_backend_address", "next_backend_port"
+ALLOWED, START, FIRST_GROUP = 0, 1, 2
+"""Values of the cursor that walks a pod's groups."""
+PROTOCOL_NUMBERS: Final = {"TCP": 6, "UDP": 17, "SCTP": 132}
+
+
+class Shape(NamedTuple):
+    """Names the set of all grants that have the same prefix lengths."""
+
+    direction: str
+    address_bits: int
+    port_bits: int
+    """ANY_PROTOCOL: the key has neither protocol nor port."""
+
+
+ANY_PROTOCOL: Final = -1
+
+Element = tuple[Shape | str, bytes, bytes]
+"""Its set, its key, and in a map its value. Each field of a key is padded to 4 bytes."""
+
+PortKey = tuple[int, bytes]
+"""A port prefix: its length, and its protocol and value as the end of a key."""
+ALL_PORTS: Final[PortKey] = (ANY_PROTOCOL, b"")
+
+
+class Changes(NamedTuple):
+    """The difference between two states of the sets."""
+
+    removed: list[Element]
+    added: list[Element]
+
+
+class Elements:
+    """Counts the reasons for each element, since rules may overlap, and records the changes."""
+
+    def __init__(self) -> None:
+        self.counts: dict[Element, int] = {}
+        self.shapes: set[Shape] = set()
+        """All that have had an element."""
+        self._toggled: set[Element] = set()
+
+    def count(self, elements: Iterable[Element], step: int) -> None:
+        """Add (1) or remove (-1) one reason for each element."""
+        for element in elements:
+            before = self.counts.pop(element, 0)
+            if before + step:
+                self.counts[element] = before + step
+            if not before or not before + step:
+                self._toggled ^= {element}
+                if isinstance(element[0], Shape):
+                    self.shapes.add(element[0])
+
+    def take_changes(self) -> Changes:
+        """Return what has changed since the last call."""
+        toggled, self._toggled = self._toggled, set()
+        added = [each for each in toggled if each in self.counts]
+        return Changes([each for each in toggled if each not in self.counts], added)
+
+
+def port_keys(ports: Ports) -> Iterator[PortKey]:
+    """Yield the prefixes of a port range."""
+    for value, length in prefixes(ports.first, ports.last, PORT_BITS):
+        yield length, _protocol(ports.protocol) + _port(value)
+
+
+def port_key(protocol: str, number: int) -> PortKey:
+    """Return the prefix of a single port."""
+    return PORT_BITS, _protocol(protocol) + _port(number)
+
+
+def host(address: str) -> Prefix:
+    """Return the prefix of a single address."""
+    return Prefix(int.from_bytes(packed(address)), ADDRESS_BITS)
+
+
+def grants(direction: str, group: int, peer: Prefix, ports: Iterable[PortKey]) -> Iterator[Element]:
+    """Yield the elements that let a group's pods connect to, or be reached by, a peer."""
+    key = cursor(group) + peer.value.to_bytes(4)
+    for length, rest in ports:
+        yield Shape(direction, peer.length, length), key + rest, b""
+
+
+def groups_of(direction: str, address: str, groups: list[int]) -> Iterator[Element]:
+    """Yield the linked list of a pod's groups. Without any, it is not isolated."""
+    for this, following in pairwise((START, *(groups or (ALLOWED,)))):
+        yield direction, packed(address) + cursor(this), cursor(following)
+
+
+def known_pod(pod: Endpoint) -> Iterator[Element]:
+    """Yield the elements that every pod has."""
+    address = packed(pod.address)
+    yield SELF, address + address, b""
+    yield policy_table.PODS, policy_table.pod_key(address, pod.uid), b""
+
+
+def backends_of(front: Front, backends: tuple[Backend, ...]) -> Iterator[Element]:
+    """Yield the linked list of a front's backends, which must be distinct."""
+    key = packed(front.address) + _protocol(front.protocol) + _port(front.port)
+    if backends:
+        yield FRONTS, key, b""
+    previous = bytes(8)
+    for backend in backends:
+        address, port = packed(backend.address), _port(backend.port)
+        yield NEXT_ADDRESS, key + previous, address
+        yield NEXT_PORT, key + previous, port
+        previous = address + port
+
+
+def cursor(value: int) -> bytes:
+    """Return a cursor as the kernel holds it. Only equality matters, so any byte order works."""
+    return value.to_bytes(4, "little")
+
+
+def _protocol(name: str) -> bytes:
+    return bytes((PROTOCOL_NUMBERS[name], 0, 0, 0))
+
+
+def _port(number: int) -> bytes:
+    return number.to_bytes(2) + bytes(2)

@@ -1,0 +1,96 @@
+"""Tracks which selectors match which pods, without comparing each with each."""
+
+from collections.abc import Iterator, Mapping
+from typing import TypeVar
+
+from pybernetes.machinery.labels import Selector
+
+from .model import Endpoint
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+Term = tuple[str, str | None]
+"""A label's key, and its value or None for any."""
+_EVERY_POD: Term = ("", None)
+
+
+class Index:
+    """Pods by all their terms, and selectors by terms of which a matching pod needs one."""
+
+    def __init__(self) -> None:
+        self.pods: dict[str, Endpoint] = {}
+        """By address."""
+        self.members: dict[Selector, set[str]] = {}
+        """The addresses that each selector matches."""
+        self.matching: dict[str, set[Selector]] = {}
+        """The selectors that match each address."""
+        self._pods_with: dict[Term, set[str]] = {}
+        self._selectors_at: dict[Term, set[Selector]] = {}
+
+    def add_pod(self, pod: Endpoint) -> None:
+        """Add a pod whose address is free."""
+        labels, found = pod.labels or {}, set[Selector]()
+        for term in _terms(labels):
+            self._pods_with.setdefault(term, set()).add(pod.address)
+            found.update(each for each in self._selectors_at.get(term, ()) if each.matches(labels))
+        self.pods[pod.address], self.matching[pod.address] = pod, found
+        for selector in found:
+            self.members[selector].add(pod.address)
+
+    def remove_pod(self, address: str) -> None:
+        """Undo `add_pod`."""
+        for term in _terms(self.pods.pop(address).labels or {}):
+            discard(self._pods_with, term, address)
+        for selector in self.matching.pop(address):
+            self.members[selector].remove(address)
+
+    def add_selector(self, selector: Selector) -> None:
+        """Start to track a selector, unless that is done already."""
+        if selector in self.members:
+            return
+        choices = [*_choices(selector)] or [[_EVERY_POD]]
+        for term in min(choices, key=lambda terms: _size(self._selectors_at, terms)):
+            self._selectors_at.setdefault(term, set()).add(selector)
+        found = self.members[selector] = {
+            address
+            for term in min(choices, key=lambda terms: _size(self._pods_with, terms))
+            for address in self._pods_with.get(term, ())
+            if selector.matches(self.pods[address].labels or {})
+        }
+        for address in found:
+            self.matching[address].add(selector)
+
+    def remove_selector(self, selector: Selector) -> None:
+        """Undo `add_selector`."""
+        for terms in (*_choices(selector), [_EVERY_POD]):
+            for term in terms:
+                discard(self._selectors_at, term, selector)
+        for address in self.members.pop(selector):
+            self.matching[address].remove(selector)
+
+
+def discard(groups: dict[K, set[V]], key: K, value: V) -> None:
+    """Remove a value from its group, and the group with its last value."""
+    if (group := groups.get(key)) is not None:
+        group.discard(value)
+        if not group:
+            del groups[key]
+
+
+def _terms(labels: Mapping[str, str]) -> Iterator[Term]:
+    yield _EVERY_POD
+    yield from labels.items()
+    yield from ((key, None) for key in labels)
+
+
+def _choices(selector: Selector) -> Iterator[list[Term]]:
+    for each in selector.requirements:
+        if each.operator in ("=", "in"):
+            yield [(each.key, value) for value in each.values]
+        elif each.operator == "exists":
+            yield [(each.key, None)]
+
+
+def _size(groups: Mapping[Term, set[V]], terms: list[Term]) -> int:
+    return sum(len(groups.get(term, ())) for term in terms)

@@ -1,0 +1,241 @@
+"""NetworkPolicies and pods, reduced to what decides about a connection.
+
+A namespace's name and labels are treated as further labels of its pods. Every combination of
+`podSelector` and `namespaceSelector` is then a single label selector.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+from ipaddress import IPv4Network, ip_network
+from typing import Final, NamedTuple
+
+from pybernetes.api.core_v1 import Node, Pod, Service
+from pybernetes.api.networking_v1 import (
+    IPBlock,
+    NetworkPolicyPeer,
+    NetworkPolicyPort,
+    NetworkPolicySpec,
+)
+from pybernetes.machinery import labels
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.labels import Requirement, Selector
+
+from ..machines import address_of
+from ..table import TCP, UDP, Front
+
+INGRESS, EGRESS = "ingress", "egress"
+ADDRESS_BITS, PORT_BITS = 32, 16
+PREFIX_STEP_BITS: Final = 4
+"""Prefix lengths are multiples of this, since the kernel needs one lookup for each length."""
+ENTRIES_MAX: Final = 250_000
+"""Peers times ports of one policy. Each is a set element, which takes about 400 bytes."""
+ENTRIES_PER_SELECTOR: Final = 100
+"""A selector is counted as this many pods."""
+
+_NAMESPACE: Final = "namespace:"
+"""The key of the namespace's name, and the prefix of its labels. No label key has a colon."""
+
+_PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
+_GATEWAY_NAME: Final = "pybernetes-gateway"
+
+Key = tuple[str, str]
+"""Namespace and name."""
+
+
+class Prefix(NamedTuple):
+    """The addresses or ports whose first `length` bits are those of `value`."""
+
+    value: int
+    length: int
+
+
+class NamedPort(NamedTuple):
+    """A container port that has a name."""
+
+    name: str
+    protocol: str
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """One end of a connection."""
+
+    address: str
+    labels: Mapping[str, str] | None = None
+    """Including those of the namespace. None: it is not a pod."""
+    ports: tuple[NamedPort, ...] = ()
+    uid: str = ""
+    """Empty for our built-in servers, which can be peers but are never isolated."""
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A pod, before the labels of its namespace are added."""
+
+    namespace: str
+    labels: Mapping[str, str]
+    address: str
+    ports: tuple[NamedPort, ...] = ()
+    uid: str = ""
+    precedence: tuple[bool, str] = (True, "")
+    """If several pods report one address, the one with the highest value has it."""
+
+    def endpoint(self, namespace_labels: Mapping[str, str]) -> Endpoint:
+        """Return the pod as selectors see it."""
+        inherited = {_NAMESPACE + key: value for key, value in namespace_labels.items()}
+        merged = {**self.labels, **inherited, _NAMESPACE: self.namespace}
+        return Endpoint(self.address, merged, self.ports, self.uid)
+
+
+GATEWAY: Final = Member("kube-system", {"k8s-app": _GATEWAY_NAME}, "0.0.0.1")
+"""The built-in Ingress and Gateway controller. Its address is only a key; no packet has it."""
+
+
+def cluster_dns(address: str) -> Member:
+    """Return the built-in DNS server as the pod that policies written for CoreDNS expect."""
+    ports = (NamedPort("dns", UDP, 53), NamedPort("dns-tcp", TCP, 53))
+    return Member("kube-system", {"k8s-app": "kube-dns"}, address, ports)
+
+
+def member(pod: Pod) -> Member | None:
+    """Return None for a pod that has no address of its own."""
+    meta, spec, status = pod.metadata, pod.spec, pod.status
+    is_ipv4 = status.pod_ip and ":" not in status.pod_ip
+    if not is_ipv4 or spec.host_network or status.phase in ("Succeeded", "Failed"):
+        return None
+    sidecars = (each for each in spec.init_containers if each.restart_policy == "Always")
+    ports = tuple(
+        NamedPort(port.name, port.protocol or TCP, port.container_port)
+        for container in (*spec.containers, *sidecars)
+        for port in container.ports
+        if port.name
+    )
+    precedence = (meta.deletion_timestamp is None, str(meta.creation_timestamp))
+    return Member(meta.namespace, meta.labels, status.pod_ip, ports, meta.uid, precedence)
+
+
+def node_addresses(node: Node) -> tuple[str, ...]:
+    """Return the addresses from which a node and its proxy connect to pods."""
+    return tuple(filter(None, (address_of(node, each) for each in ("InternalIP", "ExternalIP"))))
+
+
+def gateway_fronts(service: Service) -> tuple[Front, ...] | None:
+    """Return where the gateway listens, if this is a Service that provides it an address."""
+    if service.metadata.labels.get(_PROXY_NAME_LABEL) != _GATEWAY_NAME:
+        return None
+    found = (service.spec.cluster_ip, *(each.ip for each in service.status.load_balancer.ingress))
+    addresses = dict.fromkeys(each for each in found if "." in each and ":" not in each)
+    return tuple(Front(address, each.port) for address in addresses for each in service.spec.ports)
+
+
+class Ports(NamedTuple):
+    """A named port, or else a range of ports, of one protocol."""
+
+    protocol: str
+    first: int = 0
+    last: int = (1 << PORT_BITS) - 1
+    name: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """One entry of `ingress` or `egress`."""
+
+    selectors: tuple[Selector, ...]
+    networks: tuple[Prefix, ...]
+    ports: tuple[Ports, ...]
+    """Empty: all ports and protocols."""
+    is_any_peer: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Policy:
+    """A NetworkPolicy."""
+
+    name: str
+    """namespace/name."""
+    pods: Selector
+    rules: Mapping[str, tuple[Rule, ...]]
+    """For each direction in which it isolates its pods."""
+    error: str = ""
+    """Why its rules were dropped."""
+
+
+def parse(key: Key, spec: NetworkPolicySpec) -> Policy:
+    """Return the policy of a valid spec. One that is too large isolates, but allows nothing."""
+    namespace, rules = key[0], {}
+    if "Ingress" in spec.policy_types:
+        rules[INGRESS] = tuple(_rule(namespace, each.from_, each.ports) for each in spec.ingress)
+    if "Egress" in spec.policy_types:
+        rules[EGRESS] = tuple(_rule(namespace, each.to, each.ports) for each in spec.egress)
+    pods = _selector(namespace, NetworkPolicyPeer(pod_selector=spec.pod_selector))
+    entries = sum(_entries(rule) for each in rules.values() for rule in each)
+    if entries <= ENTRIES_MAX:
+        return Policy("/".join(key), pods, rules)
+    error = f"it allows nothing: peers times ports is {entries}, and the limit is {ENTRIES_MAX}"
+    return Policy("/".join(key), pods, dict.fromkeys(rules, ()), error)
+
+
+def prefixes(first: int, last: int, bits: int) -> Iterator[Prefix]:
+    """Yield the prefixes that exactly cover a range of `bits`-bit numbers."""
+    while first <= last:
+        free = 0
+        while first % (size := 1 << free + PREFIX_STEP_BITS) == 0 and first + size - 1 <= last:
+            free += PREFIX_STEP_BITS
+        yield Prefix(first, bits - free)
+        first += 1 << free
+
+
+def packed(address: str) -> bytes:
+    """Return a valid IPv4 address as it is in a packet."""
+    return bytes(map(int, address.split(".")))
+
+
+def covers(networks: Iterable[Prefix], address: str) -> bool:
+    """Return whether an address is in one of the networks."""
+    number = int.from_bytes(packed(address))
+    return any((number ^ value) >> ADDRESS_BITS - length == 0 for value, length in networks)
+
+
+def _entries(rule: Rule) -> int:
+    peers = len(rule.networks) + ENTRIES_PER_SELECTOR * len(rule.selectors)
+    ports = sum(len([*prefixes(each.first, each.last, PORT_BITS)]) for each in rule.ports)
+    return peers * max(ports, 1)
+
+
+def _rule(
+    namespace: str, peers: tuple[NetworkPolicyPeer, ...], ports: tuple[NetworkPolicyPort, ...]
+) -> Rule:
+    selectors = tuple(_selector(namespace, each) for each in peers if each.ip_block is None)
+    blocks = (each.ip_block for each in peers if each.ip_block is not None)
+    networks = tuple(network for block in blocks for network in _networks(block))
+    everywhere = (Prefix(0, 0),)
+    return Rule(selectors, networks if peers else everywhere, tuple(map(_ports, ports)), not peers)
+
+
+def _selector(namespace: str, peer: NetworkPolicyPeer) -> Selector:
+    if peer.namespace_selector is None:
+        scope = [Requirement(_NAMESPACE, "=", (namespace,))]
+    else:
+        wanted = labels.from_label_selector(peer.namespace_selector).requirements
+        scope = [replace(each, key=_NAMESPACE + each.key) for each in wanted]
+    return Selector((*labels.from_label_selector(peer.pod_selector).requirements, *scope))
+
+
+def _networks(block: IPBlock) -> Iterator[Prefix]:
+    whole = ip_network(block.cidr, strict=False)
+    if not isinstance(whole, IPv4Network):
+        return
+    first = int(whole.network_address)
+    for hole in sorted(IPv4Network(each, strict=False) for each in block.except_):
+        yield from prefixes(first, int(hole.network_address) - 1, ADDRESS_BITS)
+        first = max(first, int(hole.broadcast_address) + 1)
+    yield from prefixes(first, int(whole.broadcast_address), ADDRESS_BITS)
+
+
+def _ports(entry: NetworkPolicyPort) -> Ports:
+    protocol = entry.protocol or TCP
+    if isinstance(entry.port, int):
+        return Ports(protocol, entry.port, entry.end_port or entry.port)
+    return Ports(protocol, name=entry.port or "")

@@ -1,0 +1,224 @@
+"""Everything that the proxy knows about policies: it answers `allows`, and feeds the compiler."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from ipaddress import IPv4Network
+from typing import Final, NamedTuple
+
+from pybernetes.api.networking_v1 import NetworkPolicySpec
+
+from ..table import Backend, Front
+from . import verdicts
+from .compiler import Compiler
+from .index import discard
+from .model import EGRESS, GATEWAY, Endpoint, Key, Member, Prefix, cluster_dns, covers, parse
+
+DECISIONS_MAX: Final = 16_384
+"""Cached results of `allows`."""
+
+
+class Update(NamedTuple):
+    """The relevant parts of objects that have changed; None for a deleted one."""
+
+    policies: Sequence[tuple[Key, NetworkPolicySpec | None]] = ()
+    namespaces: Sequence[tuple[Key, Mapping[str, str] | None]] = ()
+    pods: Sequence[tuple[Key, Member | None]] = ()
+    nodes: Sequence[tuple[Key, tuple[str, ...] | None]] = ()
+    gateways: Sequence[tuple[Key, tuple[Front, ...] | None]] = ()
+
+    def parts(self, size: int) -> Iterator["Update"]:
+        """Yield the same in smaller updates, pods last."""
+        for name in ("nodes", "gateways", "namespaces", "policies", "pods"):
+            whole = getattr(self, name)
+            for first in range(0, len(whole), size):
+                yield Update(**{name: whole[first : first + size]})
+
+
+class State:
+    """The objects by their keys, and what is derived from them."""
+
+    def __init__(
+        self, pod_network: IPv4Network, dns_address: str, is_local: Callable[[str], bool]
+    ) -> None:
+        """`is_local` returns whether this machine has an address."""
+        self.compiler = Compiler()
+        self.policies: dict[Key, NetworkPolicySpec] = {}
+        self.namespaces: dict[Key, Mapping[str, str]] = {}
+        self.pods: dict[Key, Member] = {}
+        self.nodes: dict[Key, tuple[str, ...]] = {}
+        self.gateways: dict[Key, tuple[Front, ...]] = {}
+        self._routes: dict[Front, tuple[Backend, ...]] = {}
+        self._gateways_at: dict[Front, set[Key]] = {}
+        self._pod_network = [Prefix(int(pod_network.network_address), pod_network.prefixlen)]
+        self._is_local = is_local
+        self._built_in = (GATEWAY, *([cluster_dns(dns_address)] if dns_address else ()))
+        self._in_namespace: dict[str, set[Key]] = {}
+        self._at_address: dict[str, set[Key]] = {}
+        self._nodes_at: dict[str, set[Key]] = {}
+        self._decisions: dict[tuple[str, Backend, str, bool], bool] = {}
+
+    def whole(self) -> Update:
+        """Return the update that gives an empty state the same objects."""
+        return Update(
+            [*self.policies.items()],
+            [*self.namespaces.items()],
+            [*self.pods.items()],
+            [*self.nodes.items()],
+            [*self.gateways.items()],
+        )
+
+    def apply(self, update: Update) -> dict[Key, str]:
+        """Return the changed policies whose rules are not in force, and why."""
+        self._decisions.clear()
+        for key, addresses in update.nodes:
+            self._put_node(key, addresses)
+        for key, fronts in update.gateways:
+            self._put_gateway(key, fronts)
+        for key, labels in update.namespaces:
+            self._put_namespace(key, labels)
+        errors = {key: self._put_policy(key, spec) for key, spec in update.policies}
+        for key, pod in update.pods:
+            self._put_pod(key, pod)
+        return {key: error for key, error in errors.items() if error}
+
+    def is_new(self, key: Key, pod: Member | None) -> bool:
+        """Return whether applying this pod would open an address for it."""
+        if pod is None or not covers(self._pod_network, pod.address):
+            return False
+        old = self.pods.get(key)
+        return old is None or (old.uid, old.address) != (pod.uid, pod.address)
+
+    def put_route(self, front: Front, backends: tuple[Backend, ...]) -> None:
+        """Set the distinct backends of a Service port or host port; none removes it."""
+        self._decisions.clear()
+        self._routes.pop(front, None)
+        if backends:
+            self._routes[front] = backends
+        self._compile_front(front)
+
+    def allows(self, client_ip: str, backend: Backend, protocol: str, via_gateway: bool) -> bool:
+        """Return whether the proxy may connect a client to a backend."""
+        key = (client_ip, backend, protocol, via_gateway)
+        if (found := self._decisions.get(key)) is None:
+            if len(self._decisions) >= DECISIONS_MAX:
+                self._decisions.clear()
+            found = self._decisions[key] = self._decide(*key)
+        return found
+
+    def _put_policy(self, key: Key, spec: NetworkPolicySpec | None) -> str:
+        if spec == self.policies.get(key):
+            return ""
+        if spec is None:
+            del self.policies[key]
+            self.compiler.put_policy("/".join(key), None)
+            return ""
+        self.policies[key], policy = spec, parse(key, spec)
+        self.compiler.put_policy(policy.name, policy)
+        return policy.error
+
+    def _put_namespace(self, key: Key, labels: Mapping[str, str] | None) -> None:
+        """Pods of a namespace that is not known count as unknown themselves."""
+        self.namespaces.pop(key, None)
+        if labels is not None:
+            self.namespaces[key] = labels
+        for pod in self._in_namespace.get(key[1], ()):
+            self._assign(self.pods[pod].address)
+        for server in self._built_in:
+            if server.namespace == key[1]:
+                self.compiler.put_pod(server.address, server.endpoint(labels or {}))
+
+    def _put_pod(self, key: Key, pod: Member | None) -> None:
+        """A pod outside the pod network, such as a simulated one, is ignored."""
+        addresses = set()
+        if (old := self.pods.pop(key, None)) is not None:
+            discard(self._in_namespace, old.namespace, key)
+            discard(self._at_address, old.address, key)
+            addresses.add(old.address)
+        if pod is not None and covers(self._pod_network, pod.address):
+            self.pods[key] = pod
+            self._in_namespace.setdefault(pod.namespace, set()).add(key)
+            self._at_address.setdefault(pod.address, set()).add(key)
+            addresses.add(pod.address)
+        for address in addresses:
+            self._assign(address)
+
+    def _put_node(self, key: Key, addresses: tuple[str, ...] | None) -> None:
+        for address in self.nodes.pop(key, ()):
+            discard(self._nodes_at, address, key)
+            self.compiler.count_node(address, -1)
+        if addresses is not None:
+            self.nodes[key] = addresses
+            for address in addresses:
+                self._nodes_at.setdefault(address, set()).add(key)
+                self.compiler.count_node(address, 1)
+
+    def _put_gateway(self, key: Key, fronts: tuple[Front, ...] | None) -> None:
+        old = self.gateways.pop(key, ())
+        for front in old:
+            discard(self._gateways_at, front, key)
+        if fronts is not None:
+            self.gateways[key] = fronts
+            for front in fronts:
+                self._gateways_at.setdefault(front, set()).add(key)
+        for front in (*old, *(fronts or ())):
+            self._compile_front(front)
+
+    def _compile_front(self, front: Front) -> None:
+        """An egress rule may name the gateway by its label or by its address."""
+        backends = self._routes.get(front, ())
+        if not backends and front in self._gateways_at:
+            backends = (Backend(GATEWAY.address, front.port), Backend(front.address, front.port))
+        self.compiler.put_front(front, backends)
+
+    def _decide(self, client_ip: str, backend: Backend, protocol: str, via_gateway: bool) -> bool:
+        client = self._endpoint(client_ip)
+        if client is None:
+            return False
+        if not via_gateway and client.labels is None and self._is_local(client_ip):
+            return True
+        gateway = self.compiler.pod(GATEWAY.address) if via_gateway else None
+        return all(
+            self._reaches(client, each, protocol, gateway)
+            for each in self._behind(backend, protocol)
+        )
+
+    def _behind(self, backend: Backend, protocol: str) -> set[Backend]:
+        """Return where a connection may end if the backend is one of the proxy's own ports.
+
+        The proxy would be its own client there, so the real client must be allowed all of these.
+        """
+        ends, seen, pending = set[Backend](), {backend}, [backend]
+        while pending:
+            last = pending.pop()
+            further = self.compiler.backends.get(Front(*last, protocol), ())
+            if not further:
+                ends.add(last)
+            pending += (each for each in further if each not in seen)
+            seen.update(further)
+        return ends
+
+    def _reaches(
+        self, client: Endpoint, backend: Backend, protocol: str, gateway: Endpoint | None
+    ) -> bool:
+        selecting = self.compiler.selecting
+        if backend.address == GATEWAY.address:  # it could not apply the client's egress policies
+            return not any(EGRESS in each.rules for each in selecting(client))
+        if (server := self._endpoint(backend.address)) is None:
+            return False
+        connection = verdicts.Connection(client, server, protocol, backend.port)
+        return (
+            verdicts.egress(selecting, connection).is_allowed
+            and verdicts.ingress(selecting, connection, gateway).is_allowed
+        )
+
+    def _endpoint(self, address: str) -> Endpoint | None:
+        """Return None for a pod that is not known yet."""
+        if address in self._nodes_at:
+            return Endpoint(address)
+        found = self.compiler.pod(address)
+        return found if found or covers(self._pod_network, address) else Endpoint(address)
+
+    def _assign(self, address: str) -> None:
+        claiming = [self.pods[key] for key in self._at_address.get(address, ())]
+        pod = max(claiming, key=lambda each: (each.precedence, each.uid), default=None)
+        labels = None if pod is None else self.namespaces.get(("", pod.namespace))
+        self.compiler.put_pod(address, pod.endpoint(labels) if pod and labels is not None else None)

@@ -1,0 +1,85 @@
+"""Decides whether the policies allow one connection. The kernel's rules must agree with this.
+
+Source: the API reference of networking.k8s.io/v1 NetworkPolicy.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from .model import EGRESS, GATEWAY, INGRESS, Endpoint, NamedPort, Policy, Rule, covers
+
+Selecting = Callable[[Endpoint], Iterable[Policy]]
+"""Returns the policies that select a pod."""
+
+
+class Connection(NamedTuple):
+    """From a client to a port of a server; for a Service, of one of its backends."""
+
+    client: Endpoint
+    server: Endpoint
+    protocol: str
+    port: int
+
+
+class Verdict(NamedTuple):
+    """What the policies of one end say."""
+
+    isolating: tuple[Policy, ...] = ()
+    """Those that select the pod for this direction."""
+    allowing: tuple[Policy, int] | None = None
+    """The first that allows the connection, and the index of its rule."""
+
+    @property
+    def is_allowed(self) -> bool:
+        """Whether this end lets the connection pass."""
+        return not self.isolating or self.allowing is not None
+
+
+def selects(policy: Policy, pod: Endpoint) -> bool:
+    """Return whether a policy applies to an endpoint."""
+    return bool(pod.uid) and policy.pods.matches(pod.labels or {})
+
+
+def egress(selecting: Selecting, connection: Connection) -> Verdict:
+    """Return the verdict of the client's policies."""
+    return _verdict(selecting(connection.client), EGRESS, [connection.server], connection)
+
+
+def ingress(
+    selecting: Selecting, connection: Connection, gateway: Endpoint | None = None
+) -> Verdict:
+    """Return the verdict of the server's policies, which may admit a gateway for the client."""
+    peers = [connection.client] if gateway is None else [connection.client, gateway]
+    return _verdict(selecting(connection.server), INGRESS, peers, connection)
+
+
+def _verdict(
+    policies: Iterable[Policy], direction: str, peers: list[Endpoint], connection: Connection
+) -> Verdict:
+    if connection.client.address == connection.server.address:
+        return Verdict()  # a pod cannot block access to itself
+    isolating = tuple(each for each in policies if direction in each.rules)
+    for policy in isolating:
+        for index, rule in enumerate(policy.rules[direction]):
+            if _has_port(rule, connection) and any(_has_peer(rule, each) for each in peers):
+                return Verdict(isolating, (policy, index))
+    return Verdict(isolating)
+
+
+def _has_port(rule: Rule, connection: Connection) -> bool:
+    _, server, protocol, port = connection
+    return not rule.ports or any(
+        NamedPort(each.name, protocol, port) in server.ports
+        if each.name
+        else each.first <= port <= each.last
+        for each in rule.ports
+        if each.protocol == protocol
+    )
+
+
+def _has_peer(rule: Rule, peer: Endpoint) -> bool:
+    if rule.is_any_peer:
+        return True
+    if peer.labels is not None and any(each.matches(peer.labels) for each in rule.selectors):
+        return True
+    return peer.address != GATEWAY.address and covers(rule.networks, peer.address)

@@ -1,0 +1,214 @@
+"""Follows policies, pods, namespaces, nodes and routes, and keeps the kernel's table current."""
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import Final, Generic, TypeVar
+
+from pybernetes.api.core_v1 import Namespace, Node, Pod, Service
+from pybernetes.api.networking_v1 import NetworkPolicy
+from pybernetes.client.events import EventRecorder
+from pybernetes.client.informer import Informer, Informers
+from pybernetes.client.kinds import T, key_of
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.errors import ApiError
+
+from ..config import Config
+from ..core.policy.model import Key, gateway_fronts, member, node_addresses
+from ..core.policy.state import State, Update
+from ..core.table import Front
+from ..follower import MACHINES
+from ..listeners import Listeners
+from ..nftables import Nftables
+from ..sockets import Network, is_here
+from .kernel_table import KernelTable
+from .saved import SavedPolicies
+
+RETRY_S: Final = 1.0
+CATCH_UP_S: Final = 2.0
+"""For the caches to reach the API server's revision. Routes wait that long while it is down."""
+OBJECTS_PER_STEP: Final = 100
+"""Between two steps, the event loop serves connections."""
+
+V = TypeVar("V")
+
+log = get_logger("policy")
+
+
+class _Followed(Generic[T, V]):
+    """A collection, and the keys of the objects whose relevant part has changed."""
+
+    def __init__(
+        self, informer: Informer[T], part: Callable[[T], V | None], changed: Callable[[], None]
+    ) -> None:
+        self.informer = informer
+        self.stale: set[Key] = set()
+        self._part = part
+        self._changed = changed
+        informer.add_handler(self._notice)
+
+    def take(self) -> list[tuple[Key, V | None]]:
+        stale, self.stale = self.stale, set()
+        return [(key, self._part_of(self.informer.get(*key))) for key in stale]
+
+    def _part_of(self, found: T | None) -> V | None:
+        return None if found is None else self._part(found)
+
+    def _notice(self, old: T | None, new: T | None) -> None:
+        if self._part_of(old) != self._part_of(new):
+            self.stale.update(key_of(each) for each in (old, new) if each is not None)
+            self._changed()
+
+
+class Enforcer:
+    """Until the caches have synced, the kernel keeps the table of the last run."""
+
+    def __init__(
+        self,
+        config: Config,
+        client: ObjectsClient,
+        informers: Informers,
+        events: EventRecorder,
+        network: Network,
+        listeners: Listeners,
+        nftables: Nftables,
+        path: Path | None,
+    ) -> None:
+        pods = IPv4Network(config.cluster_cidr)
+        self._client, self._events = client, events
+        self._network, self._listeners = network, listeners
+        self._state = State(pods, config.dns_address, is_here)
+        self._table = KernelTable(nftables, pods)
+        self._saved = None if path is None else SavedPolicies(path)
+        self._changed, self._is_written = asyncio.Event(), asyncio.Event()
+        self._is_synced = self._is_busy = False
+        self._error = ""
+        poke = self._changed.set
+        self._policies = _Followed(informers.of(NetworkPolicy), lambda it: it.spec, poke)
+        self._namespaces = _Followed(informers.of(Namespace), lambda it: it.metadata.labels, poke)
+        self._pods = _Followed(informers.of(Pod), member, poke)
+        self._nodes = _Followed(informers.of(Node, label_selector=MACHINES), node_addresses, poke)
+        self._gateways = _Followed(informers.of(Service), gateway_fronts, poke)
+        self._fronts: set[Front] = set(listeners.routes)
+        listeners.on_change = self._fronts_changed
+        self._restore()
+
+    def left(self) -> Iterator[str]:
+        """Say whether a change is not in force yet."""
+        if self._changed.is_set() or self._is_busy or not self._is_synced:
+            yield self._error or "applying changes"
+
+    async def run(self, routes_synced: asyncio.Event) -> None:
+        """Enforce until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._watch_table(), name="policy-table")
+            synced = tasks.create_task(self._wait_synced(routes_synced), name="policy-caches")
+            self._changed.set()
+            while True:
+                await self._changed.wait()
+                self._changed.clear()
+                self._is_busy = True
+                is_read = not synced.done() or await self._read()
+                if not await self._write() or not is_read:
+                    await asyncio.sleep(RETRY_S)
+                    self._changed.set()
+                self._is_busy = False
+                self._client.progress.moved()
+
+    def _restore(self) -> None:
+        """With a table but no saved state, every pod is unknown, and so closed."""
+        for update in () if self._saved is None else self._saved.load():
+            self._state.apply(update)
+        self._policies.stale.update(self._state.policies)
+        self._namespaces.stale.update(self._state.namespaces)
+        self._pods.stale.update(self._state.pods)
+        self._nodes.stale.update(self._state.nodes)
+        self._gateways.stale.update(self._state.gateways)
+        with suppress(OSError):  # `_write` reports it
+            if self._state.policies or self._table.exists():
+                self._network.allows = self._state.allows
+
+    def _fronts_changed(self, fronts: Iterable[Front]) -> None:
+        self._fronts.update(fronts)
+        self._changed.set()
+
+    async def _wait_synced(self, routes_synced: asyncio.Event) -> None:
+        for each in (self._policies, self._namespaces, self._pods):
+            await each.informer.synced.wait()
+        await routes_synced.wait()  # and with them, Services and nodes
+        self._changed.set()
+
+    async def _watch_table(self) -> None:
+        while True:
+            await self._is_written.wait()
+            try:
+                await self._table.missing()
+            except OSError as error:
+                log.warning("cannot watch the nftables ruleset", error=str(error))
+                await asyncio.sleep(RETRY_S)
+            self._is_written.clear()
+            self._changed.set()
+
+    async def _read(self) -> bool:
+        """Apply what has changed in the caches; return False if that has to be tried again."""
+        state, pods = self._state, self._pods.take()
+        is_starting = not self._is_synced or (not state.policies and bool(self._policies.stale))
+        is_opening = bool(state.policies) and any(state.is_new(*each) for each in pods)
+        if (is_starting or is_opening) and not await self._catch_up():
+            self._pods.stale.update(key for key, _ in pods)
+            return False
+        policies, namespaces = self._policies.take(), self._namespaces.take()
+        update = Update(policies, namespaces, pods, self._nodes.take(), self._gateways.take())
+        for part in update.parts(OBJECTS_PER_STEP):
+            self._report(state.apply(part))
+            await asyncio.sleep(0)
+        self._network.allows = state.allows if state.policies else None
+        if self._saved is not None and (any(update) or not self._is_synced):
+            self._saved.save(state, update)
+        self._is_synced = True
+        return True
+
+    async def _catch_up(self) -> bool:
+        """Wait for all policies that were created before now: each watch has its own delay."""
+        try:
+            async with asyncio.timeout(CATCH_UP_S):
+                revision = int(await self._client.request_progress())
+                for each in (self._policies, self._namespaces):
+                    await self._client.progress.reach(each.informer, revision)
+        except (ApiError, TimeoutError) as error:
+            log.info("new pods wait for the API server", error=str(error) or "timed out")
+            return False
+        return True
+
+    def _report(self, errors: Mapping[Key, str]) -> None:
+        for key, error in errors.items():
+            log.error("NetworkPolicy is too large", policy="/".join(key), error=error)
+            if (policy := self._policies.informer.get(*key)) is not None:
+                self._events.event(policy, "Warning", "PolicyTooLarge", error)
+
+    async def _write(self) -> bool:
+        """Bring the kernel up to date; return False if that has to be tried again."""
+        compiler, fronts, self._fronts = self._state.compiler, self._fronts, set()
+        for front in fronts:
+            route = self._listeners.routes.get(front)
+            self._state.put_route(front, () if route is None else route.backends)
+        try:
+            if not self._is_synced and self._table.exists():
+                self._is_written.set()
+            elif self._state.policies:
+                await self._table.write(compiler)
+                self._is_written.set()
+            elif self._is_synced:
+                compiler.elements.take_changes()
+                if self._table.exists():
+                    await self._table.remove()
+        except OSError as error:
+            if self._error != (text := f"cannot write the nftables table: {error}"):
+                log.error("NetworkPolicies are not up to date in the kernel", error=str(error))
+            self._error = text
+            return False
+        self._error = ""
+        return True

@@ -1,0 +1,92 @@
+"""Writes the policy table to the kernel."""
+
+import asyncio
+import errno
+from collections.abc import Iterator, Sequence
+from ipaddress import IPv4Network
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery import policy_table
+
+from ..core import nft
+from ..core.policy import ruleset
+from ..core.policy.compiler import Compiler, Layout
+from ..core.policy.elements import Changes, Element
+from ..nftables import Nftables
+
+PART_BYTES_MAX: Final = 200_000
+"""Fits into the send buffer that an unprivileged process gets with default sysctls."""
+
+log = get_logger("policy")
+
+
+class KernelTable:
+    """One task at a time may call the methods. They raise OSError."""
+
+    def __init__(self, nftables: Nftables, pods: IPv4Network) -> None:
+        self._nftables = nftables
+        self._pods = pods
+        self._name = policy_table.name(pods)
+        self._staging_name = policy_table.staging_name(pods)
+        self._layout: Layout | None = None
+        """None: the content of the kernel's table is not known."""
+
+    def exists(self) -> bool:
+        """Return whether the kernel has the table."""
+        return self._nftables.has_table(self._name)
+
+    async def missing(self) -> None:
+        """Return once the table does not exist."""
+        await self._nftables.missing(self._name)
+
+    async def write(self, compiler: Compiler) -> None:
+        """Send the compiler's changes, or else its whole table. It must not change meanwhile."""
+        before, layout, changes = self._layout, compiler.layout, compiler.elements.take_changes()
+        self._layout = None
+        new_layout = None if layout == before else layout
+        if before is None or not await asyncio.to_thread(self._update, new_layout, changes):
+            await asyncio.to_thread(self._replace, layout, [*compiler.elements.counts])
+            log.info("installed nftables table", table=self._name, policies=len(compiler.policies))
+        self._layout = layout
+
+    async def remove(self) -> None:
+        """Delete the table, if it exists."""
+        self._layout = None
+        await asyncio.to_thread(self._nftables.remove, self._staging_name)
+        await asyncio.to_thread(self._nftables.remove, self._name)
+
+    def _update(self, layout: Layout | None, changes: Changes) -> bool:
+        """Return False if the table has to be replaced instead."""
+        if not (messages := ruleset.update(self._name, self._pods, layout, changes)):
+            return self.exists()
+        try:
+            self._nftables.commit(messages)
+        except OSError as error:  # somebody has edited the table, or the change is too large
+            log.info("cannot update the nftables table, will replace it", error=str(error))
+            return False
+        return True
+
+    def _replace(self, layout: Layout, elements: Sequence[Element]) -> None:
+        """A table that is too large for one transaction is written twice, so one always filters."""
+        table = ruleset.creation(self._name, self._pods, layout, elements)
+        table += nft.deletion(self._staging_name)
+        try:
+            self._nftables.commit(table)
+        except OSError as error:
+            if error.errno != errno.EMSGSIZE:
+                raise
+            staging = ruleset.creation(self._staging_name, self._pods, layout, elements)
+            for part in (*_parts(staging), *_parts(table)):
+                self._nftables.commit(part)
+
+
+def _parts(messages: Sequence[nft.Message]) -> Iterator[Sequence[nft.Message]]:
+    first = size = 0
+    for index, (_, _, content) in enumerate(messages):
+        length = len(nft.encode(content))
+        if size + length > PART_BYTES_MAX:
+            yield messages[first:index]
+            first, size = index, 0
+        size += length
+    yield messages[first:]

@@ -1,0 +1,60 @@
+"""The last known policies and pods on disk, which a restarted proxy obeys until it has synced.
+
+As in `snapshot`, a line with the whole state is followed by updates, and a file from before a
+reboot is ignored. Here the boot ID has the first line.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from pybernetes.component.files import replace_file
+from pybernetes.component.logs import get_logger
+
+from ..core.policy.state import State, Update
+from ..snapshot import BOOT_ID, UPDATES_BYTES_MIN
+
+log = get_logger("policy")
+
+
+class SavedPolicies:
+    """The file. Its methods block."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._room_bytes = 0
+
+    def load(self) -> Iterator[Update]:
+        """Yield what is readable; a crash can cut off the last line."""
+        try:
+            boot_id, *lines = self._path.read_bytes().split(b"\n")
+            if boot_id == BOOT_ID.read_bytes().strip():
+                yield from (msgspec.json.decode(line, type=Update) for line in lines)
+        except FileNotFoundError:
+            return
+        except (OSError, msgspec.MsgspecError) as error:
+            log.warning("saved policies are unreadable", path=str(self._path), error=str(error))
+
+    def save(self, state: State, update: Update) -> None:
+        """Record an update that `state` has applied. After a failure, no file is left."""
+        room_bytes, self._room_bytes = self._room_bytes, 0
+        try:
+            if not state.policies:
+                self._path.unlink(missing_ok=True)
+            elif room_bytes > 0:
+                with self._path.open("r+b") as file:
+                    file.seek(0, os.SEEK_END)
+                    written = file.write(b"\n" + msgspec.json.encode(update))
+                self._room_bytes = room_bytes - written
+            else:
+                content = BOOT_ID.read_bytes().strip() + b"\n" + msgspec.json.encode(state.whole())
+                self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+                replace_file(self._path, content, 0o600, fsync=False)
+                self._room_bytes = max(len(content), UPDATES_BYTES_MIN)
+        except OSError as error:
+            log.warning("cannot save the policies", path=str(self._path), error=str(error))
+            with suppress(OSError):  # an outdated file would allow what is denied by now
+                self._path.unlink()
