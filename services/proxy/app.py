@@ -3,7 +3,7 @@
 import asyncio
 import random
 from contextlib import AsyncExitStack, ExitStack
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 
 from pybernetes.api.core_v1 import Node
 from pybernetes.api.core_v1 import Service as KubeService
@@ -126,7 +126,11 @@ def _engine(config: Config, load: Load, outliers: Outliers) -> Engine:
     inside = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
     if inside is None:
         pods = IPv4Network(config.cluster_cidr)
-        clients = ClientAddresses(pods, is_here) if has_host_bridge(config) else None
+
+        def is_host(address: str) -> bool:  # a node's address is kept, like a pod's
+            return IPv4Address(address) not in pods and is_here(address)
+
+        clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
         return Engine(load, outliers, network=Network(clients))
     from .rootless import BothNetworks  # most proxies have one network
 

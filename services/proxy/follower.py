@@ -30,10 +30,10 @@ from .sockets import is_here
 from .syncs import Syncs
 
 PAUSE_MIN_S = 0.02
-"""Between two looks."""
+"""Between two syncs."""
 
 PAUSE_FACTOR = 4
-"""And this many times as long as the last look took: at most a fifth of the loop's time."""
+"""And this many times as long as the last sync took: at most a fifth of the loop's time."""
 
 MACHINES = f"!{SIMULATED}"
 """Selects the nodes at which somebody may call."""
@@ -114,18 +114,22 @@ class Follower:
         self._changed.set()
         while True:
             await self._changed.wait()
-            self._changed.clear()
             began_s = loop.time()
-            self._syncs.begin()
-            update = self._observe()
-            self._serve(update)
-            self._syncs.end()
-            self.synced.set()
-            self._progress.moved()
-            if self._data_dir is not None:
-                self._unsaved.update((each.key, each) for each in update.entries)
-                self._to_save.set()
+            self.sync()
             await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - began_s)))
+
+    def sync(self) -> None:
+        """Serve what has changed in the caches."""
+        self._changed.clear()
+        self._syncs.begin()
+        update = self._observe()
+        self._serve(update)
+        self._syncs.end()
+        self.synced.set()
+        self._progress.moved()
+        if self._data_dir is not None:
+            self._unsaved.update((each.key, each) for each in update.entries)
+            self._to_save.set()
 
     async def save(self) -> None:
         """Write what is served to disk, for ever; does nothing without a directory."""
@@ -171,7 +175,7 @@ class Follower:
             self._changed.set()
 
     def _has_arrived(self, node: Node) -> bool:
-        """Say whether a node with host ports got its address after the last look, as after `up`."""
+        """Say whether a node with host ports got its address after the last sync, as after `up`."""
         return any(each not in self._served_nodes.host_ports for each in claims_here([node]))
 
     def _observe(self) -> Update:

@@ -121,7 +121,7 @@ apiVersion: v1
 kind: Service
 metadata: {name: web}
 spec:
-  type: NodePort
+  type: LoadBalancer
   selector: {app: web}
   ports: [{name: http, port: 80}, {name: echo, port: 80, protocol: UDP}]
 """
@@ -163,6 +163,13 @@ def test_the_host_reaches_services_node_ports_and_host_ports(rootless: Rootless)
     assert address == f"{service['clusterIP']}:64080"
     assert {get(address), get(f"{node}:{service['ports'][0]['nodePort']}")} <= {"a", "b"}
     assert get(f"{node}:{rootless.host_port}") == "a"
+
+
+def test_the_host_and_pods_reach_a_load_balancer(rootless: Rootless) -> None:
+    (ingress,) = rootless.pyb.get("service", "web")["status"]["loadBalancer"]["ingress"]
+    assert get(f"{ingress['ip']}:64080") in ("a", "b")
+    program = f"import socket; print(socket.socket().connect_ex(({ingress['ip']!r}, 80)))"
+    assert rootless.pyb.exec("a", sys.executable, "-IS", "-c", program) == "0\n"
 
 
 @pytest.mark.needs("kubectl")

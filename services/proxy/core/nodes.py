@@ -59,9 +59,8 @@ class Nodes:
         return None
 
     def is_host_within(self, networks: Collection[IPv4Network]) -> bool:
-        """Return whether one of the networks has an address of this machine or of its nodes."""
-        own = (*self.machine, *(self.by_name[name].address for name in self.here))
-        return any(IPv4Address(address) in network for address in own for network in networks)
+        """Return whether one of the networks has an address of this machine."""
+        return any(IPv4Address(own) in network for own in self.machine for network in networks)
 
     def _add(self, network: IPv4Network, owner: str) -> None:
         bits = ADDRESS_BITS - network.prefixlen

@@ -114,9 +114,9 @@ class ServiceRoutes:
     def _node_port(self, port: ServicePort, endpoints: Endpoints) -> None:
         for name, node in self._nodes.by_name.items():
             clients: Clients | Backends = endpoints.cluster([name])
-            if self._is_local:  # the policy does not apply to the node's own pods
-                own = {name: endpoints.cluster([name])}
-                clients = Clients(self._nodes, own, endpoints.local([name]))
+            if self._is_local:  # the policy refuses neither the node's own pods nor its host
+                local, cluster = endpoints.local([name]), endpoints.cluster([name])
+                clients = Clients(self._nodes, {name: cluster, HOST: local or cluster}, local)
             self._add(Rank.ALLOCATED, port, node.address, port.node_port, clients)
         external = self._external_clients(endpoints)
         for address in self._nodes.machine:

@@ -66,7 +66,7 @@ class Clients:
 
     def backends(self, client_ip: str, front: Front) -> Backends:
         """Return the backends of one client."""
-        # When a host connects to one of its own addresses, that is also the source.
+        # When the host connects to one of its own addresses, that is also the source.
         node = HOST if client_ip == front.address else self.nodes.locate(client_ip)
         if (ranges := self.source_ranges) is not None:
             address = ipaddress.IPv4Address(client_ip)

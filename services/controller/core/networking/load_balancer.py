@@ -12,11 +12,13 @@ from ipaddress import IPv4Address, IPv4Network
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import IPAddress
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
 
 from ..actions import Action, Announce, Create, Delete, Patch, WriteEvents
 
 MANAGED_BY = "ipaddress.kubernetes.io/managed-by"
 MANAGER = "load-balancer.pybernetes.io"
+FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
 FAILED = "SyncLoadBalancerFailed"
 
 
@@ -40,22 +42,24 @@ class _NoAddress(Exception):
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Reserve an address, show it in the status, and release all others, in this order."""
+    """Reserve an address, show it in the Service, and release all others, in this order."""
     service, address = seen.service, ""
-    if service is not None and is_ours(service):
+    if service is not None:
         reserved = {each.metadata.name for each in seen.reserved}
         shown = [each.ip for each in service.status.load_balancer.ingress]
-        if not reserved.issuperset(shown):
-            address = _lost_reservation(seen, service, shown)
-        else:
+        owned = reserved | _lost_reservation(seen, service, shown)
+        is_foreign = not owned.issuperset(shown)
+        is_deleted = service.metadata.deletion_timestamp is not None
+        if is_ours(service) and not is_foreign and not is_deleted:
             try:
-                address = _choose(seen, service, reserved)
+                address = _choose(seen, service, owned)
             except _NoAddress as error:
                 yield Announce(service, "Warning", FAILED, str(error))
         if address and address not in reserved:
             yield _reserve(service, address)
-        if reserved.issuperset(shown) and shown != ([address] if address else []):
-            yield _show(service, address)
+        # Other load balancers use the same finalizer, so we leave it on what was never ours.
+        if address or owned or (is_deleted and is_ours(service) and seen.pool and not shown):
+            yield from _show(service, address, is_foreign=is_foreign)
     for each in seen.reserved:
         if each.metadata.name != address:
             yield Delete(each)
@@ -82,14 +86,14 @@ def is_in(pool: IPv4Network | None, text: str) -> bool:
         return False
 
 
-def _lost_reservation(seen: Observed, service: Service, shown: list[str]) -> str:
+def _lost_reservation(seen: Observed, service: Service, shown: list[str]) -> set[str]:
     """Return the address in the status if it is ours and only its IPAddress is missing."""
-    address = shown[0]
-    is_wanted = len(shown) == 1 and service.spec.load_balancer_ip in ("", address)
-    return address if is_wanted and is_in(seen.pool, address) and not seen.is_taken(address) else ""
+    if len(shown) != 1 or not is_ours(service) or FINALIZER not in service.metadata.finalizers:
+        return set()
+    return {each for each in shown if is_in(seen.pool, each) and not seen.is_taken(each)}
 
 
-def _choose(seen: Observed, service: Service, reserved: set[str]) -> str:
+def _choose(seen: Observed, service: Service, owned: set[str]) -> str:
     pool = seen.pool
     if pool is None:
         return ""
@@ -98,11 +102,11 @@ def _choose(seen: Observed, service: Service, reserved: set[str]) -> str:
     if requested := service.spec.load_balancer_ip:
         if not is_in(pool, requested):
             raise _NoAddress(f"loadBalancerIP {requested} is not in the load balancer range {pool}")
-        if requested not in reserved and seen.is_taken(requested):
+        if requested not in owned and seen.is_taken(requested):
             raise _NoAddress(f"loadBalancerIP {requested} is already in use")
         return requested
     shown = (each.ip for each in service.status.load_balancer.ingress)
-    for address in (*shown, *sorted(reserved)):
+    for address in (*shown, *sorted(owned)):
         if is_in(pool, address):
             return address
     # The name decides where the search starts: it ends soon, and a Service that is deleted and
@@ -129,11 +133,20 @@ def _reserve(service: Service, address: str) -> Create:
     return Create(IPAddress, tree)
 
 
-def _show(service: Service, address: str) -> Patch:
-    ingress = [{"ip": address, "ipMode": "VIP"}] if address else None
-    event = (
-        WriteEvents(service, "EnsuredLoadBalancer", f"Assigned the address {address}")
-        if address
-        else WriteEvents(service, "DeletedLoadBalancer", "Released the address")
-    )
-    return Patch(service, {"status": {"loadBalancer": {"ingress": ingress}}}, "status", said=event)
+def _show(service: Service, address: str, *, is_foreign: bool) -> Iterator[Patch]:
+    """Set the address and the finalizer, or remove both; another controller's address stays."""
+    tree: Json = {}
+    event = None
+    finalizers = service.metadata.finalizers
+    if bool(address) != (FINALIZER in finalizers):
+        others = [each for each in finalizers if each != FINALIZER]
+        tree["metadata"] = {"finalizers": [*others, FINALIZER] if address else others}
+    shown = [each.ip for each in service.status.load_balancer.ingress]
+    if address and shown != [address]:
+        tree["status"] = {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}
+        event = WriteEvents(service, "EnsuredLoadBalancer", f"Assigned the address {address}")
+    elif shown and not address and not is_foreign:
+        tree["status"] = {"loadBalancer": {"ingress": None}}
+        event = WriteEvents(service, "DeletedLoadBalancer", "Released the address")
+    if tree:
+        yield Patch(service, tree, "status", said=event)

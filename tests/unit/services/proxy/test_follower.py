@@ -3,6 +3,8 @@
 import asyncio
 import os
 import random
+import sys
+import tracemalloc
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
@@ -11,6 +13,7 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Node, Service
+from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.ports import free_port
@@ -52,7 +55,7 @@ async def until(condition: Callable[[], bool]) -> None:
 
 @asynccontextmanager
 async def following(
-    fake: FakeObjects,
+    fake: FakeObjects, *, keeps_running: bool = True
 ) -> AsyncIterator[tuple[Follower, Listeners, Informer[Node]]]:
     load, outliers, progress = Load(), Outliers(), Progress()
     engine = Engine(load, outliers)
@@ -75,9 +78,12 @@ async def following(
             informers.start()
             running = tasks.create_task(follower.run())
             await follower.synced.wait()
+            if not keeps_running:
+                running.cancel()
             yield follower, listeners, nodes
             running.cancel()
             informers.stop()
+    listeners.apply(dict.fromkeys(listeners.routes))
     listeners.stop()
 
 
@@ -95,6 +101,50 @@ async def test_heartbeats_and_simulated_nodes_bring_no_new_table() -> None:
             assert [*follower.left()] == []
             fake.put(Node, node("real", "127.0.0.3", "2026-01-01T00:00:20Z"))
             await until(lambda: Front("127.0.0.3", 30080) in listeners.routes)
+
+
+async def work_of_one_change(count: int) -> tuple[int, int]:
+    """Return the lines run and the peak bytes allocated for one new endpoint, among `count`."""
+    port, lines = free_port(), 0
+
+    def put(number: int, *hosts: int) -> None:
+        name, address = f"web-{number}", f"127.71.{number >> 8}.{number & 255}"
+        spec = {"type": "ClusterIP", "clusterIP": address, "ports": [{"port": port}]}
+        fake.put(Service, {"metadata": {"name": name}, "spec": spec}, "shop")
+        tree = {
+            "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
+            "addressType": "IPv4",
+            "endpoints": [{"addresses": [f"10.244.{host}.1"]} for host in hosts],
+            "ports": [{"port": number}],
+        }
+        fake.put(EndpointSlice, tree, "shop")
+
+    def trace(*_: object) -> Any:
+        nonlocal lines
+        lines += 1
+        return trace
+
+    async with FakeObjects() as fake:
+        for number in range(1, count + 1):
+            put(number, 1)
+        async with following(fake, keeps_running=False) as (follower, listeners, _):
+            put(1, 1, 2)
+            await until(lambda: follower._slices.revision >= fake.store.revision)
+            tracer = sys.gettrace()
+            tracemalloc.start()
+            sys.settrace(trace)
+            follower.sync()
+            sys.settrace(tracer)
+            _, peak_bytes = tracemalloc.get_traced_memory()
+            tracemalloc.stop()
+            assert len(listeners.routes[Front("127.71.0.1", port)].backends) == 2
+    return lines, peak_bytes
+
+
+async def test_a_change_costs_the_same_among_many_services_as_among_few() -> None:
+    few, many = await work_of_one_change(50), await work_of_one_change(500)
+    assert many[0] - few[0] < 450, "less than a line for each further Service"
+    assert many[1] - few[1] < 450 * 8, "and less than a pointer"
 
 
 def test_node_addresses_that_are_not_ipv4_are_ignored() -> None:

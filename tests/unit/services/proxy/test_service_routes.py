@@ -67,8 +67,8 @@ def test_external_traffic_policy_local_applies_to_clients_outside_the_cluster() 
     table, everybody = compiled(balanced(**LOCAL)), [A, B, FAR]
     assert reached(table, BALANCER, OUTSIDER, POD_3, HOST) == [[A, B], everybody, everybody]
     assert reached(table, Front(MACHINE, 30_080), OUTSIDER, MACHINE) == [[A, B], everybody]
-    assert reached(table, Front("10.244.1.1", 30_080), POD_2, POD_1) == [[A], everybody]
-    assert reached(table, Front("10.244.3.1", 30_080), POD_2, "10.244.3.1") == [[], []]
+    assert reached(table, Front("10.244.1.1", 30_080), POD_2, HOST, POD_1) == [[A], [A], everybody]
+    assert reached(table, Front("10.244.3.1", 30_080), POD_2, "10.244.3.1") == [[], everybody]
     assert reached(table, WEB, OUTSIDER) == [everybody]
 
 

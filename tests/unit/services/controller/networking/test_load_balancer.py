@@ -9,7 +9,11 @@ import pytest
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import IPAddress
 from pybernetes.services.controller.core.actions import Action, Announce, Create, Delete, Patch
-from pybernetes.services.controller.core.networking.load_balancer import Observed, reconcile
+from pybernetes.services.controller.core.networking.load_balancer import (
+    FINALIZER,
+    Observed,
+    reconcile,
+)
 
 POOL = "192.0.2.0/30"
 FIRST, SECOND = "192.0.2.1", "192.0.2.2"
@@ -19,12 +23,13 @@ class World:
     def __init__(self, pool: str = POOL, taken: tuple[str, ...] = (), **spec: Any) -> None:
         self.pool, self.taken, self.spec = pool, taken, {"type": "LoadBalancer", **spec}
         self.ingress: list[dict[str, str]] = []
+        self.metadata: dict[str, Any] = {"namespace": "shop", "name": "web"}
         self.reserved: dict[str, IPAddress] = {}
         self.warnings: list[str] = []
 
     def actions(self) -> list[Action]:
         tree = {
-            "metadata": {"namespace": "shop", "name": "web"},
+            "metadata": self.metadata,
             "spec": self.spec,
             "status": {"loadBalancer": {"ingress": self.ingress}},
         }
@@ -43,7 +48,9 @@ class World:
                 case Create(tree=tree):
                     self.reserved[tree["metadata"]["name"]] = msgspec.convert(tree, IPAddress)
                 case Patch(tree=tree):
-                    self.ingress = tree["status"]["loadBalancer"]["ingress"] or []
+                    self.metadata |= tree.get("metadata", {})
+                    if "status" in tree:
+                        self.ingress = tree["status"]["loadBalancer"]["ingress"] or []
                 case Delete(obj=obj):
                     del self.reserved[obj.metadata.name]
                 case Announce(message=message):
@@ -96,6 +103,19 @@ def test_the_address_of_another_controller_stays_and_ours_is_released(
     world.ingress = [point]
     world.run()
     assert (world.ingress, world.reserved, world.actions()) == ([point], {}, [])
+    assert world.metadata["finalizers"] == []
+    world.metadata["finalizers"] = [FINALIZER]
+    assert world.actions() == []
+
+
+def test_a_deleted_service_loses_its_address_and_our_finalizer() -> None:
+    world = World()
+    world.metadata["finalizers"] = ["example.com/other"]
+    world.run()
+    assert world.metadata["finalizers"] == ["example.com/other", FINALIZER]
+    world.metadata["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    assert (world.run(), world.metadata["finalizers"]) == (([], []), ["example.com/other"])
+    assert world.actions() == []
 
 
 def test_a_deleted_reservation_is_created_again() -> None:

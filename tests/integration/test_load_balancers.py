@@ -1,0 +1,179 @@
+"""Load balancer addresses, health checks and published ports in a rootless cluster."""
+
+import json
+import socket
+from collections.abc import Iterator
+from http.client import HTTPConnection
+from typing import Any
+
+import pytest
+
+from pybernetes.api.core_v1 import Service
+from pybernetes.api.networking_v1 import IPAddress
+from pybernetes.cluster.ports import free_port
+from pybernetes.machinery.errors import Forbidden, Invalid
+from pybernetes.machinery.published_ports import ANNOTATION
+from pybernetes.pytest import Cluster, Clusters, Pyb
+
+PORT = 8080
+
+
+@pytest.fixture(scope="module")
+def two_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
+    with pyb_factory(runtime="fake", nodes=2) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def space(two_nodes: Cluster) -> Iterator[Pyb]:
+    """A namespace whose Service `web`, once created, has one endpoint on node-1."""
+    with two_nodes.namespace() as pyb, socket.create_server(("127.0.0.1", 0)) as backend:
+        endpoints = {
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "metadata": {"name": "web", "labels": {"kubernetes.io/service-name": "web"}},
+            "addressType": "IPv4",
+            "endpoints": [{"addresses": ["127.0.0.1"], "nodeName": "node-1"}],
+            "ports": [{"name": "", "port": backend.getsockname()[1]}],
+        }
+        pyb.apply(endpoints)
+        yield pyb
+
+
+def create(pyb: Pyb, name: str = "web", **spec: Any) -> Service:
+    spec = {"type": "LoadBalancer", "ports": [{"port": PORT}], **spec}
+    pyb.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
+    pyb.settle()
+    return pyb.get(Service, name)
+
+
+def patch(
+    pyb: Pyb, tree: dict[str, Any], subresource: str = "", user: str | None = None
+) -> Service:
+    async def send() -> None:
+        client = (await pyb.cluster.access()).client.with_options(user=user)
+        await client.patch(Service, "web", tree, pyb.namespace, subresource=subresource)
+
+    pyb.cluster.run(send())
+    pyb.settle()
+    return pyb.get(Service, "web")
+
+
+def addresses(service: Service) -> list[str]:
+    return [each.ip for each in service.status.load_balancer.ingress]
+
+
+def listens(address: str, port: int = PORT) -> bool:
+    with socket.socket() as client:
+        return client.connect_ex((address, port)) == 0
+
+
+def warnings(pyb: Pyb) -> list[str]:
+    return [each["message"] for each in pyb.list("events") if each["type"] == "Warning"]
+
+
+def test_an_address_is_served_and_reserved_until_the_type_changes(space: Pyb) -> None:
+    service = create(space, allocateLoadBalancerNodePorts=False)
+    (address,) = addresses(service)
+    assert listens(address)
+    with pytest.raises(Invalid, match="provided IP is already allocated"):
+        create(space, "other", type="ClusterIP", clusterIP=address)
+    service = patch(space, {"spec": {"type": "ClusterIP"}})
+    assert (addresses(service), service.metadata.finalizers, listens(address)) == ([], (), False)
+    assert address not in [each.metadata.name for each in space.list(IPAddress)]
+
+
+def test_a_service_waits_for_the_address_that_it_asks_for(space: Pyb) -> None:
+    (address,) = addresses(create(space, "first"))
+    assert addresses(create(space, loadBalancerIP=address)) == []
+    assert warnings(space) == [f"loadBalancerIP {address} is already in use"]
+    space.delete(Service, "first")
+    space.settle()
+    assert [addresses(each) for each in space.list(Service)] == [[address]]
+
+
+def test_another_controller_keeps_the_last_word(space: Pyb) -> None:
+    create(space)
+    cleared = {"status": {"loadBalancer": {"ingress": None}}}
+    assert [len(addresses(patch(space, cleared, "status"))) for _ in range(3)] == [1, 1, 0]
+    node = space.get("node", "node-1")["status"]["addresses"][0]["address"]
+    ingress = [{"ip": node}, {"ip": "203.0.113.1"}]
+    service = patch(space, {"status": {"loadBalancer": {"ingress": ingress}}}, "status")
+    assert addresses(service) == [node, "203.0.113.1"]
+    assert listens(node)
+    assert sorted(warnings(space)) == [
+        "another controller keeps removing the address; leaving the Service to it",
+        "cannot listen on 203.0.113.1:8080: without root, the address must be this machine's",
+    ]
+
+
+def test_the_health_check_port_reports_the_endpoints_of_each_node(space: Pyb) -> None:
+    port = create(space, externalTrafficPolicy="Local").spec.health_check_node_port
+    nodes = [each["status"]["addresses"][0]["address"] for each in space.list("nodes")]
+    for node, status, count in zip(nodes, (200, 503), (1, 0), strict=True):
+        with socket.create_connection((node, port)) as flooder:
+            flooder.sendall(b"x" * (8 << 10))
+            assert flooder.recv(1) == b""
+        client = HTTPConnection(node, port)
+        client.request("GET", "/healthz")
+        with client.getresponse() as response:
+            weight = response.headers["X-Load-Balancing-Endpoint-Weight"]
+            assert (response.status, weight) == (status, str(count))
+            assert json.load(response) == {
+                "service": {"namespace": space.namespace, "name": "web"},
+                "localEndpoints": count,
+                "serviceProxyHealthy": True,
+            }
+    patch(space, {"spec": {"externalTrafficPolicy": "Cluster"}})
+    assert not listens(nodes[0], port)
+
+
+def published(text: str | None) -> dict[str, Any]:
+    return {"metadata": {"annotations": {ANNOTATION: text}}}
+
+
+def test_a_port_is_published_only_by_a_user_with_that_right(space: Pyb) -> None:
+    def grant(*verbs: str) -> None:
+        group = "rbac.authorization.k8s.io"
+        rule = {"apiGroups": [""], "resources": ["services", "services/status"], "verbs": verbs}
+        common = {"apiVersion": f"{group}/v1", "metadata": {"name": "jo"}}
+        binding = {
+            "roleRef": {"apiGroup": group, "kind": "Role", "name": "jo"},
+            "subjects": [{"apiGroup": group, "kind": "User", "name": "jo"}],
+        }
+        space.apply({**common, "kind": "Role", "rules": [rule]})
+        space.apply({**common, "kind": "RoleBinding", **binding})
+        space.settle()
+
+    create(space, type="ClusterIP")
+    port = free_port()
+    grant("patch")
+    for subresource in ("", "status"):
+        with pytest.raises(Forbidden, match='needs the verb "publish" on services'):
+            patch(space, published(f"{port}:{PORT}"), subresource, "jo")
+    grant("patch", "publish")
+    patch(space, published(f"{port}:{PORT}"), user="jo")
+    assert listens("127.0.0.1", port)
+    grant("patch")
+    patch(space, {"spec": {"sessionAffinity": "ClientIP"}}, user="jo")
+    patch(space, published(None), user="jo")
+    assert not listens("127.0.0.1", port)
+
+
+def test_a_port_that_cannot_be_published_says_why(space: Pyb) -> None:
+    create(space, type="ClusterIP")
+    for text, why in {
+        "http": r"must be a comma-separated list of \[ADDRESS:\]HOST_PORT:PORT",
+        "0.0.0.0:80:8080": "must name one address of the host",
+        "1.2.3:80:8080": "Expected 4 octets",
+        "70000:8080": "ports must be between 1 and 65535",
+        "80:81": "the Service has no port 81",
+    }.items():
+        with pytest.raises(Invalid, match=why):
+            patch(space, published(text))
+    api_port = space.cluster.spec.api_port
+    patch(space, published(f"{api_port}:{PORT},203.0.113.1:80:{PORT}"))
+    assert sorted(warnings(space)) == [
+        f"127.0.0.1:{api_port} is already in use",
+        "cannot listen on 203.0.113.1:80: this machine does not have the address",
+    ]
