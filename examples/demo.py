@@ -21,6 +21,7 @@ MANIFEST = Path(__file__).with_name("guestbook.yaml")
 PORT = 30080
 NAMESPACE = "default"
 TIMEOUT_S = 120
+LOCALHOST_PORTS = "pybernetes.io/localhost-ports"
 
 
 class Api:
@@ -49,7 +50,8 @@ class Api:
     async def apply(self, tree: dict[str, Any]) -> str:
         """Create an object, or merge it into the one that is there."""
         group = "/api/v1" if tree["apiVersion"] == "v1" else f"/apis/{tree['apiVersion']}"
-        path = f"{group}/namespaces/{NAMESPACE}/{tree['kind'].lower()}s"
+        plural = "ingresses" if tree["kind"] == "Ingress" else f"{tree['kind'].lower()}s"
+        path = f"{group}/namespaces/{NAMESPACE}/{plural}"
         async with self.http.post(path, json=tree) as answer:
             if answer.status != 409:
                 await check(answer)
@@ -96,6 +98,21 @@ class Api:
             told = json.loads(await answer.text())["items"][0]["status"]["addresses"]
         address: str = next(each["address"] for each in told if each["type"] == "InternalIP")
         return address
+
+    async def ingress_urls(self) -> list[str]:
+        """Return the guestbook's URLs for a browser; none if the Ingress controller is off."""
+        path = "/api/v1/namespaces/kube-system/services/pybernetes-ingress"
+        async with self.http.get(path) as answer:
+            if answer.status == 404:
+                return []
+            await check(answer)
+            annotations = json.loads(await answer.text())["metadata"]["annotations"]
+        pairs = (each.split("=") for each in annotations[LOCALHOST_PORTS].split(",") if each)
+        return [
+            f"{'https' if port == '443' else 'http'}://guestbook.localhost"
+            f"{'' if local == port else ':' + local}/"
+            for port, local in pairs
+        ]
 
     async def delete_pod(self, name: str) -> None:
         """Delete a pod, as `kubectl delete pod` does."""
@@ -182,6 +199,8 @@ async def main(kubeconfig: Path) -> None:
             await reachable(url)
             print("its successor has kept all entries:", await entries(url))
         print(f"\nThe guestbook stays at {url}/ ; `make down` stops the cluster.")
+        if urls := await api.ingress_urls():
+            print("Open it in a browser, through its Ingress:", " or ".join(urls))
 
 
 if __name__ == "__main__":

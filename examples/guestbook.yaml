@@ -127,6 +127,24 @@ spec:
     targetPort: http
     nodePort: 30080
 ---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: guestbook
+  annotations:
+    nginx.ingress.kubernetes.io/ssl-redirect: "false"  # serve plain HTTP too
+spec:
+  tls:
+  - hosts: [guestbook.localhost]  # without secretName, the certificate is self-signed
+  rules:
+  - host: guestbook.localhost
+    http:
+      paths:
+      - path: /
+        pathType: Prefix
+        backend:
+          service: {name: guestbook, port: {number: 80}}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -27,7 +27,7 @@ SHAPE = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
-    *("load_balancer", "load_balancer_cidr"),
+    *("load_balancer", "load_balancer_cidr", "ingress"),
 )
 
 
@@ -185,6 +185,12 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
         help="give Services of type LoadBalancer an address (default: on)",
     )
     flag(
+        "--ingress",
+        "MODE",
+        "built-in Ingress and Gateway API controller: auto (on 127.0.0.1 at ports 80 and 443, or"
+        " free ones; default), two other ports such as 8080,8443, or off",
+    )
+    flag(
         "--load-balancer-cidr",
         "CIDR",
         "range of those addresses, such as one that the LAN routes to this machine; '' unsets it"
@@ -328,17 +334,17 @@ def _status(arguments: argparse.Namespace) -> int:
         print("The cluster is down.")
         return 1
     expiry, grpc = renewal.expiry(spec), plan.grpc_access(spec)
-    reports = {}
+    urls, reports = status.urls(spec), {}
     if arguments.verbose:
         from . import details
 
         reports = details.observe(spec)
     if arguments.json:
-        more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport}
+        more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport, "urls": urls}
         print(orjson.dumps({**found, **more, **reports}).decode())
         return 0
     print(status.format_status(found), renewal.format_expiry(expiry), sep="\n")
-    print(status.format_grpc(grpc))
+    print(status.format_grpc(grpc), *status.format_urls(urls), sep="\n")
     if arguments.verbose:
         print(details.format_details(reports))
     is_silent = any("error" in each for each in reports.values())

@@ -10,7 +10,7 @@ from typing import Any
 
 from pybernetes.component.files import replace_file
 from pybernetes.component.rpc_pair import Pair
-from pybernetes.machinery import durations
+from pybernetes.machinery import durations, ingress_ports
 from pybernetes.machinery.dataclass import dataclass
 
 FORMAT = 1
@@ -40,6 +40,7 @@ CHANGEABLE = (
     *("nodes", "rootless_network", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
     *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
+    "ingress",
 )
 """What `up` may change of a cluster that there is; while it is up, `nodes` only."""
 
@@ -97,6 +98,8 @@ class ClusterSpec:
     """Whether Services of type LoadBalancer get an address."""
     load_balancer_cidr: str = ""
     """Empty: a part of the Service network."""
+    ingress: str = "auto"
+    """The proxy's flag of the same name."""
 
     @property
     def load_balancer_range(self) -> str:
@@ -230,6 +233,7 @@ def validate(spec: ClusterSpec) -> None:
     _validate_lifetime(spec)
     _validate_no_masquerade(spec)
     _validate_load_balancer(spec)
+    _validate_ingress(spec)
     if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
         raise ClusterError(f"--rootless-network: {ISOLATED} needs --runtime process")
 
@@ -242,6 +246,13 @@ def _validate_no_masquerade(spec: ClusterSpec) -> None:
             raise ClusterError(f"--no-masquerade: Invalid value: {cidr!r}: {error}") from error
     if spec.no_masquerade and not spec.privileged:
         raise ClusterError("--no-masquerade needs root: rootless pods use the host's address")
+
+
+def _validate_ingress(spec: ClusterSpec) -> None:
+    try:
+        ingress_ports.parse(spec.ingress)
+    except ValueError as error:
+        raise ClusterError(f"--ingress: Invalid value: {spec.ingress!r}: {error}") from error
 
 
 def _validate_load_balancer(spec: ClusterSpec) -> None:

@@ -1,6 +1,9 @@
 """`pybernetes status`: a cluster's processes, also if its supervisor is dead or frozen."""
 
+import json
 from collections.abc import Mapping
+
+from pybernetes.machinery.ingress_ports import URLS_FILE
 
 from . import control, launch, leftovers
 from .control import Status
@@ -69,3 +72,17 @@ def format_grpc(access: Mapping[str, str]) -> str:
     """Return where gRPC clients connect, and with which credentials."""
     labels = {"address": "gRPC address", "ca": "CA", "cert": "Certificate", "key": "Key"}
     return "\n".join(f"{label + ':':<14}{access[name]}" for name, label in labels.items())
+
+
+def urls(spec: ClusterSpec) -> dict[str, list[str]]:
+    """Return where the host reaches the Ingress controller and each Gateway, as the proxy saved."""
+    try:
+        found: dict[str, list[str]] = json.loads((spec.data_dir / "proxy" / URLS_FILE).read_text())
+    except (FileNotFoundError, ValueError):  # none is in use, or a power failure emptied the file
+        return {}
+    return found
+
+
+def format_urls(found: Mapping[str, list[str]]) -> list[str]:
+    """Return a line for the Ingress controller and each Gateway."""
+    return [f"{name + ':':<13} {' '.join(each)}" for name, each in found.items()]

@@ -105,6 +105,7 @@ REQUIREMENTS = {
     "prometheus": Requirement("prometheus"),
     "setpriv": Requirement("util-linux"),
     "victoria-metrics": Requirement("victoria-metrics"),
+    "chromium": Requirement("chromium", required_in_ci=False),  # too large to install there
     # Debian does not package these, so a CI machine may have no way to get them.
     "actionlint": Requirement(advice="install actionlint", required_in_ci=False),
     "grpcurl": Requirement(advice="install grpcurl", required_in_ci=False),

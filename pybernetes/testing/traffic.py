@@ -15,10 +15,13 @@ class Traffic:
     Use as a context manager; afterwards `answers` counts bodies and `failures` lists errors.
     """
 
-    def __init__(self, url: str, *, threads: int = 2, pause_s: float = 0.01) -> None:
+    def __init__(
+        self, url: str, *, threads: int = 2, pause_s: float = 0.01, host: str = ""
+    ) -> None:
         parts = urlsplit(url)
         self._host, self._port = parts.hostname or "", parts.port or 80
         self._path = parts.path or "/"
+        self._headers = {"Host": host} if host else {}
         self._pause_s = pause_s
         self._stopping = threading.Event()
         self._lock = threading.Lock()
@@ -67,7 +70,7 @@ class Traffic:
     def _ask(self) -> str:
         connection = http.client.HTTPConnection(self._host, self._port, timeout=REQUEST_TIMEOUT_S)
         try:
-            connection.request("GET", self._path)
+            connection.request("GET", self._path, headers=self._headers)
             response = connection.getresponse()
             body = response.read().decode()
             if response.status != 200:

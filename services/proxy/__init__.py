@@ -4,10 +4,11 @@ Owns: every listening socket on a cluster IP, node port or host port, the connec
 through them, the cluster's DNS answers, and (as root) the routes that make the Service network
 local to this host and lead to pods on others, and the firewall rules of a local cluster.
 Calls: the API server, to watch Services, EndpointSlices and Nodes; backends; the host's resolvers.
-Never: writes an object (except Events), reads from a client before a backend took the connection,
-or stops serving its last table because the API server is away.
+Never: stops serving its last table because the API server is away. Outside `routes` and `gateway`,
+it never writes an object (except Events) or reads from a client before a backend has connected.
 
     informers ─▶ core.compiler ─▶ listeners ─▶ engine, datagrams   bytes
               ├▶ core.zone ─▶ dns                                  names
+              ├▶ routes ─▶ gateway                                 Ingress, Gateway API
               └▶ core.machines ─▶ machines                         routes
 """

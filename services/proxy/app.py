@@ -38,6 +38,8 @@ from .machines import Machines
 from .metrics import ProxyMetrics
 from .policies import Policies
 from .port_rules import PortRules
+from .routes.trigger import Trigger
+from .routes.wiring import Proxy
 from .service_networks import ServiceNetworks
 from .service_warnings import ServiceWarnings
 from .servicer import RoutesServicer
@@ -68,24 +70,20 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     warnings = ServiceWarnings(events, informers.of(KubeService))
     networks = cluster_networks(config)
     rules = PortRules(networks.services) if has_host_bridge(config) else None
-    listeners = Listeners(engine, load, outliers, random.SystemRandom(), warnings.unbound, rules)
+    routes = Trigger(Proxy(config, client, informers, events, tasks, engine, load, outliers))
+    unbound = routes.yielding(warnings.unbound)
+    listeners = Listeners(engine, load, outliers, random.SystemRandom(), unbound, rules)
     resources.callback(listeners.stop)
     zone = Zone(config.cluster_domain, config.dns_address or "127.0.0.1")
+    compiler = Compiler(reserved_fronts(config), networks)
     follower = Follower(
-        informers,
-        Compiler(reserved_fronts(config), networks),
-        zone,
-        listeners,
-        warnings.refused,
-        config.data_dir,
-        progress,
-        syncs,
+        informers, compiler, zone, listeners, warnings.refused, config.data_dir, progress, syncs
     )
     policies = Policies(config, client, informers, events, engine.network, listeners)
     follower.restore()  # before the first await: clients are refused until this has run
     tasks.create_task(engine.run(), name="engine")
 
-    metrics = ProxyMetrics(syncs, engine, client, config.apiserver, clock)
+    metrics = ProxyMetrics(syncs, engine, client, config.apiserver, clock, routes.metrics)
     RoutesServicer(client, listeners, load, outliers).add_to(rpc)
     status = StatusServer(rpc, tls, Callers(client, clock).admit, metrics.collect, tasks, clock)
     await status.start(is_serving=False)
@@ -113,11 +111,12 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tasks.create_task(follower.save(), name="save")
     tasks.create_task(policies.run(follower.synced), name="policies")
     tasks.create_task(announce(), name="announce")
+    routes.start(listeners.routes)
     informers.start()
 
     async def drain() -> None:
         await status.drain(RPC_GRACE_S)
-        await engine.drain()
+        await routes.drain_with(engine.drain())
 
     return Service(drain)
 

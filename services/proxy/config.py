@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError, checking, option, overlaid
+from pybernetes.machinery import ingress_ports
 from pybernetes.machinery.dataclass import dataclass
 
 from .core.service_routes import Networks
@@ -49,6 +50,11 @@ class Config:
     no_masquerade: tuple[str, ...] = option(
         (), "comma-separated CIDRs that see pod IPs as the source, instead of this machine's"
     )
+    ingress: str = option(
+        "auto",
+        "Ingress and Gateway API controller: auto, off, or the Ingress ports on 127.0.0.1, such as"
+        " 8080,8443",
+    )
     rootless_network: Path | None = option(
         None, "run directory of a rootless cluster whose pods get their own network"
     )
@@ -76,6 +82,8 @@ class Config:
         for cidr in self.no_masquerade:
             with checking("--no-masquerade", cidr):
                 ipaddress.IPv4Network(cidr)
+        with checking("--ingress", self.ingress):
+            ingress_ports.parse(self.ingress)
         if len(self.local_bridge.encode()) > INTERFACE_NAME_BYTES_MAX:
             raise ValueError(f"--local-bridge: {self.local_bridge!r} is not an interface name")
         if self.dns_address:

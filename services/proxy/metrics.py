@@ -3,7 +3,7 @@
 Source: Kubernetes pkg/proxy/metrics/metrics.go.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.client.objects import ObjectsClient
@@ -30,15 +30,18 @@ class ProxyMetrics:
         client: ObjectsClient,
         apiserver: str,
         clock: Clock,
+        gateway: "Callable[[], Iterator[Metric]]",
     ) -> None:
         self._syncs = syncs
         self._engine = engine
         self._client = client
         self._apiserver = apiserver
         self._clock = clock
+        self._gateway = gateway
 
     def collect(self) -> "Iterator[Metric]":
         """Yield every metric."""
+        yield from self._gateway()
         syncs, prefix = self._syncs, "kubeproxy_sync_proxy_rules"
         family, label = FAMILY
         yield labelled_histogram(

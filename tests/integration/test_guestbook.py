@@ -53,6 +53,19 @@ def node_url(cluster: LocalCluster, path: str) -> str:
     return f"http://{cluster.spec.node_ip(1)}:30080/{path}"
 
 
+def ingress_ports(cluster: LocalCluster) -> dict[int, int]:
+    """Return the Ingress controller's ports on 127.0.0.1, once it serves the guestbook."""
+    cluster.kubectl("wait", "ingress/guestbook", "--for=jsonpath={.status.loadBalancer.ingress}")
+    service = cluster.kubectl_json("get", "service", "pybernetes-ingress", "-n", "kube-system")
+    pairs = service["metadata"]["annotations"]["pybernetes.io/localhost-ports"].split(",")
+    return {int(port): int(local) for port, local in (each.split("=") for each in pairs)}
+
+
+def through_ingress(cluster: LocalCluster) -> Traffic:
+    url = f"http://127.0.0.1:{ingress_ports(cluster)[80]}/whoami"
+    return Traffic(url, host="guestbook.localhost")
+
+
 def who(url: str, times: int = 40) -> set[str]:
     return {json.loads(get(url))["pod"] for _ in range(times)}
 
@@ -112,6 +125,20 @@ def test_pods_find_services_by_name(guestbook: LocalCluster) -> None:
 
 
 @on_one_runtime
+@pytest.mark.needs("chromium")
+def test_a_browser_opens_it_through_the_ingress_over_https(
+    guestbook: LocalCluster, tmp_path: Path
+) -> None:
+    only_localhost = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE *.localhost"
+    page = run(
+        *("chromium", "--headless", "--no-sandbox", "--no-proxy-server", only_localhost),
+        *("--ignore-certificate-errors", f"--user-data-dir={tmp_path}", "--dump-dom"),
+        f"https://guestbook.localhost:{ingress_ports(guestbook)[443]}/",
+    )
+    assert "<h1>The Pybernetes guestbook</h1>" in page
+
+
+@on_one_runtime
 def test_pods_spread_over_both_nodes(guestbook: LocalCluster) -> None:
     assert {pod["spec"]["nodeName"] for pod in pods(guestbook)} == {"node-1", "node-2"}
 
@@ -158,12 +185,12 @@ def test_the_database_keeps_its_entries_when_its_pod_is_replaced(guestbook: Loca
 
 
 def test_a_new_version_rolls_out_with_no_failed_request(guestbook: LocalCluster) -> None:
-    with Traffic(service_url(guestbook)) as traffic:
+    with Traffic(service_url(guestbook)) as traffic, through_ingress(guestbook) as routed:
         set_version(guestbook, "2")
         rolled_out(guestbook)
         traffic.wait_for(100)
-    assert traffic.failures == []
-    assert versions(traffic) == {"1", "2"}
+    assert traffic.failures == routed.failures == []
+    assert versions(traffic) == versions(routed) == {"1", "2"}
     assert json.loads(get(service_url(guestbook)))["version"] == "2"
 
 
@@ -319,6 +346,9 @@ def test_writes_and_rollouts_go_on_when_one_is_killed(guestbook: LocalCluster, v
     there = guestbook.kubectl("get", "configmaps", "-o", "name").split()
     assert set(written) <= set(there)
     assert json.loads(get(service_url(guestbook)))["version"] == f"after-{victim}"
+    with through_ingress(guestbook) as routed:
+        routed.wait_for(5)
+    assert (routed.failures, versions(routed)) == ([], {f"after-{victim}"})
     after = pods(guestbook, "guestbook-db")[0]
     assert after["metadata"]["uid"] == db["metadata"]["uid"]
     assert after["status"]["containerStatuses"] == db["status"]["containerStatuses"]

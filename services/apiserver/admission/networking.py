@@ -3,9 +3,10 @@
 from collections.abc import Iterable
 from typing import Final
 
-from pybernetes.machinery import errors, timestamps
+from pybernetes.machinery import errors, ingress_annotations, timestamps
 from pybernetes.machinery.resource import Json, Resource
 
+from .. import request_notes
 from ..core import trees
 from .chain import Attributes
 from .summary import Objects, Summary
@@ -18,27 +19,37 @@ _OLD_CLASS: Final = "kubernetes.io/ingress.class"
 
 
 class DefaultIngressClass:
-    """Gives ingresses that name no class the default one."""
+    """Gives ingresses that name no class the default one.
+
+    Differs: it also warns about what the built-in Ingress controller will not do.
+    """
 
     name = "DefaultIngressClass"
 
     def __init__(self, objects: Objects) -> None:
         self._default = Summary(objects, CLASSES, default_class)
+        self._controllers = Summary(objects, CLASSES, _controllers)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New ingresses."""
-        place = (verb, resource.group, resource.plural, subresource)
-        return place == ("create", "networking.k8s.io", "ingresses", "")
+        """Ingresses that are created or updated."""
+        place = (resource.group, resource.plural, subresource)
+        return verb in ("create", "update") and place == ("networking.k8s.io", "ingresses", "")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Name the default class, if there is one."""
+        """Give a new Ingress the default class, if there is one."""
         ingress = attributes.new
         assert ingress is not None
-        spec = trees.ensure(ingress, "spec")
-        if spec.get("ingressClassName") is not None or _OLD_CLASS in trees.annotations_of(ingress):
-            return
-        if found := self._default.get():
+        spec, annotations = trees.ensure(ingress, "spec"), trees.annotations_of(ingress)
+        has_class = spec.get("ingressClassName") is not None or _OLD_CLASS in annotations
+        if attributes.verb == "create" and not has_class and (found := self._default.get()):
             spec["ingressClassName"] = found
+        name = spec.get("ingressClassName") or annotations.get(_OLD_CLASS) or self._default.get()
+        controller = self._controllers.get().get(name)
+        if controller == ingress_annotations.CONTROLLER:
+            for text in ingress_annotations.warnings(annotations):
+                request_notes.warn(text)
+        elif controller is None and name == "nginx":
+            request_notes.warn(ingress_annotations.class_advice(name))
 
     def basis(self, attributes: Attributes) -> int:
         """Return how often classes have changed."""
@@ -50,6 +61,12 @@ def default_class(classes: Iterable[Json]) -> str:
     defaults = [each for each in classes if trees.annotations_of(each).get(_IS_DEFAULT) == "true"]
     newest = min(defaults, key=_newest_first, default=None)
     return trees.name_of(newest)
+
+
+def _controllers(classes: Iterable[Json]) -> dict[str, str]:
+    """Return the controller of each class. Ours need not exist yet, and serves the empty name."""
+    ours = dict.fromkeys(("", ingress_annotations.CLASS), ingress_annotations.CONTROLLER)
+    return ours | {trees.name_of(each): trees.text(each, "spec.controller") for each in classes}
 
 
 def _newest_first(tree: Json) -> tuple[float, str]:

@@ -14,6 +14,18 @@ cluster-admin
   * * *
   * *
 edit > admin < edit
+pybernetes:gateway-controller
+  list,watch core namespaces,secrets
+  create,patch,delete core services
+  read apiextensions.k8s.io customresourcedefinitions
+  list,watch networking.k8s.io ingressclasses,ingresses
+  create networking.k8s.io ingressclasses
+  patch networking.k8s.io ingresses/status
+  list,watch gateway.networking.k8s.io gatewayclasses,gateways,grpcroutes,httproutes,
+      referencegrants,tlsroutes
+  create gateway.networking.k8s.io gatewayclasses
+  patch gateway.networking.k8s.io gatewayclasses/status,gateways/status,grpcroutes/status,
+      httproutes/status,tlsroutes/status
 system:aggregate-to-admin > admin
   create authorization.k8s.io localsubjectaccessreviews
   read,write rbac.authorization.k8s.io rolebindings,roles

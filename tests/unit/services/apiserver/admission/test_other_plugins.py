@@ -7,6 +7,7 @@ import pytest
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.resource import Json
+from pybernetes.services.apiserver import request_notes
 from pybernetes.services.apiserver.admission import selection
 from pybernetes.services.apiserver.admission.device_admins import DeviceAdmins
 from pybernetes.services.apiserver.admission.event_rate_limit import EventRateLimit
@@ -44,6 +45,31 @@ async def test_an_ingress_without_a_class_gets_the_newest_default() -> None:
     assert (await admitted(plugin, *INGRESS))["spec"] == {"ingressClassName": "also-new"}
     named = {"annotations": {"kubernetes.io/ingress.class": "nginx"}}
     assert (await admitted(plugin, *INGRESS, metadata=named))["spec"] == {}
+
+
+async def test_only_ingresses_of_the_built_in_controller_get_its_warnings() -> None:
+    objects = Objects(ingress_class("traefik", 1, is_default=False))
+    plugin = DefaultIngressClass(objects)
+    metadata = {"annotations": {"nginx.ingress.kubernetes.io/auth-url": "http://auth"}}
+
+    async def warnings(name: str | None, **parts: Json) -> str:
+        notes = request_notes.begin()
+        await admitted(
+            plugin, *INGRESS, metadata=metadata, spec={"ingressClassName": name}, **parts
+        )
+        return "".join(notes.warnings)
+
+    assert "all requests get 403" in await warnings(None)
+    assert "all requests get 403" in await warnings("pybernetes", old={})
+    assert await warnings("traefik") == ""
+    assert 'IngressClass "nginx" does not exist' in await warnings("nginx")
+    objects.put(ingress_class("nginx", 2) | {"spec": {"controller": "k8s.io/ingress-nginx"}})
+    assert await warnings("nginx") == await warnings(None) == ""
+
+
+async def test_an_update_does_not_give_an_ingress_the_default_class() -> None:
+    plugin = DefaultIngressClass(Objects(ingress_class("traefik", 1)))
+    assert (await admitted(plugin, *INGRESS, old={"spec": {}}))["spec"] == {}
 
 
 async def test_services_keep_the_external_addresses_that_they_have() -> None:

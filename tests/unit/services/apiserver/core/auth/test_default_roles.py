@@ -35,7 +35,14 @@ def test_every_binding_names_a_role_that_there_is() -> None:
         if plural.endswith("bindings"):
             kind = f"{tree['roleRef']['kind'].lower()}s"
             assert (kind, namespace, tree["roleRef"]["name"]) in WANTED, name
-    assert Counter(plural for plural, _, _ in WANTED)["clusterrolebindings"] == 52
+    assert Counter(plural for plural, _, _ in WANTED)["clusterrolebindings"] == 53
+
+
+def test_only_the_control_plane_proxy_may_read_secrets() -> None:
+    binding = WANTED["clusterrolebindings", "", "pybernetes:gateway-controller"]
+    assert [each["name"] for each in binding["subjects"]] == ["system:kube-proxy"]
+    for_joined_machines = WANTED["clusterroles", "", "system:node-proxier"]["rules"]
+    assert not any("secrets" in rule["resources"] for rule in for_joined_machines)
 
 
 def test_aggregated_roles_hold_their_parts() -> None:

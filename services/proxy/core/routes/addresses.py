@@ -1,0 +1,172 @@
+"""Where a Gateway or the Ingress controller listens: at its Service, and on the host's loopback."""
+
+import hashlib
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import field, replace
+from functools import partial
+from typing import Final
+
+from pybernetes.api.core_v1 import Service
+from pybernetes.machinery import names
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+from ..gateway.model import Port, Rule, ValueMatch, VirtualHost
+from .objects import Infrastructure, Object
+
+PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
+CONTROLLER_NAME: Final = "pybernetes-gateway"
+"""The value of that label, our field manager, and the source of our events."""
+LOCALHOST_PORTS: Final = "pybernetes.io/localhost-ports"
+"""On the Service: the port on 127.0.0.1 for each of its ports, such as `80=64080,443=64443`."""
+_GATEWAY_NAME_LABEL: Final = "gateway.networking.k8s.io/gateway-name"
+_SUFFIX: Final = "-pybernetes"
+_WELL_KNOWN_PORTS: Final = {"http": 80, "https": 443}
+_NAME_PREFIX_MAX: Final = 40
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Published:
+    """Where an owner's ports can be reached."""
+
+    address: str = ""
+    urls: tuple[str, ...] = ()
+    """On the host."""
+    error: str = ""
+    """Why there is no Service."""
+    unbound: Mapping[int, str] = field(default_factory=dict)
+    """Why a port cannot be listened on."""
+
+    @property
+    def summary(self) -> str:
+        """The same for people."""
+        on_host = f"; on the cluster's host at {' and '.join(self.urls)}" if self.urls else ""
+        return f"Served at {self.address}{on_host}"
+
+
+def ingress_metadata() -> Json:
+    """Return the metadata of the Ingress controller's Service."""
+    return {"namespace": "kube-system", "name": "pybernetes-ingress"}
+
+
+def service_name(gateway: str) -> str:
+    """Return the name of a Gateway's Service, which must be a DNS label."""
+    if not names.dns1035_label(gateway + _SUFFIX):
+        return gateway + _SUFFIX
+    digest = hashlib.sha256(gateway.encode()).hexdigest()[:8]
+    return f"gw-{gateway.replace('.', '-')[:_NAME_PREFIX_MAX]}{_SUFFIX}-{digest}"
+
+
+def gateway_metadata(gateway: Object, api_version: str, infrastructure: Infrastructure) -> Json:
+    """Return the metadata of a Gateway's Service."""
+    meta = gateway.metadata
+    named = {} if names.label_value(meta.name) else {_GATEWAY_NAME_LABEL: meta.name}
+    owner = {"apiVersion": api_version, "kind": "Gateway", "name": meta.name, "uid": meta.uid}
+    return {
+        "namespace": meta.namespace,
+        "name": service_name(meta.name),
+        "labels": infrastructure.labels | named,
+        "annotations": infrastructure.annotations,
+        "ownerReferences": [owner | {"controller": True}],
+    }
+
+
+def service_for(metadata: Json, numbers: Iterable[int], on_host: Mapping[int, int]) -> Json:
+    """Return the Service that provides an address. The gateway serves it, not the L4 proxy."""
+    text = ",".join(f"{number}={port}" for number, port in sorted(on_host.items()))
+    return {
+        "metadata": metadata
+        | {
+            "labels": metadata.get("labels", {}) | {PROXY_NAME_LABEL: CONTROLLER_NAME},
+            "annotations": metadata.get("annotations", {}) | {LOCALHOST_PORTS: text},
+        },
+        "spec": {
+            "type": "LoadBalancer",
+            "allocateLoadBalancerNodePorts": False,
+            "ports": [{"name": f"tcp-{x}", "port": x, "protocol": "TCP"} for x in sorted(numbers)],
+        },
+    }
+
+
+def is_ours(service: Service) -> bool:
+    """Return whether we created a Service."""
+    return service.metadata.labels.get(PROXY_NAME_LABEL) == CONTROLLER_NAME
+
+
+def has(service: Service, wanted: Json) -> bool:
+    """Return whether a Service has everything that `service_for` asks for."""
+    meta, spec = service.metadata, wanted["spec"]
+    return (
+        wanted["metadata"]["labels"].items() <= meta.labels.items()
+        and wanted["metadata"]["annotations"].items() <= meta.annotations.items()
+        and {each["port"] for each in spec["ports"]} <= {each.port for each in service.spec.ports}
+        and service.spec.type == spec["type"]
+    )
+
+
+def localhost_ports(service: Service | None) -> dict[int, int]:
+    """Return the ports on 127.0.0.1 that a Service's annotation names."""
+    text = service.metadata.annotations.get(LOCALHOST_PORTS, "") if service else ""
+    return {int(a): int(b) for a, b in re.findall(r"\b([0-9]{1,5})=([0-9]{1,5})\b", text)}
+
+
+def addresses_of(service: Service | None) -> list[str]:
+    """Return a Service's IPv4 addresses; the first is the one to publish."""
+    if service is None:
+        return []
+    found = (*(each.ip for each in service.status.load_balancer.ingress), service.spec.cluster_ip)
+    return [*dict.fromkeys(each for each in found if "." in each and ":" not in each)]
+
+
+def urls(ports: Iterable[Port], on_host: Mapping[int, int]) -> Iterator[str]:
+    """Yield the URL of each port on the host; any name below `localhost` leads there too."""
+    for port in ports:
+        if (number := on_host.get(port.number)) is not None:
+            scheme = "https" if port.is_tls else "http"
+            yield f"{scheme}://localhost" + (f":{number}" * (number != _WELL_KNOWN_PORTS[scheme]))
+
+
+def placed(
+    ports: Sequence[Port],
+    ips: Sequence[str],
+    numbers: Mapping[int, int],
+    aliases: Mapping[int, int],
+) -> Iterator[Port]:
+    """Yield the ports as they listen on `ips` under `numbers`, with redirects to match.
+
+    `aliases` are further numbers under which some clients reach the same listeners.
+    """
+    moved = {old: new for old, new in numbers.items() if old != new}
+    for port in ports:
+        if not ips or (number := numbers.get(port.number)) is None:
+            continue
+        listeners = port.listeners
+        if moved or aliases:
+            move = partial(_moved_host, number=port.number, moved=moved, aliases=aliases)
+            listeners = tuple(replace(x, hosts=tuple(map(move, x.hosts))) for x in listeners)
+        addresses = tuple((ip, number) for ip in ips)
+        yield replace(port, number=number, addresses=addresses, listeners=listeners)
+
+
+def _moved_host(
+    host: VirtualHost, number: int, moved: Mapping[int, int], aliases: Mapping[int, int]
+) -> VirtualHost:
+    if not any(rule.redirect for rule in host.rules):
+        return host
+    rules = []
+    for rule in host.rules:
+        if number in aliases and (aliased := _moved_rule(rule, number, aliases)) is not rule:
+            via_alias = ValueMatch(name="host", value=f".*:{aliases[number]}", is_regex=True)
+            match = replace(rule.match, headers=(*rule.match.headers, via_alias))
+            rules.append(replace(aliased, match=match))
+        rules.append(_moved_rule(rule, number, moved))
+    return replace(host, rules=tuple(rules))
+
+
+def _moved_rule(rule: Rule, number: int, moved: Mapping[int, int]) -> Rule:
+    to = rule.redirect
+    if to is None or to.location or to.hostname.rpartition(".")[2] not in ("", "localhost"):
+        return rule
+    port = moved.get(to.port or _WELL_KNOWN_PORTS.get(to.scheme, number))
+    return rule if port is None else replace(rule, redirect=replace(to, port=port))

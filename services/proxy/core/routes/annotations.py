@@ -1,0 +1,127 @@
+"""Parses the ingress-nginx annotations that the built-in Ingress controller supports.
+
+Differs: without annotations, there is no limit on the body size and no read or send timeout.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from typing import Final, Literal, TypeVar
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.ingress_annotations import NGINX
+
+from ..gateway.model import Redirect, Rule
+from .references import Invalid, checked_host, checked_path, checked_url
+
+BackendProtocol = Literal["http", "https", "h2c", "h2"]
+V = TypeVar("V")
+
+_PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
+    "HTTP": "http",
+    "HTTPS": "https",
+    "GRPC": "h2c",
+    "GRPCS": "h2",
+}
+_SIZE_SHIFTS: Final = {"": 0, "k": 10, "m": 20, "g": 30}
+_REDIRECT_CODES: Final = ("301", "302", "303", "307", "308")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Settings:
+    """What an Ingress's annotations ask for."""
+
+    template: Rule
+    """What all its rules have in common."""
+    protocol: BackendProtocol | None = None
+    rewrite_target: str = ""
+    use_regex: bool = False
+    app_root: str = ""
+    ssl_redirect: bool = True
+    force_ssl_redirect: bool = False
+
+
+def parse(owner: str, annotations: Mapping[str, str]) -> Settings:
+    """Return the settings. Raises Invalid, which names the annotation."""
+
+    def read(name: str, convert: Callable[[str], V], default: V) -> V:
+        text = annotations.get(NGINX + name)
+        try:
+            return default if text is None else convert(text.strip())
+        except Invalid as error:
+            raise Invalid(f'annotation "{NGINX}{name}": {error}', "InvalidAnnotation") from error
+
+    redirect = None
+    for name, code in (("permanent-redirect", 301), ("temporal-redirect", 302)):
+        status = read(f"{name}-code", _redirect_code, code)
+        if location := read(name, _location, ""):
+            redirect = Redirect(status=status, location=location)
+    usual = Rule(owner=owner)
+    return Settings(
+        template=Rule(
+            owner=owner,
+            invalid_status=503,
+            redirect=redirect,
+            rewrite_host=read("upstream-vhost", checked_host, ""),
+            body_bytes_max=read("proxy-body-size", _size, 0),
+            connect_timeout_s=read("proxy-connect-timeout", _seconds, usual.connect_timeout_s),
+            read_timeout_s=read("proxy-read-timeout", _seconds, usual.read_timeout_s),
+            send_timeout_s=read("proxy-send-timeout", _seconds, usual.send_timeout_s),
+        ),
+        protocol=read("backend-protocol", _protocol, None),
+        rewrite_target=read("rewrite-target", _rewrite_target, ""),
+        use_regex=read("use-regex", _boolean, False),
+        app_root=read("app-root", _app_root, ""),
+        ssl_redirect=read("ssl-redirect", _boolean, True),
+        force_ssl_redirect=read("force-ssl-redirect", _boolean, False),
+    )
+
+
+def _boolean(text: str) -> bool:
+    if text.lower() not in ("true", "false"):
+        raise Invalid(f"{text!r} must be true or false")
+    return text.lower() == "true"
+
+
+def _seconds(text: str) -> float:
+    if not re.fullmatch(r"[0-9]{1,9}s?", text):
+        raise Invalid(f"{text!r} must be a number of seconds")
+    return int(text.removesuffix("s"))
+
+
+def _size(text: str) -> int:
+    found = re.fullmatch(r"([0-9]{1,15})([kmg]?)", text.lower())
+    if found is None:
+        raise Invalid(f"{text!r} must be a size such as 512k or 8m, or 0 for no limit")
+    return int(found[1]) << _SIZE_SHIFTS[found[2]]
+
+
+def _protocol(text: str) -> BackendProtocol:
+    if text.upper() not in _PROTOCOLS:
+        raise Invalid(f"{text!r} must be one of {', '.join(_PROTOCOLS)}")
+    return _PROTOCOLS[text.upper()]
+
+
+def _redirect_code(text: str) -> int:
+    if text not in _REDIRECT_CODES:
+        raise Invalid(f"{text!r} must be one of {', '.join(_REDIRECT_CODES)}")
+    return int(text)
+
+
+def _location(text: str) -> str:
+    if not text.startswith(("http://", "https://")) or "$" in text:
+        raise Invalid(f"{text!r} must be an http or https URL without nginx variables")
+    return checked_url(text)
+
+
+def _rewrite_target(text: str) -> str:
+    if re.search(r"\$(?![1-9])", text):
+        raise Invalid(f"{text!r} may use $1 to $9, but no nginx variables")
+    if not text.startswith(("/", "$")) or "#" in text:
+        raise Invalid(f"{text!r} must be a path that starts with '/'")
+    return checked_url(text)
+
+
+def _app_root(text: str) -> str:
+    if text == "/" or text.startswith("//"):
+        raise Invalid(f"{text!r} must be a path below '/'")
+    return checked_path(text)

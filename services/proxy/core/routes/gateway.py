@@ -1,0 +1,190 @@
+"""Compiles a Gateway and its routes: one pass yields its ports and every status."""
+
+from collections.abc import Iterable
+from typing import Final
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+from ..gateway.model import Listener, Port
+from . import listeners as listening
+from .addresses import Published
+from .listeners import ListenerState
+from .objects import CONTROLLER, GROUP, GatewaySpec, Object
+from .references import Cluster, Invalid, Problem
+from .rules import Route
+from .specs import parse
+from .status import condition
+
+FEATURES: Final = (
+    *("GRPCRoute", "GRPCRouteNamedRouteRule"),
+    *("Gateway", "GatewayAddressEmpty", "GatewayHTTPListenerIsolation"),
+    *("GatewayHTTPSListenerDetectMisdirectedRequests", "GatewayInfrastructurePropagation"),
+    *("GatewayPort8080", "HTTPRoute", "HTTPRoute303RedirectStatusCode"),
+    *("HTTPRoute307RedirectStatusCode", "HTTPRoute308RedirectStatusCode"),
+    *("HTTPRouteBackendProtocolH2C", "HTTPRouteBackendProtocolWebSocket"),
+    *("HTTPRouteBackendRequestHeaderModification", "HTTPRouteBackendTimeout"),
+    *("HTTPRouteDestinationPortMatching", "HTTPRouteHostRewrite", "HTTPRouteMethodMatching"),
+    *("HTTPRouteNamedRouteRule", "HTTPRouteParentRefPort", "HTTPRoutePathRedirect"),
+    *("HTTPRoutePathRewrite", "HTTPRoutePortRedirect", "HTTPRouteQueryParamMatching"),
+    *("HTTPRouteRequestMirror", "HTTPRouteRequestMultipleMirrors"),
+    *("HTTPRouteRequestPercentageMirror", "HTTPRouteRequestTimeout"),
+    *("HTTPRouteResponseHeaderModification", "HTTPRouteSchemeRedirect"),
+    *("ReferenceGrant", "TLSRoute", "TLSRouteModeMixed", "TLSRouteModeTerminate"),
+)
+"""The names that Gateway API's conformance suite gives to what we implement, sorted."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Compiled:
+    """What a Gateway serves, and what there is to report."""
+
+    generation: int
+    spec: GatewaySpec
+    refused: Problem | None
+    listeners: tuple[ListenerState, ...]
+    ports: tuple[Port, ...]
+    """Without addresses."""
+    parents: dict[tuple[str, str, str], list[Json]]
+    """This Gateway's entries in the `status.parents` of each route."""
+
+
+def owner_of(namespace: str, name: str) -> str:
+    """Return the name under which a Gateway's ports are served."""
+    return f"Gateway {namespace}/{name}"
+
+
+def class_problem(gateway_class: Object) -> Problem | None:
+    """Return why one of our GatewayClasses is not accepted."""
+    if gateway_class.spec.get("parametersRef"):
+        return Problem("InvalidParameters", "a GatewayClass's parametersRef is not supported")
+    return None
+
+
+def class_status(gateway_class: Object) -> Json:
+    """Return the status of one of our GatewayClasses."""
+    accepted = condition(
+        "Accepted", gateway_class.metadata.generation, class_problem(gateway_class)
+    )
+    return {"conditions": [accepted], "supportedFeatures": [{"name": each} for each in FEATURES]}
+
+
+def compile_gateway(
+    gateway: Object, gateway_class: Object, routes: Iterable[Route], cluster: Cluster
+) -> Compiled:
+    """Compile a Gateway with the routes that name it as a parent."""
+    meta = gateway.metadata
+    try:
+        spec = parse(gateway.spec, GatewaySpec)
+        refused = class_problem(gateway_class) or _unsupported(spec)
+    except Invalid as error:
+        spec, refused = GatewaySpec(), Problem("Invalid", f"spec: {error}")
+    listeners = listening.validate(gateway, spec.listeners, cluster)
+    parents: dict[tuple[str, str, str], list[Json]] = {}
+    for route in sorted(routes, key=lambda each: each.age):
+        for parent in route.parents:
+            if parent.gateway == (meta.namespace, meta.name):
+                problem = listening.attach(route, parent.ref, gateway, listeners, cluster)
+                parents.setdefault(route.key, []).append(
+                    _parent_status(route, parent.tree, problem)
+                )
+    if refused is None and all(each.refused or each.conflict for each in listeners):
+        refused = Problem("ListenersNotValid", "no listener is valid")
+    served: dict[tuple[int, bool], list[Listener]] = {}
+    for each in listeners:
+        if each.is_served and refused is None:
+            port = (each.spec.port, each.spec.protocol != "HTTP")
+            served.setdefault(port, []).append(listening.model_of(each))
+    owner = owner_of(meta.namespace, meta.name)
+    return Compiled(
+        generation=meta.generation,
+        spec=spec,
+        refused=refused,
+        listeners=tuple(listeners),
+        ports=tuple(
+            Port(owner=owner, number=number, addresses=(), is_tls=is_tls, listeners=tuple(models))
+            for (number, is_tls), models in served.items()
+        ),
+        parents=parents,
+    )
+
+
+def _unsupported(spec: GatewaySpec) -> Problem | None:
+    if spec.infrastructure.parameters_ref is not None:
+        return Problem("InvalidParameters", "infrastructure.parametersRef is not supported")
+    if any(each.value or each.type != "IPAddress" for each in spec.addresses):
+        return Problem("UnsupportedAddress", "addresses are assigned, and cannot be chosen")
+    if spec.allowed_listeners.namespaces.source != "None":
+        return Problem("Invalid", "allowedListeners (ListenerSet) is not supported")
+    return None
+
+
+def _parent_status(route: Route, ref: Json, refused: Problem | None) -> Json:
+    invalid = "; ".join(route.invalid)
+    if refused is None and not route.is_valid:
+        refused = Problem("UnsupportedValue", invalid)
+    unresolved = None
+    if route.unresolved:
+        text = "; ".join(each.message for each in route.unresolved)
+        unresolved = Problem(route.unresolved[0].reason, text)
+    conditions = [
+        condition("Accepted", route.generation, refused),
+        condition("ResolvedRefs", route.generation, unresolved),
+    ]
+    if invalid and refused is None:
+        dropped = Problem("UnsupportedValue", f"Dropped Rule: {invalid}")
+        conditions.append(condition("PartiallyInvalid", route.generation, dropped, holds=True))
+    return {"parentRef": ref, "controllerName": CONTROLLER, "conditions": conditions}
+
+
+def gateway_status(compiled: Compiled, published: Published) -> Json:
+    """Return a Gateway's status, given what became of its ports."""
+    generation = compiled.generation
+    accepted = condition("Accepted", generation, compiled.refused)
+    bad = [each.spec.name for each in compiled.listeners if each.refused or each.conflict]
+    if bad and compiled.refused is None:
+        some = Problem("ListenersNotValid", f"invalid listeners: {', '.join(bad)}")
+        accepted = condition("Accepted", generation, some, holds=True)
+    problem = None
+    if not compiled.ports:
+        problem = Problem(
+            "Invalid", (compiled.refused or Problem("", "no listener is ready")).message
+        )
+    elif not published.address:
+        problem = Problem("AddressNotAssigned", published.error or "waiting for the Service")
+    programmed = condition("Programmed", generation, problem)
+    if problem is None:
+        programmed["message"] = published.summary
+    return {
+        "addresses": [{"type": "IPAddress", "value": published.address}]
+        if published.address
+        else [],
+        "conditions": [accepted, programmed],
+        "listeners": [
+            _listener_status(x, generation, problem, published) for x in compiled.listeners
+        ],
+    }
+
+
+def _listener_status(
+    listener: ListenerState, generation: int, of_gateway: Problem | None, published: Published
+) -> Json:
+    refused, problem = listener.refused or listener.conflict, None
+    if unbound := published.unbound.get(listener.spec.port):
+        refused = refused or Problem("PortUnavailable", unbound)
+    if cause := refused or (None if listener.is_served else listener.unresolved):
+        problem = Problem("Invalid", cause.message)
+    elif of_gateway is not None:
+        problem = Problem("Pending", of_gateway.message)
+    conflict = listener.conflict or Problem("NoConflicts", "")
+    return {
+        "name": listener.spec.name,
+        "supportedKinds": [{"group": GROUP, "kind": kind} for kind in listener.kinds],
+        "attachedRoutes": sum(route.is_valid for route, _ in listener.routes.values()),
+        "conditions": [
+            condition("Accepted", generation, refused),
+            condition("ResolvedRefs", generation, listener.unresolved),
+            condition("Programmed", generation, problem),
+            condition("Conflicted", generation, conflict, holds=listener.conflict is not None),
+        ],
+    }

@@ -1,0 +1,264 @@
+"""Compiles Ingresses: each on its own, then all together into an HTTP and an HTTPS port."""
+
+import re
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from pybernetes.api.networking_v1 import HTTPIngressPath, Ingress, IngressBackend, IngressClass
+from pybernetes.machinery import ingress_annotations
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.ingress_annotations import CLASS, CONTROLLER
+
+from ..gateway.model import (
+    Certificate,
+    Listener,
+    Match,
+    PathChange,
+    Port,
+    Redirect,
+    Rule,
+    ServicePortRef,
+    Target,
+    VirtualHost,
+)
+from . import annotations
+from .addresses import CONTROLLER_NAME
+from .annotations import Settings
+from .references import Age, Cluster, Invalid, Problem, age, checked_regex, covers, service_port
+from .rules import APP_PROTOCOLS
+
+OWNER: Final = "Ingress"
+HTTP_PORT, HTTPS_PORT = 80, 443
+_IS_DEFAULT: Final = "ingressclass.kubernetes.io/is-default-class"
+_OLD_CLASS: Final = "kubernetes.io/ingress.class"
+_ACME_PATH: Final = "/.well-known/acme-challenge"
+_TO_HTTPS: Final = Redirect(status=308, scheme="https")
+
+
+class Entry(NamedTuple):
+    """One path of one host."""
+
+    host: str
+    rank: tuple[int, int]
+    """Lower ranks are tried first."""
+    over_http: Rule
+    over_https: Rule
+    is_implied: bool = False
+    """The Ingress does not name this host and path, so losing it is no conflict."""
+
+
+@dataclass(frozen=True, slots=True)
+class Compiled:
+    """What one Ingress asks for."""
+
+    age: Age
+    entries: tuple[Entry, ...]
+    certificates: tuple[tuple[str, Certificate], ...]
+    problems: tuple[Problem, ...]
+
+
+def class_name(ingress: Ingress) -> str:
+    """Return the class that an Ingress names, if any."""
+    return ingress.spec.ingress_class_name or ingress.metadata.annotations.get(_OLD_CLASS, "")
+
+
+def status_writers(ingress: Ingress) -> set[str]:
+    """Return the field managers of the address in an Ingress's status."""
+    if not ingress.status.load_balancer.ingress:
+        return set()
+    return {
+        each.manager for each in ingress.metadata.managed_fields if each.subresource == "status"
+    }
+
+
+def is_ours(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
+    """Return whether the built-in controller serves an Ingress.
+
+    One without a class is ours, unless another class is the default or another controller has
+    written its status.
+    """
+    if name := class_name(ingress):
+        named = [each for each in classes if each.metadata.name == name]
+        return named[0].spec.controller == CONTROLLER if named else name == CLASS
+    defaults = {
+        each.spec.controller
+        for each in classes
+        if each.metadata.annotations.get(_IS_DEFAULT) == "true"
+    }
+    if defaults:
+        return CONTROLLER in defaults
+    writers = status_writers(ingress)
+    return not writers or CONTROLLER_NAME in writers
+
+
+def missing_class(ingress: Ingress, classes: Collection[IngressClass]) -> Iterator[Problem]:
+    """Yield advice if nobody serves an Ingress because its class does not exist."""
+    name = class_name(ingress)
+    is_known = any(each.metadata.name == name for each in classes)
+    if name and not is_known and not ingress.status.load_balancer.ingress:
+        yield Problem("IngressClassNotFound", ingress_annotations.class_advice(name))
+
+
+def where(ingress: Ingress, urls: Collection[str]) -> str:
+    """Return how to open an Ingress from the host, given the controller's localhost URLs."""
+    local = [each for each in _hosts(ingress) if each.endswith(".localhost") and "*" not in each]
+    if not local:
+        return f"Served on the cluster's host at {' and '.join(urls)}, for the hosts of its rules"
+    return "Served at " + " and ".join(x.replace("localhost", y) for y in local for x in urls)
+
+
+def compile_ingress(ingress: Ingress, cluster: Cluster) -> Compiled:
+    """Return the rules and certificates of one Ingress, and what is wrong with it."""
+    meta, spec = ingress.metadata, ingress.spec
+    problems = [
+        Problem("UnsupportedAnnotation", text)
+        for text in ingress_annotations.warnings(meta.annotations)
+    ]
+    settings = _settings(ingress, problems)
+    tls_hosts = [host for tls in spec.tls for host in tls.hosts or _hosts(ingress)]
+    entries: list[Entry] = []
+
+    def add(host: str, rank: tuple[int, int], rule: Rule, *, is_implied: bool = False) -> None:
+        has_tls = any(each == host or (each and covers(each, host)) for each in tls_hosts)
+        redirects = settings.force_ssl_redirect or (settings.ssl_redirect and has_tls)
+        plain = rule
+        if redirects and not rule.status and not rule.match.path.startswith(_ACME_PATH):
+            plain = Rule(owner=rule.owner, match=rule.match, redirect=_TO_HTTPS)
+        entries.append(Entry(host, rank, plain, rule, is_implied))
+
+    def forwarding(backend: IngressBackend) -> Rule:
+        target = _target(meta.namespace, backend, settings, cluster, problems)
+        return replace(settings.template, targets=(target,))
+
+    for host in _hosts(ingress) if settings.app_root else ():
+        to_root = Redirect(path=PathChange(kind="full", value=settings.app_root))
+        root = Match(path="/", path_type="exact")
+        add(host, (-1, 0), replace(settings.template, match=root, redirect=to_root))
+    for rule in spec.rules:
+        for path in rule.http.paths if rule.http else ():
+            try:
+                match, rewrite = _match(path, settings)
+            except Invalid as error:
+                problems.append(Problem("InvalidPath", f"path {path.path!r}: {error}"))
+                continue
+            rank = (0 if match.path_type == "exact" else 1, -len(path.path.rstrip("/")))
+            made = replace(forwarding(path.backend), match=match, rewrite_path=rewrite)
+            add(rule.host, rank, made)
+    if spec.default_backend is not None:
+        fallback = forwarding(spec.default_backend)
+        for host in dict.fromkeys((*_hosts(ingress), "")):
+            add(host, (3 if spec.rules else 2, 0), fallback, is_implied=bool(spec.rules))
+    certificates = tuple(_certificates(ingress, cluster, problems))
+    return Compiled(age(meta), tuple(entries), certificates, tuple(dict.fromkeys(problems)))
+
+
+def _hosts(ingress: Ingress) -> list[str]:
+    return [*dict.fromkeys(rule.host for rule in ingress.spec.rules)] or [""]
+
+
+def _settings(ingress: Ingress, problems: list[Problem]) -> Settings:
+    """Return an Ingress's settings; they close its routes if its annotations cannot be honoured."""
+    meta = ingress.metadata
+    owner = f"Ingress {meta.namespace}/{meta.name}"
+    try:
+        settings = annotations.parse(owner, meta.annotations)
+    except Invalid as error:
+        problems.append(Problem(error.problem.reason, f"{error}; all requests get 503"))
+        use_regex = ingress_annotations.NGINX + "use-regex" in meta.annotations
+        settings = Settings(template=Rule(owner=owner, status=503), use_regex=use_regex)
+    unsupported = ingress_annotations.unsupported(meta.annotations)
+    if any(map(ingress_annotations.restricts_access, unsupported)):
+        return replace(settings, template=Rule(owner=owner, status=403))
+    return settings
+
+
+def _match(path: HTTPIngressPath, settings: Settings) -> tuple[Match, PathChange | None]:
+    """As in ingress-nginx, a rewrite enables regular expressions, and they ignore case."""
+    text, target = path.path or "/", settings.rewrite_target
+    is_pattern = "$" in target or (target and re.search(r"[()\[*+?|$]", text))
+    if path.path_type == "Exact":
+        match = Match(path=text, path_type="exact")
+    elif settings.use_regex or is_pattern:
+        match = Match(path=f"(?i){checked_regex(text)}", path_type="regex")
+    else:
+        match = Match(path=text.rstrip("/") or "/")
+    if target in ("", text):
+        return match, None
+    if match.path_type == "regex":
+        return match, PathChange(kind="template", value=target)
+    return match, PathChange(kind="full", value=re.sub(r"\$[1-9]", "", target) or "/")
+
+
+def _target(
+    namespace: str,
+    backend: IngressBackend,
+    settings: Settings,
+    cluster: Cluster,
+    problems: list[Problem],
+) -> Target:
+    service = backend.service
+    try:
+        if service is None:
+            raise Invalid("resource backends are not supported")
+        port = service_port(
+            cluster, namespace, service.name, service.port.name or service.port.number
+        )
+    except Invalid as error:
+        problems.append(Problem("InvalidBackend", f"{error}; its requests get 503"))
+        return Target(service=None)
+    protocol = settings.protocol or APP_PROTOCOLS.get(port.app_protocol or "", "http")
+    return Target(service=ServicePortRef(namespace, service.name, port.name), protocol=protocol)
+
+
+def _certificates(
+    ingress: Ingress, cluster: Cluster, problems: list[Problem]
+) -> Iterator[tuple[str, Certificate]]:
+    for tls in ingress.spec.tls:
+        if not tls.secret_name:
+            continue
+        secret = cluster.tls_secret(ingress.metadata.namespace, tls.secret_name)
+        if isinstance(secret, str):
+            problems.append(Problem("InvalidSecret", f"{secret}; the default certificate is used"))
+        else:
+            yield from ((host, secret.certificate) for host in tls.hosts or _hosts(ingress))
+
+
+def merge(
+    ingresses: Iterable[Compiled], default: Certificate
+) -> tuple[tuple[Port, ...], dict[tuple[str, str], list[Problem]]]:
+    """Return the ports, and the conflicts of each Ingress that lost one to an older Ingress."""
+    hosts: dict[str, dict[tuple[int, Match], Entry]] = {}
+    certificates: dict[str, tuple[Certificate, str]] = {}
+    conflicts: dict[tuple[str, str], list[Problem]] = {}
+    for ingress in sorted(ingresses, key=lambda each: each.age):
+        lost: list[str] = []
+        _, namespace, name = ingress.age
+        for entry in ingress.entries:
+            rule = entry.over_https
+            winner = hosts.setdefault(entry.host, {}).setdefault((entry.rank[0], rule.match), entry)
+            if winner.over_https.owner != rule.owner and not entry.is_implied:
+                what = f"{entry.host or '*'}{rule.match.path}"
+                lost.append(f"{what} is served by the older {winner.over_https.owner}")
+        for host, certificate in ingress.certificates:
+            used, owner = certificates.setdefault(host, (certificate, f"{namespace}/{name}"))
+            if used != certificate:
+                lost.append(f"{host or '*'} uses the certificate of Ingress {owner}")
+        if lost:
+            conflicts[namespace, name] = [Problem("Conflict", text) for text in lost]
+    plain, secure = [], []
+    for host, by_match in hosts.items():
+        entries = sorted(by_match.values(), key=lambda each: each.rank)
+        plain.append(_virtual_host(host, (each.over_http for each in entries)))
+        secure.append(_virtual_host(host, (each.over_https for each in entries)))
+    by_name = {"": default} | {host: each for host, (each, _) in certificates.items()}
+    http = Listener(hosts=tuple(plain))
+    https = Listener(hosts=tuple(secure), certificates=tuple(by_name.items()))
+    return (
+        Port(owner=OWNER, number=HTTP_PORT, addresses=(), listeners=(http,)),
+        Port(owner=OWNER, number=HTTPS_PORT, addresses=(), is_tls=True, listeners=(https,)),
+    ), conflicts
+
+
+def _virtual_host(host: str, rules: Iterable[Rule]) -> VirtualHost:
+    return VirtualHost(hostname=host, rules=tuple(rules), is_one_label=True)

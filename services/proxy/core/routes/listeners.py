@@ -1,0 +1,188 @@
+"""Validates a Gateway's listeners, and attaches routes to them."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import field
+from typing import Final
+
+from pybernetes.machinery import errors, labels
+from pybernetes.machinery.dataclass import dataclass
+
+from ..gateway.model import Certificate, Listener, Rule, Target, VirtualHost
+from .matches import Rank
+from .objects import GROUP, ListenerSpec, Object, ParentRef
+from .references import Cluster, Invalid, Problem, covers
+from .rules import Route
+from .specs import require_grant
+
+PORT_MAX: Final = 65_535
+_KINDS: Final[Mapping[str, tuple[str, ...]]] = {
+    "HTTP": ("HTTPRoute", "GRPCRoute"),
+    "HTTPS": ("HTTPRoute", "GRPCRoute"),
+    "TLS": ("TLSRoute",),
+}
+
+
+@dataclass(slots=True)
+class ListenerState:
+    """A listener while its Gateway is compiled."""
+
+    spec: ListenerSpec
+    kinds: tuple[str, ...] = ()
+    certificates: tuple[tuple[str, Certificate], ...] = ()
+    refused: Problem | None = None
+    conflict: Problem | None = None
+    unresolved: Problem | None = None
+    routes: dict[tuple[str, str, str], tuple[Route, list[str]]] = field(default_factory=dict)
+    """The attached routes, oldest first, each with the host names that it serves here."""
+
+    @property
+    def terminates_tls(self) -> bool:
+        """Whether it needs a certificate."""
+        is_passthrough = self.spec.tls is not None and self.spec.tls.mode == "Passthrough"
+        return self.spec.protocol in ("HTTPS", "TLS") and not is_passthrough
+
+    @property
+    def is_served(self) -> bool:
+        """Whether it takes connections."""
+        has_certificate = bool(self.certificates) or not self.terminates_tls
+        return self.refused is None and self.conflict is None and has_certificate
+
+
+def validate(
+    gateway: Object, specs: Sequence[ListenerSpec], cluster: Cluster
+) -> list[ListenerState]:
+    """Return the listeners of a Gateway, without routes."""
+    listeners = [_validated(gateway, spec, cluster) for spec in specs]
+    accepted = [each for each in listeners if each.refused is None]
+    for listener in accepted:
+        spec = listener.spec
+        others = [x.spec for x in accepted if x is not listener and x.spec.port == spec.port]
+        if any((each.protocol == "HTTP") != (spec.protocol == "HTTP") for each in others):
+            text = f"port {spec.port} has listeners with and without TLS"
+            listener.conflict = Problem("ProtocolConflict", text)
+        elif any(each.hostname == spec.hostname for each in others):
+            text = f"port {spec.port} has another listener with this hostname"
+            listener.conflict = Problem("HostnameConflict", text)
+    return listeners
+
+
+def _validated(gateway: Object, spec: ListenerSpec, cluster: Cluster) -> ListenerState:
+    listener = ListenerState(spec)
+    possible = _KINDS.get(spec.protocol)
+    if possible is None:
+        text = f"protocol {spec.protocol} is not supported, only {', '.join(_KINDS)}"
+        listener.refused = Problem("UnsupportedProtocol", text)
+        return listener
+    wanted = [(x.group, x.kind) for x in spec.allowed_routes.kinds] or [
+        (GROUP, x) for x in possible
+    ]
+    listener.kinds = tuple(kind for kind in possible if (GROUP, kind) in wanted)
+    if len(listener.kinds) < len(set(wanted)):
+        text = f"protocol {spec.protocol} supports only {' and '.join(possible)}"
+        listener.unresolved = Problem("InvalidRouteKinds", text)
+    if not 0 < spec.port <= PORT_MAX:
+        listener.refused = Problem("PortUnavailable", f"{spec.port} is not a port")
+    elif spec.tls is not None and spec.tls.options:
+        listener.refused = Problem("UnsupportedValue", "tls.options is not supported")
+    elif spec.tls is not None and spec.protocol != "TLS" and not listener.terminates_tls:
+        text = f"protocol {spec.protocol} does not support tls.mode {spec.tls.mode}"
+        listener.refused = Problem("UnsupportedValue", text)
+    if listener.terminates_tls:
+        try:
+            listener.certificates = _certificates(gateway, spec, cluster)
+        except Invalid as error:
+            listener.unresolved = error.problem
+    return listener
+
+
+def _certificates(
+    gateway: Object, spec: ListenerSpec, cluster: Cluster
+) -> tuple[tuple[str, Certificate], ...]:
+    """The first certificate is the default; of several, each serves its own DNS names."""
+    refs = spec.tls.certificate_refs if spec.tls else ()
+    if not refs:
+        raise Invalid("tls.certificateRefs is required", "InvalidCertificateRef")
+    by_name: dict[str, Certificate] = {}
+    for ref in refs:
+        namespace = ref.namespace or gateway.metadata.namespace
+        if (ref.group, ref.kind) != ("", "Secret"):
+            raise Invalid(f"{ref.kind} {ref.name} is not a core Secret", "InvalidCertificateRef")
+        require_grant(cluster, gateway, "Secret", namespace, ref.name)
+        secret = cluster.tls_secret(namespace, ref.name)
+        if isinstance(secret, str):
+            raise Invalid(secret, "InvalidCertificateRef")
+        for name in ("", *(secret.dns_names if len(refs) > 1 else ())):
+            by_name.setdefault(name, secret.certificate)
+    return tuple(by_name.items())
+
+
+def attach(
+    route: Route, ref: ParentRef, gateway: Object, listeners: list[ListenerState], cluster: Cluster
+) -> Problem | None:
+    """Attach a route to the listeners that `ref` selects; return why none takes it."""
+    selected = [
+        each
+        for each in listeners
+        if ref.section_name in ("", each.spec.name) and ref.port in (0, each.spec.port)
+    ]
+    if not selected:
+        return Problem("NoMatchingParent", "the Gateway has no such listener")
+    allowing = [each for each in selected if _allows(each, route, gateway, cluster)]
+    if not allowing:
+        text = f"no listener allows a {route.kind} from namespace {route.key[1]}"
+        return Problem("NotAllowedByListeners", text)
+    is_attached = False
+    for listener in allowing:
+        if hostnames := [*dict.fromkeys(_intersection(listener.spec.hostname, route.hostnames))]:
+            listener.routes[route.key] = (route, hostnames)
+            is_attached = True
+    if not is_attached:
+        return Problem("NoMatchingListenerHostname", "no listener matches the route's hostnames")
+    return None
+
+
+def _allows(listener: ListenerState, route: Route, gateway: Object, cluster: Cluster) -> bool:
+    allowed, namespace = listener.spec.allowed_routes.namespaces, route.key[1]
+    if route.kind not in listener.kinds:
+        return False
+    if allowed.source != "Selector":
+        is_same = namespace == gateway.metadata.namespace
+        return allowed.source == "All" or (allowed.source == "Same" and is_same)
+    try:
+        selector = labels.from_label_selector(allowed.selector)
+    except errors.BadRequest as error:
+        listener.refused = Problem("UnsupportedValue", f"allowedRoutes: {error.message}")
+        return False
+    return selector.matches(cluster.namespace_labels(namespace))
+
+
+def _intersection(listener: str, hostnames: Sequence[str]) -> Iterator[str]:
+    for hostname in hostnames or ("",):
+        if covers(listener, hostname):
+            yield hostname
+        elif covers(hostname, listener):
+            yield listener
+
+
+def model_of(listener: ListenerState) -> Listener:
+    """Return what the gateway serves for a listener."""
+    ranked: dict[str, list[tuple[Rank, Rule]]] = {}
+    streams: dict[str, tuple[Target, ...]] = {}
+    for route, hostnames in listener.routes.values():
+        for hostname in hostnames:
+            if route.kind == "TLSRoute":
+                streams.setdefault(hostname, tuple(x for _, y in route.rules for x in y.targets))
+            else:
+                ranked.setdefault(hostname, []).extend(route.rules)
+    hosts = (  # the sort is stable: among equal ranks, the oldest route and its first rule win
+        VirtualHost(hostname=name, rules=tuple(x for _, x in sorted(rules, key=lambda x: x[0])))
+        for name, rules in ranked.items()
+    )
+    if listener.spec.protocol == "TLS" and not streams:
+        streams[listener.spec.hostname] = ()
+    return Listener(
+        hostname=listener.spec.hostname,
+        hosts=tuple(hosts),
+        certificates=listener.certificates,
+        passthrough=tuple(streams.items()),
+    )

@@ -1,0 +1,118 @@
+"""Resolves references to Services and Secrets, and checks text that ends up in HTTP messages."""
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple, Protocol
+
+from pybernetes.api.core_v1 import Service, ServicePort
+from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.machinery import regexps
+from pybernetes.machinery.dataclass import dataclass
+
+from ..gateway.model import Certificate
+from .objects import Object
+
+_VISIBLE_ASCII: Final = re.compile(r"[!-~]*")
+_HOST: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9.])?(:[0-9]{1,5})?")
+
+Age = tuple[float, str, str]
+
+
+class Problem(NamedTuple):
+    """The reason and message of a condition or an event."""
+
+    reason: str
+    message: str
+
+
+class Invalid(Exception):
+    """A part of an object cannot be served."""
+
+    def __init__(self, message: str, reason: str = "UnsupportedValue") -> None:
+        super().__init__(message)
+        self.problem = Problem(reason, message)
+
+
+@dataclass(frozen=True, slots=True)
+class TlsSecret:
+    """A valid Secret of type kubernetes.io/tls."""
+
+    certificate: Certificate
+    dns_names: tuple[str, ...] = ()
+
+
+class Cluster(Protocol):
+    """The objects that routes refer to. The shell records each lookup as a dependency."""
+
+    def service(self, namespace: str, name: str) -> Service | None:
+        """Return a Service."""
+        ...
+
+    def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
+        """Return a Secret's certificate, or why there is none."""
+        ...
+
+    def namespace_labels(self, namespace: str) -> Mapping[str, str]:
+        """Return the labels of a namespace."""
+        ...
+
+    def grants(self, namespace: str) -> Iterable[Object]:
+        """Return the ReferenceGrants of a namespace."""
+        ...
+
+
+def age(metadata: ObjectMeta) -> Age:
+    """Return a sort key: the oldest object comes first, and wins a conflict."""
+    created = metadata.creation_timestamp
+    return created.timestamp() if created else 0, metadata.namespace, metadata.name
+
+
+def service_port(cluster: Cluster, namespace: str, name: str, port: int | str) -> ServicePort:
+    """Return a Service's TCP port, by number or by name. Raises Invalid."""
+    service, what = cluster.service(namespace, name), f"Service {namespace}/{name}"
+    if service is None:
+        raise Invalid(f"{what} not found", "BackendNotFound")
+    if service.spec.type == "ExternalName":
+        raise Invalid(f"{what} is of type ExternalName, which is not supported", "InvalidKind")
+    for each in service.spec.ports:
+        if port in (each.port, each.name) and each.protocol in ("", "TCP"):
+            return each
+    raise Invalid(f"{what} has no TCP port {port!r}", "BackendNotFound")
+
+
+def checked_regex(pattern: str) -> str:
+    """Return a regular expression. Raises Invalid unless RE2 accepts it."""
+    try:
+        regexps.compile(pattern)
+        regexps.compile(f"^(?:{pattern})")  # as the gateway does; an open \\Q would swallow the ")"
+    except regexps.RegexpError as error:
+        raise Invalid(str(error)) from error
+    return pattern
+
+
+def checked_url(text: str) -> str:
+    """Return a URL or a part of one. Raises Invalid if it could break a request line or header."""
+    if not _VISIBLE_ASCII.fullmatch(text):
+        raise Invalid(f"{text!r} must consist of visible ASCII characters; percent-encode others")
+    return text
+
+
+def checked_path(text: str) -> str:
+    """Return an absolute path without query. Raises Invalid."""
+    if not text.startswith("/") or "?" in text or "#" in text:
+        raise Invalid(f"{text!r} must be a path that starts with '/', without '?' or '#'")
+    return checked_url(text)
+
+
+def checked_host(text: str) -> str:
+    """Return the value of a Host header, or nothing. Raises Invalid."""
+    if text and not _HOST.fullmatch(text):
+        raise Invalid(f"{text!r} is not a host name")
+    return text
+
+
+def covers(pattern: str, hostname: str) -> bool:
+    """Return whether a host name, a wildcard or the empty name includes another."""
+    if pattern.startswith("*."):
+        return hostname.endswith(pattern[1:])
+    return pattern in ("", hostname)

@@ -1,0 +1,256 @@
+"""Compiles one HTTPRoute, GRPCRoute or TLSRoute, independently of the Gateways it attaches to."""
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from pybernetes.machinery import durations
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+from ..gateway.model import (
+    HeaderChanges,
+    Headers,
+    Match,
+    PathChange,
+    Redirect,
+    Rule,
+    ServicePortRef,
+    Target,
+)
+from .annotations import BackendProtocol
+from .matches import Rank, checked_header_name, grpc_match, http_match
+from .objects import (
+    GROUP,
+    BackendRef,
+    Filter,
+    Header,
+    HeaderModifier,
+    Object,
+    ParentRef,
+    PathModifier,
+    RouteSpec,
+    RuleSpec,
+    Timeouts,
+)
+from .references import (
+    Age,
+    Cluster,
+    Invalid,
+    Problem,
+    age,
+    checked_host,
+    checked_path,
+    service_port,
+)
+from .specs import parse, require_grant
+
+APP_PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
+    "kubernetes.io/h2c": "h2c",
+    "grpc": "h2c",
+    "kubernetes.io/wss": "https",
+    "https": "https",
+}
+"""By a Service port's appProtocol; others get HTTP/1.1."""
+
+_HEADER_FILTERS: Final = ("RequestHeaderModifier", "ResponseHeaderModifier")
+_FILTERS: Final = (*_HEADER_FILTERS, "RequestRedirect", "URLRewrite", "RequestMirror")
+_PROTECTED_HEADERS: Final = frozenset(
+    ("host", "content-length", "transfer-encoding", "connection", "upgrade", "keep-alive", "te")
+)
+"""Changing these could make the gateway and its peer disagree on where a message goes or ends."""
+_CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
+
+
+class Parent(NamedTuple):
+    """A route's reference to a Gateway."""
+
+    gateway: tuple[str, str]
+    ref: ParentRef
+    tree: Json
+    """As written in the spec; the status repeats it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Route:
+    """A compiled route."""
+
+    kind: str
+    age: Age
+    generation: int
+    parents: tuple[Parent, ...]
+    hostnames: tuple[str, ...] = ()
+    rules: tuple[tuple[Rank, Rule], ...] = ()
+    invalid: tuple[str, ...] = ()
+    """What is wrong with each rule that is not served."""
+    is_valid: bool = False
+    """Whether any rule is served."""
+    unresolved: tuple[Problem, ...] = ()
+
+    @property
+    def key(self) -> tuple[str, str, str]:
+        """Its kind, namespace and name."""
+        return self.kind, self.age[1], self.age[2]
+
+
+def compile_route(route: Object, cluster: Cluster) -> Route:
+    """Return a route's rules. Requests that match an invalid rule get 500, not another rule."""
+    meta = route.metadata
+    made = Route(
+        kind=route.kind, age=age(meta), generation=meta.generation, parents=tuple(_parents(route))
+    )
+    try:
+        spec = parse(route.spec, RouteSpec)
+    except Invalid as error:
+        return replace(made, invalid=(f"spec: {error}",))
+    compiler = _RuleCompiler(route, cluster)
+    rules: list[tuple[Rank, Rule]] = []
+    invalid: list[str] = []
+    for index, tree in enumerate(spec.rules):
+        matches: list[tuple[Rank, Match]] = []
+        try:
+            for each in parse(tree.get("matches") or [{}], list[Json]):
+                matches.append((grpc_match if route.kind == "GRPCRoute" else http_match)(each))
+            rule = compiler.compile(parse(tree, RuleSpec), [match for _, match in matches])
+        except Invalid as error:
+            invalid.append(f"spec.rules[{index}]: {error}")
+            rule = Rule(owner=compiler.owner, status=500)
+        rules += ((rank, replace(rule, match=match)) for rank, match in matches)
+    return replace(
+        made,
+        hostnames=tuple(each.lower() for each in spec.hostnames),
+        rules=tuple(rules),
+        invalid=tuple(invalid),
+        is_valid=not invalid or len(invalid) < len(spec.rules),
+        unresolved=tuple(dict.fromkeys(compiler.unresolved)),
+    )
+
+
+def _parents(route: Object) -> Iterator[Parent]:
+    trees = route.spec.get("parentRefs")
+    for tree in trees if isinstance(trees, list) else ():
+        with suppress(Invalid):  # it names no Gateway, so no controller reports on it
+            ref = parse(tree, ParentRef)
+            if (ref.group, ref.kind) == (GROUP, "Gateway"):
+                yield Parent((ref.namespace or route.metadata.namespace, ref.name), ref, tree)
+
+
+class _RuleCompiler:
+    """Compiles the rules of one route, and collects the references that do not resolve."""
+
+    def __init__(self, route: Object, cluster: Cluster) -> None:
+        self.owner = f"{route.kind} {route.metadata.namespace}/{route.metadata.name}"
+        self.unresolved: list[Problem] = []
+        self._route = route
+        self._cluster = cluster
+        self._is_grpc = route.kind == "GRPCRoute"
+
+    def compile(self, spec: RuleSpec, matches: list[Match]) -> Rule:
+        """Return a rule without its match. Raises Invalid."""
+        rule = Rule(
+            owner=self.owner,
+            targets=tuple(map(self._target, spec.backend_refs)),
+            invalid_status=503 if self._is_grpc else 500,  # gRPC clients see UNAVAILABLE
+            request_timeout_s=_timeout_s(spec.timeouts),
+        )
+        for each in _filters(spec.filters, _FILTERS):
+            rule = self._filtered(rule, each, matches)
+        return rule
+
+    def _filtered(self, rule: Rule, spec: Filter, matches: list[Match]) -> Rule:
+        if spec.request_header_modifier is not None:
+            return replace(rule, request_headers=_changes(spec.request_header_modifier))
+        if spec.response_header_modifier is not None:
+            return replace(rule, response_headers=_changes(spec.response_header_modifier))
+        if (rewrite := spec.url_rewrite) is not None:
+            host, path = checked_host(rewrite.hostname), _path(rewrite.path, matches)
+            return replace(rule, rewrite_host=host, rewrite_path=path)
+        if (to := spec.request_redirect) is not None:
+            redirect = Redirect(
+                status=to.status_code,
+                scheme=to.scheme,
+                hostname=checked_host(to.hostname),
+                port=to.port,
+                path=_path(to.path, matches),
+            )
+            return replace(rule, redirect=redirect)
+        if (mirror := spec.request_mirror) is None:
+            raise Invalid(f"filter {spec.type} has no settings")
+        share, target = mirror.fraction, self._target(mirror.backend_ref)
+        fraction = share.numerator / max(share.denominator, 1) if share else mirror.percent / 100
+        return (
+            replace(rule, mirrors=(*rule.mirrors, (target, fraction))) if target.service else rule
+        )
+
+    def _target(self, ref: BackendRef) -> Target:
+        target = Target(service=None, weight=max(ref.weight, 0))
+        for each in _filters(ref.filters, _HEADER_FILTERS):
+            if each.request_header_modifier is not None:
+                target = replace(target, request_headers=_changes(each.request_header_modifier))
+            if each.response_header_modifier is not None:
+                target = replace(target, response_headers=_changes(each.response_header_modifier))
+        namespace = ref.namespace or self._route.metadata.namespace
+        try:
+            if (ref.group, ref.kind) != ("", "Service"):
+                raise Invalid(f"backend {ref.kind} {ref.name} is not a Service", "InvalidKind")
+            require_grant(self._cluster, self._route, "Service", namespace, ref.name)
+            port = service_port(self._cluster, namespace, ref.name, ref.port)
+        except Invalid as error:
+            self.unresolved.append(error.problem)
+            return target
+        protocol = APP_PROTOCOLS.get(port.app_protocol or "", "http")
+        if self._is_grpc:
+            protocol = "h2" if protocol == "https" else "h2c"
+        service = ServicePortRef(namespace, ref.name, port.name)
+        return replace(target, service=service, protocol=protocol)
+
+
+def _filters(trees: Iterable[Json], supported: tuple[str, ...]) -> Iterator[Filter]:
+    for tree in trees:
+        if tree.get("type") not in supported:
+            known = ", ".join(supported)
+            raise Invalid(f"filter {tree.get('type')} is not supported here, only {known}")
+        yield parse(tree, Filter)
+
+
+def _timeout_s(timeouts: Timeouts) -> float:
+    """A request that reached a backend is not retried, so the shorter timeout decides."""
+    try:
+        both = [durations.parse(each) for each in (timeouts.request, timeouts.backend_request)]
+    except ValueError as error:
+        raise Invalid(f"timeouts: {error}") from error
+    return min((each for each in both if each > 0), default=0) / 1e9
+
+
+def _path(spec: PathModifier | None, matches: list[Match]) -> PathChange | None:
+    if spec is None:
+        return None
+    if spec.type == "ReplaceFullPath":
+        return PathChange(kind="full", value=checked_path(spec.replace_full_path or "/"))
+    if any(each.path_type != "prefix" for each in matches):
+        raise Invalid("ReplacePrefixMatch needs a match of type PathPrefix")
+    return PathChange(kind="prefix", value=checked_path(spec.replace_prefix_match or "/"))
+
+
+def _changes(spec: HeaderModifier) -> HeaderChanges:
+    remove = tuple(map(_changeable, spec.remove))
+    return HeaderChanges(set=_headers(spec.set), add=_headers(spec.add), remove=remove)
+
+
+def _headers(headers: Iterable[Header]) -> Headers:
+    first: dict[str, str] = {}
+    for each in headers:
+        if _CONTROL_CHARACTER.search(each.value):
+            raise Invalid(f"the value of header {each.name!r} contains a control character")
+        first.setdefault(_changeable(each.name), each.value.strip())
+    return tuple(first.items())
+
+
+def _changeable(name: str) -> str:
+    lower = checked_header_name(name)
+    if lower in _PROTECTED_HEADERS:
+        hint = "; use the filter URLRewrite" if lower == "host" else ""
+        raise Invalid(f"header {name} cannot be modified{hint}")
+    return lower

@@ -1,0 +1,39 @@
+"""Reads the specs of Gateway API objects, and checks references between namespaces."""
+
+from contextlib import suppress
+from typing import TypeVar
+
+import msgspec
+
+from .objects import GROUP, GrantSpec, Object
+from .references import Cluster, Invalid
+
+S = TypeVar("S")
+
+
+def parse(tree: object, type_: type[S]) -> S:
+    """Return a part of a spec as its type. Raises Invalid, which names the field."""
+    try:
+        return msgspec.convert(tree, type_)
+    except msgspec.ValidationError as error:
+        text = str(error).replace("Object contains unknown field", "unsupported field")
+        raise Invalid(text.replace(" - at `$.", " in `")) from error
+
+
+def require_grant(cluster: Cluster, source: Object, kind: str, namespace: str, name: str) -> None:
+    """Raise Invalid unless `source` may refer to this Service or Secret."""
+    if namespace == source.metadata.namespace:
+        return
+    wanted = (GROUP, source.kind, source.metadata.namespace)
+    for grant in cluster.grants(namespace):
+        with suppress(Invalid):  # a grant that we do not understand grants nothing
+            spec = parse(grant.spec, GrantSpec)
+            is_from = any((x.group, x.kind, x.namespace) == wanted for x in spec.sources)
+            if is_from and any(
+                (x.group, x.kind) == ("", kind) and x.name in ("", name) for x in spec.to
+            ):
+                return
+    raise Invalid(
+        f"no ReferenceGrant in namespace {namespace} allows the reference to {kind} {name}",
+        "RefNotPermitted",
+    )

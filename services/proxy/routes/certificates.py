@@ -1,0 +1,97 @@
+"""Validates TLS Secrets, and creates the Ingress controller's self-signed default certificate."""
+
+import base64
+import os
+import ssl
+from contextlib import suppress
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from pybernetes.api.core_v1 import Secret
+from pybernetes.component.files import replace_file
+from pybernetes.component.logs import get_logger
+
+from ..core.gateway.model import Certificate
+from ..core.routes.references import TlsSecret
+
+DEFAULT_FILE = "ingress-default.pem"
+DEFAULT_NAME = "Pybernetes Ingress default certificate"
+VALIDITY = timedelta(days=3650)
+BACKDATE = timedelta(minutes=5)
+
+log = get_logger("certificates")
+
+
+def parse_secret(secret: Secret) -> TlsSecret | str:
+    """Return a Secret's certificate, or why TLS cannot be served with it."""
+    try:
+        chain, key = (base64.b64decode(secret.data.get(x, "")) for x in ("tls.crt", "tls.key"))
+        certificate = _checked(Certificate(chain=chain, key=key))
+        leaf = x509.load_pem_x509_certificate(chain)
+        names = [
+            name.lower()
+            for each in leaf.extensions
+            if isinstance(each.value, x509.SubjectAlternativeName)
+            for name in each.value.get_values_for_type(x509.DNSName)
+        ]
+    except (
+        ssl.SSLError,
+        ValueError,
+        x509.InvalidVersion,
+        x509.DuplicateExtension,
+        x509.UnsupportedGeneralNameType,
+    ) as error:
+        cause = getattr(error, "reason", None) or "not valid PEM"
+        what = f"Secret {secret.metadata.namespace}/{secret.metadata.name}"
+        return f"{what} has no usable certificate and key: {cause.lower().replace('_', ' ')}"
+    return TlsSecret(certificate, tuple(names))
+
+
+def _checked(certificate: Certificate) -> Certificate:
+    """Load it as the gateway will, without writing the key to disk. Raises ssl.SSLError."""
+    with open(os.memfd_create("certificate"), "wb") as file:
+        file.write(certificate.chain + b"\n" + certificate.key)
+        file.flush()
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password=b"")
+    return certificate
+
+
+def default_certificate(data_dir: Path | None, now: datetime) -> Certificate:
+    """Return the default certificate. It is kept, so that a browser's exception stays valid."""
+    if data_dir is None:
+        return self_signed(now)
+    with suppress(OSError):  # missing or damaged: replace it
+        chain, mark, key = (data_dir / DEFAULT_FILE).read_bytes().partition(b"-----BEGIN PRIVATE")
+        return _checked(Certificate(chain=chain, key=mark + key))
+    made = self_signed(now)
+    try:
+        data_dir.mkdir(parents=True, exist_ok=True)
+        replace_file(data_dir / DEFAULT_FILE, made.chain + made.key, fsync=False)
+    except OSError as error:
+        log.warning("cannot save the default certificate", error=str(error))
+    return made
+
+
+def self_signed(
+    now: datetime, hosts: tuple[str, ...] = ("localhost", "*.localhost")
+) -> Certificate:
+    """Return a new self-signed certificate."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, DEFAULT_NAME)])
+    certificate = (
+        x509.CertificateBuilder(subject, subject, key.public_key(), x509.random_serial_number())
+        .not_valid_before(now - BACKDATE)
+        .not_valid_after(now + VALIDITY)
+        .add_extension(x509.SubjectAlternativeName(map(x509.DNSName, hosts)), critical=False)
+        .sign(key, hashes.SHA256())
+    )
+    pem = serialization.Encoding.PEM
+    return Certificate(
+        chain=certificate.public_bytes(pem),
+        key=key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()),
+    )

@@ -1,0 +1,68 @@
+"""The loop that recompiles what has changed, in batches."""
+
+import asyncio
+from collections.abc import Container, Iterator
+from typing import Protocol
+
+from ..core.table import Front
+from .lookups import Lookups
+from .publisher import Publisher
+from .wiring import Proxy
+from .writer import Writer
+
+PAUSE_MIN_S = 0.02
+PAUSE_FACTOR = 4
+"""The pause after a batch, relative to its duration: requests keep four fifths of the CPU."""
+
+
+class Source(Protocol):
+    """Ingresses, or Gateways."""
+
+    def sync(self) -> None:
+        """Recompile and apply what has changed; nothing while a cache is incomplete."""
+        ...
+
+
+class Controller:
+    """What Ingresses and Gateways share."""
+
+    name = "routes"
+
+    def __init__(self, proxy: Proxy, claimed: Container[Front]) -> None:
+        self._proxy = proxy
+        self._changed = asyncio.Event()
+        self._sources: list[Source] = []
+        self._writer = Writer(proxy.client)
+        self._lookups = Lookups(proxy.informers, proxy.tasks, self._changed.set)
+        self.publisher = Publisher(proxy, claimed, self._lookups, self._writer)
+        proxy.client.progress.add(self)
+        proxy.tasks.create_task(self._run(), name="routes")
+        proxy.tasks.create_task(self._writer.run(), name="route-writer")
+
+    def left(self) -> Iterator[str]:
+        """Say whether there are changes to compile."""
+        if self._changed.is_set():
+            yield "of Ingresses and Gateways"
+
+    def serve_ingresses(self) -> None:
+        """Start the Ingress controller."""
+        from .ingresses import Ingresses
+
+        self._sources.append(Ingresses(self._proxy, self._lookups, self.publisher, self._writer))
+
+    def serve_gateways(self) -> None:
+        """Start the Gateway API controller."""
+        from .gateways import Gateways
+
+        self._sources.append(Gateways(self._proxy, self._lookups, self.publisher, self._writer))
+
+    async def _run(self) -> None:
+        loop = asyncio.get_running_loop()
+        while True:
+            await self._changed.wait()
+            self._changed.clear()
+            began_s = loop.time()
+            for source in self._sources:
+                source.sync()
+            self._proxy.client.progress.moved()
+            await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - began_s)))

@@ -1,0 +1,146 @@
+"""Follows Gateway API objects: serves our Gateways, and writes the status of all that is ours."""
+
+from functools import partial
+
+from pybernetes.api.core_v1 import Namespace
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery.ingress_annotations import CLASS
+from pybernetes.machinery.resource import Json
+
+from ..core.routes import addresses, gateway, status
+from ..core.routes.objects import CONTROLLER, ROUTE_KINDS, Object
+from ..core.routes.rules import Route, compile_route
+from .kinds import Kinds
+from .lookups import Key, Lookups
+from .publisher import Publisher
+from .wiring import Proxy
+from .writer import Writer
+
+OUR_CLASS: Key = ("GatewayClass", "", CLASS)
+
+
+class Gateways:
+    """Keeps what each route compiled to; a change recompiles the route and merges its Gateways."""
+
+    def __init__(
+        self, proxy: Proxy, lookups: Lookups, publisher: Publisher, writer: Writer
+    ) -> None:
+        self._lookups = lookups
+        self._publisher = publisher
+        self._writer = writer
+        self._clock = SystemClock()
+        self._routes: dict[Key, Route] = {}
+        self._children: dict[Key, dict[Key, Route]] = {}
+        """The routes that name each Gateway, whether or not it exists."""
+        self._parents: dict[Key, dict[Key, list[Json]]] = {}
+        """For each of our Gateways, its entries in the status of each route."""
+        self._statuses: dict[Key, tuple[str, Json]] = {}
+        """For each of our Gateways, its UID and the status that it should have."""
+        self._namespaces = lookups.namespaces = proxy.informers.of(Namespace)
+        lookups.follow(self._namespaces, lookups.changed)
+        self._kinds = Kinds(proxy, lookups, writer, self._changed)
+
+    def sync(self) -> None:
+        """Recompile and apply what has changed."""
+        lookups = self._lookups
+        if not (self._kinds.is_synced and self._namespaces.synced.is_set()):
+            return
+        lookups.reference_grants = self._kinds.informers.get("ReferenceGrant")
+        classes = lookups.take("GatewayClass") | ({OUR_CLASS} if lookups.take("CRD") else set())
+        routes = {key for kind in ROUTE_KINDS for key in lookups.take(kind)}
+        for key in routes:
+            self._compile_route(key)
+        for key in lookups.take("Gateway"):
+            before = self._parents.pop(key, {})
+            with lookups.reading(key):
+                self._compile_gateway(key)
+            after = self._parents.get(key, {})
+            routes.update(x for x in before.keys() | after.keys() if before.get(x) != after.get(x))
+            self._writer.add(key, partial(self._write_gateway, key))
+        for key in classes:
+            self._writer.add(key, partial(self._write_class, key))
+        for key in routes:
+            self._writer.add(key, partial(self._write_route, key))
+
+    def _changed(self, key: Key) -> None:
+        if key[0] == "ReferenceGrant":
+            self._lookups.changed((key[0], key[1], ""))
+        else:
+            self._lookups.mark(key)
+            self._lookups.changed(key)
+
+    def _compile_route(self, key: Key) -> None:
+        found = self._kinds.get(key)
+        with self._lookups.reading(key):
+            new = None if found is None else compile_route(found, self._lookups)
+        if new == self._routes.get(key):
+            return
+        for parent in _parent_keys(self._routes.pop(key, None)):
+            del self._children[parent][key]
+            if not self._children[parent]:
+                del self._children[parent]
+            self._lookups.mark(parent)
+        if new is not None:
+            self._routes[key] = new
+            for parent in _parent_keys(new):
+                self._children.setdefault(parent, {})[key] = new
+                self._lookups.mark(parent)
+
+    def _compile_gateway(self, key: Key) -> None:
+        _, namespace, name = key
+        owner, found = gateway.owner_of(namespace, name), self._kinds.get(key)
+        self._statuses.pop(key, None)
+        of_class = (
+            self._class_of(found) if found and not found.metadata.deletion_timestamp else None
+        )
+        compiled = None
+        if found is not None and of_class is not None:
+            routes = self._children.get(key, {}).values()
+            compiled = gateway.compile_gateway(found, of_class, routes, self._lookups)
+            self._parents[key] = compiled.parents
+        published = addresses.Published()
+        if found is not None and compiled is not None and compiled.ports:
+            infrastructure = compiled.spec.infrastructure
+            metadata = addresses.gateway_metadata(found, found.resource.api_version, infrastructure)
+            published = self._publisher.publish(owner, key, metadata, compiled.ports)
+        else:
+            self._publisher.withdraw(owner)
+        if found is None or compiled is None:  # an invalid Gateway keeps its address
+            self._publisher.delete_service(namespace, addresses.service_name(name))
+        else:
+            self._statuses[key] = (found.metadata.uid, gateway.gateway_status(compiled, published))
+
+    def _class_of(self, found: Object) -> Object | None:
+        """Return a Gateway's class, if it is ours."""
+        key = ("GatewayClass", "", str(found.spec.get("gatewayClassName")))
+        self._lookups.depend_on(key)
+        of_class = self._kinds.get(key)
+        return of_class if of_class and of_class.spec.get("controllerName") == CONTROLLER else None
+
+    async def _write_class(self, key: Key) -> None:
+        found, informer = self._kinds.get(key), self._kinds.informers.get(key[0])
+        if found is None and key == OUR_CLASS and informer is not None:
+            tree = {"metadata": {"name": CLASS}, "spec": {"controllerName": CONTROLLER}}
+            await self._writer.client.create(informer.kind, tree)
+        elif found is not None and found.spec.get("controllerName") == CONTROLLER:
+            patch = status.status_patch(
+                found.status, gateway.class_status(found), self._clock.now()
+            )
+            await self._writer.patch_status(found, patch)
+
+    async def _write_gateway(self, key: Key) -> None:
+        found, (uid, wanted) = self._kinds.get(key), self._statuses.get(key, ("", {}))
+        if found is not None and found.metadata.uid == uid:
+            patch = status.status_patch(found.status, wanted, self._clock.now())
+            await self._writer.patch_status(found, patch)
+
+    async def _write_route(self, key: Key) -> None:
+        if (found := self._kinds.get(key)) is not None and key in self._routes:
+            parents = _parent_keys(self._routes[key])
+            ours = [entry for each in parents for entry in self._parents.get(each, {}).get(key, ())]
+            patch = status.parents_patch(found.status, ours, self._clock.now())
+            await self._writer.patch_status(found, patch)
+
+
+def _parent_keys(route: Route | None) -> list[Key]:
+    return [*dict.fromkeys(("Gateway", *each.gateway) for each in route.parents)] if route else []

@@ -1,0 +1,143 @@
+"""Follows Ingresses: serves ours, and reports on them in their status and in events."""
+
+from functools import partial
+
+from pybernetes.api.networking_v1 import Ingress, IngressClass
+from pybernetes.client.informer import Informers
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery import ingress_ports
+from pybernetes.machinery.ingress_annotations import CLASS, CONTROLLER
+
+from ..core.gateway.model import Certificate, Port
+from ..core.routes import addresses, ingress
+from ..core.routes.addresses import CONTROLLER_NAME, Published
+from ..core.routes.references import Problem
+from .certificates import default_certificate
+from .lookups import Key, Lookups
+from .publisher import Publisher
+from .wiring import Proxy
+from .writer import Writer
+
+PORTS: Key = ("Ingress ports", "", "")
+"""Marked when the ports have to be published again."""
+SERVING = "Serving"
+
+
+class Ingresses:
+    """Keeps what each Ingress compiled to, so that a change recompiles only that one."""
+
+    def __init__(
+        self, proxy: Proxy, lookups: Lookups, publisher: Publisher, writer: Writer
+    ) -> None:
+        self._proxy = proxy
+        self._lookups = lookups
+        self._publisher = publisher
+        self._writer = writer
+        self._compiled: dict[Key, ingress.Compiled] = {}
+        self._conflicts: dict[tuple[str, str], list[Problem]] = {}
+        self._reported: dict[Key, tuple[str, set[Problem]]] = {}
+        self._default: Certificate | None = None
+        self._ports: tuple[Port, ...] = ()
+        self._published = Published()
+        with_managers = Informers(proxy.client, proxy.tasks)  # they say who wrote the status
+        self._ingresses = with_managers.of(Ingress)
+        self._classes = with_managers.of(IngressClass)
+        lookups.follow(self._ingresses, lookups.mark)
+        lookups.follow(self._classes, self._class_changed)
+        with_managers.start()
+        self._class_changed(("IngressClass", "", CLASS))
+
+    def sync(self) -> None:
+        """Recompile and apply what has changed."""
+        if not self._lookups.is_synced(self._ingresses, self._classes):
+            return
+        stale = self._lookups.take("Ingress")
+        has_changed = sum(map(self._compile, stale)) > 0
+        if has_changed:
+            before = self._conflicts
+            self._merge()
+            after = self._conflicts
+            stale.update(
+                ("Ingress", *x) for x in {*before, *after} if before.get(x) != after.get(x)
+            )
+        if self._lookups.take(PORTS[0]) or has_changed:
+            published, self._published = self._published, self._publish()
+            if published != self._published:
+                stale.update(self._compiled)
+        for key in stale:
+            self._report(key)
+            self._writer.add(key, partial(self._write_status, key))
+
+    def _class_changed(self, key: Key) -> None:
+        for each in self._ingresses.list():
+            self._lookups.mark(("Ingress", each.metadata.namespace, each.metadata.name))
+        if key[2] == CLASS:
+            self._writer.add(key, self._create_class)
+
+    def _compile(self, key: Key) -> bool:
+        """Recompile one Ingress; return whether the result differs."""
+        old, found = self._compiled.pop(key, None), self._ingresses.get(*key[1:])
+        with self._lookups.reading(key):
+            if found is not None and ingress.is_ours(found, self._classes.list()):
+                self._compiled[key] = ingress.compile_ingress(found, self._lookups)
+        return old != self._compiled.get(key)
+
+    def _merge(self) -> None:
+        self._ports, self._conflicts = (), {}
+        if self._compiled:
+            data_dir = self._proxy.config.data_dir
+            self._default = self._default or default_certificate(data_dir, SystemClock().now())
+            self._ports, self._conflicts = ingress.merge(self._compiled.values(), self._default)
+
+    def _publish(self) -> Published:
+        """Hold no port while no Ingress is ours. The Service stays, and with it the address."""
+        with self._lookups.reading(PORTS):
+            if not self._ports:
+                self._publisher.withdraw(ingress.OWNER)
+                return Published()
+            fixed = ingress_ports.parse(self._proxy.config.ingress)
+            metadata = addresses.ingress_metadata()
+            return self._publisher.publish(ingress.OWNER, PORTS, metadata, self._ports, fixed)
+
+    def _report(self, key: Key) -> None:
+        """Record an event for each thing that is new about an Ingress."""
+        uid, before = self._reported.pop(key, ("", set()))
+        if (found := self._ingresses.get(*key[1:])) is None:
+            return
+        if (compiled := self._compiled.get(key)) is None:
+            notes = [*ingress.missing_class(found, self._classes.list())]
+        else:
+            published = self._published
+            notes = [*compiled.problems, *self._conflicts.get(key[1:], ())]
+            notes += (Problem("FailedListen", each) for each in published.unbound.values())
+            if published.error:
+                notes.append(Problem("FailedService", published.error))
+            if published.urls:
+                notes.append(Problem(SERVING, ingress.where(found, published.urls)))
+        for note in notes:
+            if note not in before or uid != found.metadata.uid:
+                type_ = "Normal" if note.reason == SERVING else "Warning"
+                self._proxy.events.event(found, type_, *note, component=CONTROLLER_NAME)
+        self._reported[key] = (found.metadata.uid, set(notes))
+
+    async def _write_status(self, key: Key) -> None:
+        found = self._ingresses.get(*key[1:])
+        if found is None:
+            return
+        # Decided anew: another controller may have written the status since it was compiled.
+        is_ours = key in self._compiled and ingress.is_ours(found, self._classes.list())
+        if is_ours and self._published.address:
+            wanted = [self._published.address]
+        elif not is_ours and CONTROLLER_NAME in ingress.status_writers(found):
+            wanted = []
+        else:
+            return
+        if wanted != [each.ip for each in found.status.load_balancer.ingress]:
+            entries = [{"ip": each} for each in wanted] or None
+            await self._writer.patch_status(found, {"loadBalancer": {"ingress": entries}})
+
+    async def _create_class(self) -> None:
+        """Not marked as the default, or admission would take Ingresses from other controllers."""
+        if self._classes.get("", CLASS) is None:
+            tree = {"metadata": {"name": CLASS}, "spec": {"controller": CONTROLLER}}
+            await self._writer.client.create(IngressClass, tree)

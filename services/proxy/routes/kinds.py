@@ -1,0 +1,117 @@
+"""Runs an informer for each Gateway API kind whose CRD is established, in a served version."""
+
+import types
+from collections.abc import Callable
+from functools import partial
+from typing import cast
+
+import msgspec
+
+from pybernetes.client.informer import Informer
+from pybernetes.machinery import conditions, errors
+from pybernetes.machinery.resource import Json, Resource
+
+from ..core.routes.objects import GROUP, Object
+from .lookups import Key, Lookups
+from .wiring import CrdMetadata, Proxy
+from .writer import Writer
+
+KINDS = {
+    f"{plural}.{GROUP}": kind
+    for plural, kind in (
+        ("gatewayclasses", "GatewayClass"),
+        ("gateways", "Gateway"),
+        ("httproutes", "HTTPRoute"),
+        ("grpcroutes", "GRPCRoute"),
+        ("tlsroutes", "TLSRoute"),
+        ("referencegrants", "ReferenceGrant"),
+    )
+}
+"""By the name of the CRD."""
+VERSIONS = ("v1", "v1beta1", "v1alpha3", "v1alpha2")
+"""In order of preference."""
+
+
+class _Version(msgspec.Struct):
+    name: str
+    served: bool
+
+
+class _Spec(msgspec.Struct):
+    versions: list[_Version]
+
+
+class _Crd(CrdMetadata, frozen=True):
+    """A CRD without its schemas, which are large."""
+
+    metadata_only = False
+    spec: _Spec | None = None
+    status: Json = msgspec.field(default_factory=dict)
+
+
+class Kinds:
+    """Follows the CRDs, which the user may add, upgrade and remove at any time."""
+
+    def __init__(
+        self, proxy: Proxy, lookups: Lookups, writer: Writer, changed: Callable[[Key], None]
+    ) -> None:
+        self.informers: dict[str, Informer[Object]] = {}
+        """By kind."""
+        self._proxy = proxy
+        self._lookups = lookups
+        self._writer = writer
+        self._changed = changed
+        self._unread: set[str] = set()
+        self._crds = proxy.informers.of(CrdMetadata)
+        lookups.follow(self._crds, self._crd_changed)
+
+    @property
+    def is_synced(self) -> bool:
+        """Whether every installed kind has a full cache."""
+        return not self._unread and self._lookups.is_synced(self._crds, *self.informers.values())
+
+    def get(self, key: Key) -> Object | None:
+        """Return an object; None also if its kind is not installed."""
+        informer = self.informers.get(key[0])
+        return informer.get(*key[1:]) if informer else None
+
+    def _crd_changed(self, key: Key) -> None:
+        if key[2] in KINDS:
+            self._unread.add(key[2])
+            self._writer.add(key, partial(self._read, key[2]))
+
+    async def _read(self, name: str) -> None:
+        try:
+            resource = _served(await self._proxy.client.get(_Crd, name))
+        except errors.NotFound:
+            resource = None
+        self._unread.discard(name)
+        kind = KINDS[name]
+        old = self.informers.get(kind)
+        if old is not None and old.kind.resource != resource:
+            self._proxy.informers.drop(self.informers.pop(kind))
+            self._lookups.unfollow(old)
+            for each in old.list():
+                self._changed((kind, each.metadata.namespace, each.metadata.name))
+        if resource is not None and kind not in self.informers:
+            self.informers[kind] = self._proxy.informers.of(_view(resource))
+            self._lookups.follow(self.informers[kind], self._changed)
+        self._lookups.mark(("CRD", "", ""))
+
+
+def _served(crd: _Crd) -> Resource | None:
+    served = {each.name for each in crd.spec.versions if each.served} if crd.spec else set()
+    version = next((each for each in VERSIONS if each in served), None)
+    is_established = conditions.is_true(crd.status.get("conditions"), "Established")
+    if version is None or not is_established or crd.metadata.deletion_timestamp is not None:
+        return None
+    name = crd.metadata.name
+    kind = KINDS[name]
+    return Resource(GROUP, version, kind, name.partition(".")[0], kind != "GatewayClass")
+
+
+def _view(resource: Resource) -> type[Object]:
+    made = types.new_class(
+        resource.kind, (Object,), {"frozen": True}, lambda body: body.update(resource=resource)
+    )
+    return cast("type[Object]", made)

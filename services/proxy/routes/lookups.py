@@ -1,0 +1,131 @@
+"""The core's view of the cluster. It records who read what, so a change recompiles only those."""
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+from pybernetes.api.core_v1 import Namespace, Secret, Service
+from pybernetes.client.informer import Informer, Informers
+
+from ..core.routes.objects import Object
+from ..core.routes.references import TlsSecret
+from .certificates import parse_secret
+
+Key = tuple[str, str, str]
+"""An object's kind, namespace and name."""
+
+TLS_TYPE = "kubernetes.io/tls"
+
+
+class Lookups:
+    """Implements `references.Cluster` on informers, and collects the keys that are stale."""
+
+    def __init__(
+        self, informers: Informers, tasks: asyncio.TaskGroup, wake: Callable[[], None]
+    ) -> None:
+        self.namespaces: Informer[Namespace] | None = None
+        self.reference_grants: Informer[Object] | None = None
+        """These two are set once Gateway API is in use."""
+        self._tasks = tasks
+        self._wake = wake
+        self._stale: dict[str, set[Key]] = {}
+        self._reader: Key | None = None
+        self._reads: dict[Key, set[Key]] = {}
+        self._readers: dict[Key, set[Key]] = {}
+        self._unsynced: dict[Informer[Any], asyncio.Task[None]] = {}
+        self._parsed: dict[Key, TlsSecret | str] = {}
+        self.services = informers.of(Service)
+        self._secrets = informers.of(Secret, field_selector=f"type={TLS_TYPE}")
+        self.follow(self.services, self.changed)
+        self.follow(self._secrets, self._secret_changed)
+
+    def follow(self, informer: Informer[Any], changed: Callable[[Key], None]) -> None:
+        """Call `changed` for each object that changes, and wake the loop when the cache is full."""
+        kind = informer.kind.resource.kind
+
+        def notice(old: Any, new: Any) -> None:
+            meta = (new or old).metadata
+            changed((kind, meta.namespace, meta.name))
+
+        async def synced() -> None:
+            await informer.synced.wait()
+            del self._unsynced[informer]
+            self._wake()
+
+        informer.add_handler(notice)
+        self._unsynced[informer] = self._tasks.create_task(synced(), name=f"synced-{kind}")
+
+    def unfollow(self, informer: Informer[Any]) -> None:
+        """Stop waiting for an informer that was dropped."""
+        if task := self._unsynced.pop(informer, None):
+            task.cancel()
+        self._wake()
+
+    def is_synced(self, *informers: Informer[Any]) -> bool:
+        """Return whether these caches, and those of Services and Secrets, are full."""
+        needed: tuple[Informer[Any], ...] = (self.services, self._secrets, *informers)
+        return all(each.synced.is_set() for each in needed)
+
+    def mark(self, key: Key) -> None:
+        """Have an object recompiled."""
+        self._stale.setdefault(key[0], set()).add(key)
+        self._wake()
+
+    def take(self, kind: str) -> set[Key]:
+        """Return the objects of a kind that have to be recompiled, and unmark them."""
+        return self._stale.pop(kind, set())
+
+    def changed(self, key: Key) -> None:
+        """Mark all that have read an object."""
+        for reader in self._readers.get(key, ()):
+            self.mark(reader)
+
+    @contextmanager
+    def reading(self, reader: Key) -> Iterator[None]:
+        """Make the lookups in the block the only dependencies of `reader`."""
+        for key in self._reads.pop(reader, ()):
+            self._readers[key].discard(reader)
+            if not self._readers[key]:
+                del self._readers[key]
+        self._reader = reader
+        try:
+            yield
+        finally:
+            self._reader = None
+
+    def depend_on(self, key: Key) -> None:
+        """Record a lookup."""
+        assert self._reader is not None
+        self._reads.setdefault(self._reader, set()).add(key)
+        self._readers.setdefault(key, set()).add(self._reader)
+
+    def service(self, namespace: str, name: str) -> Service | None:
+        """Return a Service."""
+        self.depend_on(("Service", namespace, name))
+        return self.services.get(namespace, name)
+
+    def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
+        """Return a Secret's certificate, which is parsed once for each version, or the error."""
+        self.depend_on(key := ("Secret", namespace, name))
+        secret = self._secrets.get(namespace, name)
+        if secret is None:
+            return f"Secret {namespace}/{name} of type {TLS_TYPE} not found"
+        if key not in self._parsed:
+            self._parsed[key] = parse_secret(secret)
+        return self._parsed[key]
+
+    def namespace_labels(self, namespace: str) -> Mapping[str, str]:
+        """Return the labels of a namespace."""
+        self.depend_on(("Namespace", "", namespace))
+        found = self.namespaces.get("", namespace) if self.namespaces else None
+        return found.metadata.labels if found else {}
+
+    def grants(self, namespace: str) -> Iterable[Object]:
+        """Return the ReferenceGrants of a namespace."""
+        self.depend_on(("ReferenceGrant", namespace, ""))
+        return self.reference_grants.list(namespace) if self.reference_grants else ()
+
+    def _secret_changed(self, key: Key) -> None:
+        self._parsed.pop(key, None)
+        self.changed(key)

@@ -1,0 +1,236 @@
+"""Gives a Gateway or the Ingress controller its Service and localhost ports, and serves them."""
+
+import random
+import socket
+from collections.abc import Container, Iterator, Sequence
+from dataclasses import field
+from functools import partial
+
+import orjson
+
+from pybernetes.api.core_v1 import Service
+from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.component.files import replace_file
+from pybernetes.component.logs import get_logger
+from pybernetes.component.rootless_network import port_on_host
+from pybernetes.machinery import errors, ingress_ports
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+from ..core.gateway.model import Port
+from ..core.routes import addresses
+from ..core.routes.addresses import Published
+from ..core.table import LOOPBACK, Front
+from ..gateway.server import GatewayServer
+from ..sockets import Place
+from .lookups import Key, Lookups
+from .wiring import Proxy
+from .writer import Writer
+
+FALLBACK_PORTS_MAX = 200
+"""How many ports after the first fallback are tried."""
+PORT_MAX = 65_535
+
+log = get_logger("routes")
+
+
+@dataclass(slots=True)
+class _Owner:
+    key: Key
+    """Marked when the owner has to be published again."""
+    ports: tuple[Port, ...] = ()
+    on_host: dict[int, int] = field(default_factory=dict)
+    is_fixed: bool = False
+    urls: tuple[str, ...] = ()
+    unbound: dict[tuple[str, int], str] = field(default_factory=dict)
+    applied: Json | None = None
+    error: str = ""
+    """Why the last write of the Service failed."""
+
+
+class Publisher:
+    """Owns the gateway server."""
+
+    def __init__(
+        self, proxy: Proxy, claimed: Container[Front], lookups: Lookups, writer: Writer
+    ) -> None:
+        self._proxy = proxy
+        self._claimed = claimed
+        self._lookups = lookups
+        self._writer = writer
+        self._owners: dict[str, _Owner] = {}
+        self.server = GatewayServer(
+            proxy.engine.network,
+            proxy.informers.of(EndpointSlice),
+            proxy.load,
+            proxy.outliers,
+            random.SystemRandom(),
+            proxy.tasks,
+            self._report,
+        )
+
+    def publish(
+        self,
+        name: str,
+        key: Key,
+        metadata: Json,
+        ports: Sequence[Port],
+        fixed: dict[int, int] | None = None,
+    ) -> Published:
+        """Serve an owner's ports at the addresses of the Service that `metadata` describes.
+
+        `fixed` are the localhost ports that the user chose. Call it within `Lookups.reading(key)`.
+        """
+        owner = self._owners.setdefault(name, _Owner(key))
+        service = self._lookups.service(metadata["namespace"], metadata["name"])
+        what = f"Service {metadata['namespace']}/{metadata['name']}"
+        if service is not None and not addresses.is_ours(service):
+            self.withdraw(name)
+            return Published(error=f"{what} already exists, and is not managed by Pybernetes")
+        numbers = [each.number for each in ports]
+        owner.is_fixed = bool(fixed)
+        owner.on_host = fixed or self._localhost_ports(owner, numbers, service)
+        ips = addresses.addresses_of(service)
+        at_service, from_host = self._service_ports(ips, numbers)
+        placed = (
+            *addresses.placed(ports, ips, at_service, from_host),
+            *addresses.placed(ports, [LOOPBACK], owner.on_host, {}),
+        )
+        listening = {address for port in placed for address in port.addresses}
+        owner.unbound = {x: why for x, why in owner.unbound.items() if x in listening}
+        if placed != owner.ports:
+            owner.ports = placed
+            self.server.apply(name, placed)
+        bound = {x: y for x, y in owner.on_host.items() if (LOOPBACK, y) not in owner.unbound}
+        if (urls := tuple(addresses.urls(ports, bound))) != owner.urls:
+            owner.urls = urls
+            self._save_urls()
+        wanted = addresses.service_for(metadata, numbers, owner.on_host)
+        self._writer.add(_service_key(metadata), partial(self._apply_service, owner, wanted))
+        unbound = {
+            number: owner.unbound[address]
+            for number in numbers
+            for address in (
+                (LOOPBACK, owner.on_host.get(number, 0)),
+                *((x, at_service[number]) for x in ips),
+            )
+            if address in owner.unbound
+        }
+        error = f"cannot write {what}: {owner.error}" if owner.error else ""
+        return Published(address=ips[0] if ips else "", urls=urls, error=error, unbound=unbound)
+
+    def withdraw(self, name: str) -> None:
+        """Close an owner's ports."""
+        if self._owners.pop(name, None) is not None:
+            self.server.apply(name, ())
+            self._save_urls()
+
+    def delete_service(self, namespace: str, name: str) -> None:
+        """Delete a Service if it is ours."""
+
+        async def delete() -> None:
+            service = self._lookups.services.get(namespace, name)
+            if service is not None and addresses.is_ours(service):
+                await self._writer.client.delete(Service, name, namespace, uid=service.metadata.uid)
+
+        self._writer.add(("Service", namespace, name), delete)
+
+    def give_up(self, front: Front) -> bool:
+        """Move an owner away from a localhost port; return False if none can move from it."""
+        for owner in self._owners.values():
+            is_there = any(Front(LOOPBACK, each) == front for each in owner.on_host.values())
+            if is_there and not owner.is_fixed:
+                self._lookups.mark(owner.key)
+                return True
+        return False
+
+    def _report(self, name: str, address: tuple[str, int], error: OSError | None) -> None:
+        if (owner := self._owners.get(name)) is None:
+            return
+        if error is None:
+            owner.unbound.pop(address, None)
+        else:
+            owner.unbound[address] = f"cannot listen on {address[0]}:{address[1]}: {error.strerror}"
+        self._lookups.mark(owner.key)
+
+    def _localhost_ports(
+        self, owner: _Owner, numbers: list[int], service: Service | None
+    ) -> dict[int, int]:
+        """Keep the ports that the Service names while they are free, so that URLs stay the same."""
+        remembered, chosen = addresses.localhost_ports(service), dict[int, int]()
+        held = {x for x in owner.on_host.values() if (LOOPBACK, x) not in owner.unbound}
+        for number in numbers:
+            for port in _candidates(number, remembered.get(number) or owner.on_host.get(number)):
+                if port in chosen.values() or Front(LOOPBACK, port) in self._claimed:
+                    continue
+                if port in held or _bind_error(Place(LOOPBACK, port)) is None:
+                    chosen[number] = port
+                    break
+        return chosen
+
+    def _service_ports(
+        self, ips: list[str], numbers: list[int]
+    ) -> tuple[dict[int, int], dict[int, int]]:
+        """Return the port to listen on at a Service's IP, and the one that the host connects to.
+
+        They differ from the Service's own only below 1024 in a rootless cluster.
+        """
+        listening, from_host = {}, {}
+        for number in numbers if ips else ():
+            places = self._proxy.engine.network.places(Front(ips[0], number))
+            is_denied = port_on_host(number) != number and isinstance(
+                _bind_error(places[0]), PermissionError
+            )
+            listening[number] = port_on_host(number) if is_denied else number
+            if places[-1].port != number:
+                from_host[number] = places[-1].port
+        return listening, from_host
+
+    async def _apply_service(self, owner: _Owner, wanted: Json) -> None:
+        meta = wanted["metadata"]
+        service = self._lookups.services.get(meta["namespace"], meta["name"])
+        if service is not None and wanted == owner.applied and addresses.has(service, wanted):
+            return
+        try:
+            await self._writer.client.apply(Service, wanted, force=True)
+        except (errors.Invalid, errors.Forbidden, errors.BadRequest) as error:
+            self._set_error(owner, error.message)
+            raise
+        owner.applied = wanted
+        self._set_error(owner, "")
+
+    def _set_error(self, owner: _Owner, error: str) -> None:
+        if error != owner.error:
+            owner.error = error
+            self._lookups.mark(owner.key)
+
+    def _save_urls(self) -> None:
+        """Write the URLs for `pybernetes status`."""
+        if (directory := self._proxy.config.data_dir) is None:
+            return
+        urls = {name: each.urls for name, each in sorted(self._owners.items()) if each.urls}
+        try:
+            directory.mkdir(parents=True, exist_ok=True)
+            replace_file(directory / ingress_ports.URLS_FILE, orjson.dumps(urls), fsync=False)
+        except OSError as error:
+            log.warning("cannot save the URLs", error=str(error))
+
+
+def _service_key(metadata: Json) -> Key:
+    return "Service", metadata["namespace"], metadata["name"]
+
+
+def _candidates(number: int, remembered: int | None) -> Iterator[int]:
+    first = port_on_host(number)
+    ports = (remembered or number, number, *range(first, first + FALLBACK_PORTS_MAX))
+    return (each for each in dict.fromkeys(ports) if each <= PORT_MAX)
+
+
+def _bind_error(place: Place) -> OSError | None:
+    try:
+        with place.create(socket.SOCK_STREAM) as sock:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            sock.bind((place.address, place.port))
+    except OSError as error:
+        return error
+    return None

@@ -1,0 +1,81 @@
+"""Starts the controller when the first Ingress or the Gateway CRD appears."""
+
+import asyncio
+from collections.abc import Awaitable, Container, Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from pybernetes.machinery.ingress_ports import URLS_FILE
+
+from ..core.table import Front, Route
+from ..listeners import Report
+from ..on_demand import first_object
+from .wiring import CrdMetadata, IngressMetadata, Proxy
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric
+
+    from .controller import Controller
+
+GATEWAY_CRD = "metadata.name=gateways.gateway.networking.k8s.io"
+
+
+class Trigger:
+    """Costs two idle watches until it is needed."""
+
+    def __init__(self, proxy: Proxy) -> None:
+        self._proxy = proxy
+        self._claimed: Container[Front] = ()
+        self._controller: Controller | None = None
+
+    def start(self, claimed: Container[Front]) -> None:
+        """Start watching. `claimed` are the L4 proxy's addresses, which we leave to it."""
+        self._claimed = claimed
+        config = self._proxy.config
+        if config.data_dir is not None:
+            with suppress(OSError):  # none; or the disk fails, which the controller reports
+                (config.data_dir / URLS_FILE).unlink()
+        # A joined machine's proxy may not read Secrets, and status must have one writer.
+        if config.ingress != "off" and config.kubeconfig is None:
+            self._proxy.tasks.create_task(self._ingresses(), name="ingress-trigger")
+            self._proxy.tasks.create_task(self._gateways(), name="gateway-trigger")
+
+    def yielding(self, report: Report) -> Report:
+        """Wrap the L4 proxy's report of a port in use: if it is our localhost port, we move."""
+
+        def reported(route: Route, error: OSError) -> None:
+            if not (self._controller and self._controller.publisher.give_up(route.front)):
+                report(route, error)
+
+        return reported
+
+    async def drain_with(self, others: Awaitable[None]) -> None:
+        """Finish the requests in flight, while the rest of the proxy drains too."""
+        async with asyncio.TaskGroup() as tasks:
+            if self._controller is not None:
+                tasks.create_task(self._controller.publisher.server.drain())
+            await others
+
+    def metrics(self) -> "Iterator[Metric]":
+        """Yield the gateway's metrics, if it runs."""
+        if self._controller is not None:
+            yield from self._controller.publisher.server.metrics()
+
+    async def _ingresses(self) -> None:
+        informer = self._proxy.informers.of(IngressMetadata)
+        await first_object(informer)
+        self._started().serve_ingresses()
+        self._proxy.informers.drop(informer)
+
+    async def _gateways(self) -> None:
+        informer = self._proxy.informers.of(CrdMetadata, field_selector=GATEWAY_CRD)
+        await first_object(informer)
+        self._started().serve_gateways()
+        self._proxy.informers.drop(informer)
+
+    def _started(self) -> "Controller":
+        if self._controller is None:
+            from .controller import Controller
+
+            self._controller = Controller(self._proxy, self._claimed)
+        return self._controller

@@ -1,0 +1,52 @@
+"""What the trigger and the controller both need. Every start imports it, so keep it light."""
+
+import asyncio
+from typing import ClassVar, NamedTuple
+
+import msgspec
+
+from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.client.events import EventRecorder
+from pybernetes.client.informer import Informers
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.machinery.resource import Resource
+
+from ..config import Config
+from ..core.balancer import Load
+from ..core.outliers import Outliers
+from ..engine import Engine
+
+
+class Metadata(msgspec.Struct, frozen=True):
+    """An object of which only the metadata is fetched."""
+
+    resource: ClassVar[Resource]
+    metadata_only: ClassVar[bool] = True
+    metadata: ObjectMeta = ObjectMeta()
+
+
+class IngressMetadata(Metadata, frozen=True):
+    """An Ingress."""
+
+    resource = Resource("networking.k8s.io", "v1", "Ingress", "ingresses", True)
+
+
+class CrdMetadata(Metadata, frozen=True):
+    """A CustomResourceDefinition."""
+
+    resource = Resource(
+        "apiextensions.k8s.io", "v1", "CustomResourceDefinition", "customresourcedefinitions", False
+    )
+
+
+class Proxy(NamedTuple):
+    """The parts of the proxy that the controller uses."""
+
+    config: Config
+    client: ObjectsClient
+    informers: Informers
+    events: EventRecorder
+    tasks: asyncio.TaskGroup
+    engine: Engine
+    load: Load
+    outliers: Outliers

@@ -1,0 +1,243 @@
+"""The Ingress and Gateway API controller in an in-process cluster, with a server as its backend."""
+
+import http.client
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import UTC, datetime
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from pybernetes.api.core_v1 import Service
+from pybernetes.api.networking_v1 import Ingress
+from pybernetes.cluster import status
+from pybernetes.cluster.ports import free_port
+from pybernetes.machinery.resource import Json
+from pybernetes.pytest import Cluster, Clusters, Pyb
+from pybernetes.services.proxy.core.routes.addresses import LOCALHOST_PORTS, localhost_ports
+from pybernetes.services.proxy.core.routes.objects import GROUP
+from pybernetes.services.proxy.routes.certificates import self_signed
+from pybernetes.testing.routes import gateway_crd, gateway_object, ingress, ingress_path
+
+TIMEOUT_S = 60
+NODE_PORTS = range(32_767, 30_000, -1)
+
+
+class Echo(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(self.path)))
+        self.end_headers()
+        self.wfile.write(self.path.encode())
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@pytest.fixture(scope="module")
+def in_process(pyb_factory: Clusters) -> Iterator[Cluster]:
+    with pyb_factory(runtime="fake") as made:
+        yield made
+
+
+@pytest.fixture
+def shop(in_process: Cluster) -> Iterator[Pyb]:
+    """A namespace whose Service `web` responds with the request's path."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), Echo) as server, in_process.namespace() as pyb:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            pyb.apply(*service("web", server.server_port))
+            yield pyb
+        finally:
+            server.shutdown()
+
+
+def service(name: str, target: int, node_port: int = 0) -> list[Json]:
+    subsets = [{"addresses": [{"ip": "127.0.0.1"}], "ports": [{"port": target}]}]
+    port = {"port": 80, "nodePort": node_port}
+    spec = {"ports": [port], "type": "NodePort" if node_port else "ClusterIP"}
+    return [
+        {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, **rest}
+        for kind, rest in (("Service", {"spec": spec}), ("Endpoints", {"subsets": subsets}))
+    ]
+
+
+def controller_service(pyb: Pyb) -> Service:
+    pyb.settle()
+    client = pyb.cluster.run(pyb.cluster.access()).client
+    return pyb.cluster.run(client.get(Service, "pybernetes-ingress", "kube-system"))
+
+
+def patch(pyb: Pyb, obj: Service | Ingress, change: Json, subresource: str = "") -> None:
+    client, meta = pyb.cluster.run(pyb.cluster.access()).client, obj.metadata
+    pyb.cluster.run(
+        client.patch(type(obj), meta.name, change, meta.namespace, subresource=subresource)
+    )
+
+
+def get(port: int, host: str, path: str = "/", ip: str = "127.0.0.1") -> tuple[int, str]:
+    """Return the status, and the Location or else the body."""
+    connection = http.client.HTTPConnection(ip, port, timeout=TIMEOUT_S)
+    try:
+        connection.request("GET", path, headers={"Host": host})
+        response = connection.getresponse()
+        return response.status, response.getheader("Location") or response.read().decode()
+    finally:
+        connection.close()
+
+
+def certificate_at(port: int, host: str) -> bytes:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with (
+        socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as plain,
+        context.wrap_socket(plain, server_hostname=host) as tls,
+    ):
+        return ssl.DER_cert_to_PEM_cert(tls.getpeercert(binary_form=True)).encode()
+
+
+def events(pyb: Pyb, name: str) -> dict[str, str]:
+    found = (each for each in pyb.list("events") if each["involvedObject"]["name"] == name)
+    return {each["reason"]: each["message"] for each in found}
+
+
+def is_free(port: int) -> bool:
+    with suppress(OSError), socket.socket() as sock:
+        sock.bind(("127.0.0.1", port))
+        return True
+    return False
+
+
+def test_a_proxy_imports_the_controller_only_on_demand() -> None:
+    code = "import sys, pybernetes.services.proxy.app; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    heavy = ("proxy.routes.controller", "proxy.core.routes", "proxy.gateway", "cryptography")
+    assert [name for name in loaded if any(each in name for each in heavy)] == []
+
+
+def test_an_ingress_is_served_and_says_where(shop: Pyb) -> None:
+    api = ingress_path("/api/(.*)", type_="ImplementationSpecific")
+    shop.apply(
+        ingress("shop", "shop.localhost", api, nginx={"rewrite-target": "/$1"}),
+        ingress("admin", "shop.localhost", ingress_path("/admin"), nginx={"auth-url": "http://a"}),
+        ingress("copied", "copied.localhost", ingressClassName="nginx"),
+    )
+    ours = controller_service(shop)
+    port, address = localhost_ports(ours)[80], ours.status.load_balancer.ingress[0].ip
+    assert get(port, "shop.localhost", "/api/cart?id=1") == (200, "/cart?id=1")
+    assert get(port, "shop.localhost", "/admin")[0] == 403
+    assert get(port, "copied.localhost")[0] == 404
+    assert shop.get("ingresses", "shop")["status"]["loadBalancer"]["ingress"] == [{"ip": address}]
+    assert "http://shop.localhost" in events(shop, "shop")["Serving"]
+    assert "auth-url" in events(shop, "admin")["UnsupportedAnnotation"]
+    assert "IngressClassNotFound" in events(shop, "copied")
+    assert status.urls(shop.cluster.spec)["Ingress"][0].startswith("http://localhost")
+
+    alias = {"metadata": {"name": "nginx"}, "spec": {"controller": "pybernetes.io/ingress"}}
+    shop.apply({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", **alias})
+    shop.settle()
+    assert get(port, "copied.localhost") == (200, "/")
+
+
+def test_a_changed_secret_replaces_the_certificate(shop: Pyb) -> None:
+    shop.apply(ingress("shop", "shop.localhost", tls=[{"secretName": "tls"}]))
+    ports = localhost_ports(controller_service(shop))
+    default = certificate_at(ports[443], "shop.localhost")
+    assert "not found" in events(shop, "shop")["InvalidSecret"]
+    for _ in range(2):
+        made = self_signed(datetime.now(UTC), ("shop.localhost",))
+        data = {"tls.crt": made.chain.decode(), "tls.key": made.key.decode()}
+        secret = {"metadata": {"name": "tls"}, "type": "kubernetes.io/tls", "stringData": data}
+        shop.apply({"apiVersion": "v1", "kind": "Secret", **secret})
+        shop.settle()
+        assert certificate_at(ports[443], "shop.localhost") == made.chain
+    assert certificate_at(ports[443], "other.localhost") == default
+    suffix = "" if ports[443] == 443 else f":{ports[443]}"
+    assert get(ports[80], "shop.localhost", "/a") == (308, f"https://shop.localhost{suffix}/a")
+
+
+def test_an_ingress_is_left_to_the_controller_that_claims_it(shop: Pyb) -> None:
+    shop.apply(*(ingress(each, each) for each in ("claimed", "moved", "kept")))
+    port = localhost_ports(controller_service(shop))[80]
+    theirs = {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}
+    patch(shop, shop.get(Ingress, "claimed"), {"status": theirs}, "status")
+    patch(shop, shop.get(Ingress, "moved"), {"spec": {"ingressClassName": "traefik"}})
+    shop.settle()
+    assert [get(port, each)[0] for each in ("claimed", "moved", "kept")] == [404, 404, 200]
+    assert shop.get("ingresses", "claimed")["status"] == theirs
+    assert shop.get("ingresses", "moved")["status"] == {"loadBalancer": {}}
+    shop.delete("ingresses", "kept")
+    shop.settle()
+    assert status.urls(shop.cluster.spec) == {}
+
+
+def test_a_localhost_port_can_be_chosen_and_gives_way_to_a_service(shop: Pyb) -> None:
+    shop.apply(ingress("shop", "shop"))
+    wanted = next(filter(is_free, NODE_PORTS))
+    annotations = {LOCALHOST_PORTS: f"80={wanted}"}
+    patch(shop, controller_service(shop), {"metadata": {"annotations": annotations}})
+    assert localhost_ports(controller_service(shop))[80] == wanted
+    assert get(wanted, "shop") == (200, "/")
+    target = shop.get("endpoints", "web")["subsets"][0]["ports"][0]["port"]
+    shop.apply(*service("traefik", target, node_port=wanted))
+    moved = localhost_ports(controller_service(shop))[80]
+    assert moved != wanted
+    assert get(moved, "shop") == (200, "/")
+
+
+def http_route(name: str, **more: object) -> Json:
+    rule = {"backendRefs": [{"name": "web", "port": 80}]}
+    spec = {"parentRefs": [{"name": "main"}], "hostnames": [name], "rules": [rule], **more}
+    return gateway_object("HTTPRoute", name, "v1beta1", **spec)
+
+
+def route_reasons(pyb: Pyb, name: str) -> list[str]:
+    pyb.settle()
+    parents = pyb.get("httproutes", name)["status"]["parents"]
+    return [condition["reason"] for each in parents for condition in each["conditions"]]
+
+
+def test_gateway_api_works_from_when_its_crds_are_added_until_they_are_removed(shop: Pyb) -> None:
+    """The CRDs are those of an old release: a beta version, and no GRPCRoute or TLSRoute."""
+    shop.apply(*(gateway_crd(each, "v1beta1") for each in ("Gateway", "GatewayClass", "HTTPRoute")))
+    shop.wait("gatewayclasses", "pybernetes", "Accepted")
+    port = free_port()
+    listeners = [{"name": "http", "port": port, "protocol": "HTTP"}]
+    elsewhere = {"name": "kubernetes", "namespace": "default", "port": 443}
+    shop.apply(
+        http_route("shop.localhost"),
+        {**http_route("nonsense"), "spec": "nonsense"},
+        http_route("broken", rules="nonsense"),
+        http_route("foreign", rules=[{"backendRefs": [elsewhere]}]),
+        gateway_object(
+            "Gateway", "main", "v1beta1", gatewayClassName="pybernetes", listeners=listeners
+        ),
+    )
+    assert route_reasons(shop, "shop.localhost") == ["Accepted", "ResolvedRefs"]
+    assert route_reasons(shop, "broken") == ["UnsupportedValue", "ResolvedRefs"]
+    assert route_reasons(shop, "foreign") == ["Accepted", "RefNotPermitted"]
+    address = shop.wait("gateways", "main", "Programmed")["status"]["addresses"][0]["value"]
+    local = localhost_ports(shop.get(Service, "main-pybernetes"))[port]
+    assert get(port, "shop.localhost", ip=address) == get(local, "shop.localhost") == (200, "/")
+    assert get(local, "foreign")[0] == 500
+
+    source = {"group": GROUP, "kind": "HTTPRoute", "namespace": shop.namespace}
+    spec = {"from": [source], "to": [{"group": "", "kind": "Service"}]}
+    grant = gateway_object("ReferenceGrant", "grant", **spec)
+    grant["metadata"]["namespace"] = "default"
+    shop.apply(gateway_crd("ReferenceGrant"), grant)
+    assert route_reasons(shop, "foreign") == ["Accepted", "ResolvedRefs"]
+    for plural, name in (("referencegrants", "foreign"), ("gateways", "shop.localhost")):
+        shop.delete("customresourcedefinitions", f"{plural}.{GROUP}")
+        shop.wait("customresourcedefinitions", f"{plural}.{GROUP}", "delete")
+        assert route_reasons(shop, name) == (
+            ["Accepted", "RefNotPermitted"] if name == "foreign" else []
+        )
+    assert [each["metadata"]["name"] for each in shop.list("services")] == ["web"]
+    with pytest.raises(ConnectionRefusedError):
+        get(port, "shop.localhost", ip=address)

@@ -1,0 +1,37 @@
+"""TLS Secrets are validated before the gateway gets them."""
+
+import base64
+from datetime import UTC, datetime
+from pathlib import Path
+
+from pybernetes.api.core_v1 import Secret
+from pybernetes.services.proxy.core.routes.references import TlsSecret
+from pybernetes.services.proxy.routes.certificates import (
+    DEFAULT_FILE,
+    default_certificate,
+    parse_secret,
+    self_signed,
+)
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+
+
+def parsed(chain: bytes, key: bytes) -> TlsSecret | str:
+    data = {"tls.crt": base64.b64encode(chain).decode(), "tls.key": base64.b64encode(key).decode()}
+    return parse_secret(Secret(data=data))
+
+
+def test_a_secret_needs_a_certificate_with_its_own_key() -> None:
+    one, other = self_signed(NOW, ("Shop.example",)), self_signed(NOW)
+    assert parsed(one.chain, one.key) == TlsSecret(one, ("shop.example",))
+    assert parsed(one.chain, other.key).endswith("key values mismatch")
+    assert "no usable certificate" in parsed(b"", b"")
+    assert "no usable certificate" in parsed(one.chain, b"hello")
+
+
+def test_the_default_certificate_is_kept_private_and_replaced_when_damaged(tmp_path: Path) -> None:
+    first = default_certificate(tmp_path, NOW)
+    assert default_certificate(tmp_path, NOW) == first
+    assert (tmp_path / DEFAULT_FILE).stat().st_mode & 0o077 == 0
+    (tmp_path / DEFAULT_FILE).write_bytes(first.chain)
+    assert default_certificate(tmp_path, NOW) != first

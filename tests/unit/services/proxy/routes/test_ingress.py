@@ -1,0 +1,257 @@
+"""Ingresses compile to rules, certificates and warnings."""
+
+import msgspec
+import pytest
+
+from pybernetes.api.networking_v1 import Ingress, IngressClass
+from pybernetes.machinery import ingress_annotations, ingress_ports
+from pybernetes.machinery.resource import Json
+from pybernetes.services.proxy.core.gateway.model import (
+    Certificate,
+    Match,
+    PathChange,
+    Port,
+    Redirect,
+    Rule,
+    ServicePortRef,
+    Target,
+)
+from pybernetes.services.proxy.core.routes import addresses
+from pybernetes.services.proxy.core.routes.ingress import (
+    Compiled,
+    compile_ingress,
+    is_ours,
+    merge,
+    missing_class,
+)
+from pybernetes.services.proxy.core.routes.references import TlsSecret
+from pybernetes.testing.routes import FakeCluster, ingress, ingress_path
+
+DEFAULT, OLD, NEW = (Certificate(chain=each, key=b"") for each in (b"default", b"old", b"new"))
+CLUSTER = FakeCluster(secrets={"shop/old": TlsSecret(OLD), "shop/new": TlsSecret(NEW)})
+WEB = Target(service=ServicePortRef("shop", "web", "http"))
+
+
+def compiled(tree: Json, day: int = 1) -> Compiled:
+    tree["metadata"] |= {"namespace": "shop", "creationTimestamp": f"2026-01-0{day}T00:00:00Z"}
+    return compile_ingress(msgspec.convert(tree, Ingress), CLUSTER)
+
+
+def rules(port: Port, host: str = "a") -> tuple[Rule, ...]:
+    return next(each.rules for each in port.listeners[0].hosts if each.hostname == host)
+
+
+def only_rule(tree: Json) -> Rule:
+    (entry,) = compiled(tree).entries
+    return entry.over_http
+
+
+def test_exact_paths_go_first_then_longer_prefixes_then_the_default_backend() -> None:
+    paths = (ingress_path("/"), ingress_path("/cart/"), ingress_path("/cart", type_="Exact"))
+    tree = ingress("shop", "a", *paths, defaultBackend=ingress_path(service="web-2")["backend"])
+    (http, _), conflicts = merge([compiled(tree)], DEFAULT)
+    assert [(x.match.path_type, x.match.path, x.targets[0].service.name) for x in rules(http)] == [
+        ("exact", "/cart", "web"),
+        ("prefix", "/cart", "web"),
+        ("prefix", "/", "web"),
+        ("prefix", "/", "web-2"),
+    ]
+    assert [each.targets[0].service.name for each in rules(http, "")] == ["web-2"]
+    assert conflicts == {}
+
+
+def test_the_older_ingress_wins_a_path_and_a_certificate_in_any_order() -> None:
+    old = compiled(ingress("z", "a", tls=[{"hosts": ["a"], "secretName": "old"}]), day=1)
+    paths = (ingress_path("/", "web-2"), ingress_path("/new", "web-2"))
+    new = compiled(ingress("b", "a", *paths, tls=[{"secretName": "new"}]), day=2)
+    (_, https), conflicts = merge([new, old], DEFAULT)
+    assert merge([old, new], DEFAULT)[0][1] == https
+    assert [each.owner for each in rules(https)] == ["Ingress shop/b", "Ingress shop/z"]
+    assert dict(https.listeners[0].certificates) == {"": DEFAULT, "a": OLD}
+    assert [each.message for each in conflicts["shop", "b"]] == [
+        "a/ is served by the older Ingress shop/z",
+        "a uses the certificate of Ingress shop/z",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("tls", "nginx", "path", "redirects"),
+    [
+        ([], {}, "/", False),
+        ([], {"force-ssl-redirect": "true"}, "/", True),
+        ([{"hosts": ["a.b"]}], {}, "/", True),
+        ([{"hosts": ["*.b"]}], {}, "/", True),
+        ([{"hosts": ["c.b"]}], {}, "/", False),
+        ([{"hosts": ["a.b"]}], {"ssl-redirect": "false"}, "/", False),
+        ([{"hosts": ["a.b"]}], {}, "/.well-known/acme-challenge/token", False),
+    ],
+)
+def test_hosts_with_tls_redirect_to_https(
+    tls: list, nginx: Json, path: str, redirects: bool
+) -> None:
+    (entry,) = compiled(ingress("shop", "a.b", ingress_path(path), nginx=nginx, tls=tls)).entries
+    assert entry.over_http.redirect == (Redirect(status=308, scheme="https") if redirects else None)
+    assert (entry.over_https.redirect, entry.over_https.targets) == (None, (WEB,))
+
+
+def test_a_redirect_to_https_names_the_port_at_which_the_client_reaches_it() -> None:
+    ports, _ = merge([compiled(ingress("shop", "a", tls=[{"hosts": ["a"]}]))], DEFAULT)
+    on_host = {80: 64080, 443: 64443}
+    moved, _ = addresses.placed(ports, ["127.0.0.1"], on_host, {})
+    same, _ = addresses.placed(ports, ["10.96.0.7"], {80: 80, 443: 443}, {})
+    rootless, _ = addresses.placed(ports, ["127.96.0.7"], {80: 80, 443: 443}, on_host)
+    by_host_header = [
+        ([x.value for x in each.match.headers], each.redirect.port) for each in rules(rootless)
+    ]
+    assert by_host_header == [([".*:64080"], 64443), ([], 0)]
+    assert (moved.addresses, rules(moved)[0].redirect.port) == ((("127.0.0.1", 64080),), 64443)
+    assert (same.addresses, rules(same)[0].redirect.port) == ((("10.96.0.7", 80),), 0)
+    assert [*addresses.urls(ports, {80: 80, 443: 64443})] == [
+        "http://localhost",
+        "https://localhost:64443",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("path", "target", "match", "change"),
+    [
+        ("/api(/|$)(.*)", "/$2", Match(path="(?i)/api(/|$)(.*)", path_type="regex"), "template"),
+        ("/api", "/", Match(path="/api"), "full"),
+        ("/", "/", Match(), None),
+    ],
+)
+def test_rewrite_target(path: str, target: str, match: Match, change: str | None) -> None:
+    specific = ingress_path(path, type_="ImplementationSpecific")
+    rule = only_rule(ingress("shop", "a", specific, nginx={"rewrite-target": target}))
+    assert rule.match == match
+    assert rule.rewrite_path == (change and PathChange(kind=change, value=target))
+
+
+def test_limits_timeouts_and_backend_settings() -> None:
+    nginx = {"proxy-body-size": "8m", "backend-protocol": "GRPC", "upstream-vhost": "inner:8080"}
+    nginx |= {f"proxy-{x}-timeout": y for x, y in (("connect", "1"), ("read", "2"), ("send", "3"))}
+    rule = only_rule(ingress("shop", "a", nginx=nginx))
+    assert (rule.body_bytes_max, rule.rewrite_host) == (8 << 20, "inner:8080")
+    assert (rule.connect_timeout_s, rule.read_timeout_s, rule.send_timeout_s) == (1, 2, 3)
+    assert rule.targets[0].protocol == "h2c"
+
+
+def test_redirect_annotations() -> None:
+    nginx = {"permanent-redirect": "https://b.example/", "permanent-redirect-code": "308"}
+    moved = only_rule(ingress("shop", "a", nginx=nginx))
+    assert moved.redirect == Redirect(status=308, location="https://b.example/")
+    (http, _), _ = merge([compiled(ingress("shop", "a", nginx={"app-root": "/app"}))], DEFAULT)
+    root, rest = rules(http)
+    assert (root.match.path_type, root.redirect.path.value) == ("exact", "/app")
+    assert rest.targets == (WEB,)
+
+
+@pytest.mark.parametrize(
+    "nginx",
+    [
+        {"upstream-vhost": "a\r\nX-Admin: 1"},
+        {"temporal-redirect": "https://b/\r\nSet-Cookie: a=b"},
+        {"permanent-redirect": "https://b$request_uri"},
+        {"rewrite-target": "/a HTTP/1.1"},
+        {"app-root": "//elsewhere.example"},
+        {"proxy-body-size": "8 MB"},
+        {"backend-protocol": "FCGI"},
+        {"ssl-redirect": "perhaps"},
+    ],
+)
+def test_an_invalid_annotation_is_named_and_nothing_is_forwarded(nginx: Json) -> None:
+    made = compiled(ingress("shop", "a", nginx=nginx))
+    assert [each.over_https.status for each in made.entries] == [503]
+    assert [each.reason for each in made.problems] == ["InvalidAnnotation"]
+    assert next(iter(nginx)) in made.problems[0].message
+
+
+@pytest.mark.parametrize(
+    ("key", "status"),
+    [
+        ("nginx.ingress.kubernetes.io/auth-url", 403),
+        ("nginx.ingress.kubernetes.io/auth-tls-secret", 403),
+        ("nginx.ingress.kubernetes.io/whitelist-source-range", 403),
+        ("nginx.ingress.kubernetes.io/denylist-source-range", 403),
+        ("nginx.ingress.kubernetes.io/configuration-snippet", 403),
+        ("ingress.kubernetes.io/auth-type", 403),
+        ("traefik.ingress.kubernetes.io/router.middlewares", 403),
+        ("haproxy.org/allow-list", 403),
+        ("nginx.ingress.kubernetes.io/proxy-buffer-size", 0),
+    ],
+)
+def test_an_unsupported_annotation_warns_and_closes_if_it_restricts(key: str, status: int) -> None:
+    tree = ingress("shop", "a", defaultBackend=ingress_path()["backend"], nginx={"app-root": "/b"})
+    tree["metadata"]["annotations"] |= {key: "x", "example.com/author": "me"}
+    made = compiled(tree)
+    assert {x.status for each in made.entries for x in (each.over_http, each.over_https)} == {
+        status
+    }
+    assert [(x.reason, key in x.message) for x in made.problems] == [
+        ("UnsupportedAnnotation", True)
+    ]
+
+
+def test_bad_backends_paths_and_secrets_are_reported_and_spare_the_rest() -> None:
+    resource = ingress_path("/d") | {"backend": {"resource": {"kind": "Bucket", "name": "b"}}}
+    paths = (
+        ingress_path("/a"),
+        ingress_path("/b", "gone"),
+        ingress_path("/c", "external"),
+        resource,
+    )
+    tls, nginx = [{"secretName": "gone"}], {"use-regex": "true"}
+    made = compiled(ingress("shop", "a", *paths, ingress_path("/\\Qa"), tls=tls, nginx=nginx))
+    assert [x.over_https.targets[0].service for x in made.entries] == [
+        WEB.service,
+        None,
+        None,
+        None,
+    ]
+    assert [each.reason for each in made.problems] == [
+        *["InvalidBackend"] * 3,
+        *("InvalidPath", "InvalidSecret"),
+    ]
+    assert "ExternalName" in made.problems[1].message
+
+
+def ingress_class(name: str, controller: str, *, is_default: bool = False) -> IngressClass:
+    annotations = {"ingressclass.kubernetes.io/is-default-class": str(is_default).lower()}
+    metadata = {"name": name, "annotations": annotations}
+    return msgspec.convert({"metadata": metadata, "spec": {"controller": controller}}, IngressClass)
+
+
+def classified(name: str | None, status_by: str = "") -> Ingress:
+    tree = ingress("shop", "a", ingressClassName=name)
+    if status_by:
+        tree["status"] = {"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}}
+        tree["metadata"]["managedFields"] = [{"manager": status_by, "subresource": "status"}]
+    return msgspec.convert(tree, Ingress)
+
+
+def test_which_ingresses_are_ours() -> None:
+    traefik, alias = (
+        ingress_class("traefik", "t"),
+        ingress_class("nginx", ingress_annotations.CONTROLLER),
+    )
+    assert is_ours(classified(None), [traefik])
+    assert is_ours(classified(None, "pybernetes-gateway"), [traefik])
+    assert is_ours(classified("pybernetes", "traefik"), [])
+    assert is_ours(classified("nginx"), [alias])
+    assert not is_ours(classified("nginx"), [])
+    assert not is_ours(classified("traefik"), [traefik])
+    assert not is_ours(classified(None, "traefik"), [])
+    assert not is_ours(classified(None), [ingress_class("traefik", "t", is_default=True)])
+
+
+def test_a_missing_class_gets_advice_unless_another_controller_serves_it() -> None:
+    (advice,) = missing_class(classified("nginx"), [])
+    assert 'set ingressClassName to "pybernetes"' in advice.message
+    assert not [*missing_class(classified("nginx", "nginx-controller"), [])]
+
+
+@pytest.mark.parametrize("text", ["", "on", "80", "80,80", "0,443", "80,65536", "1,2,3"])
+def test_the_ingress_flag_refuses_anything_but_a_mode_or_two_ports(text: str) -> None:
+    assert ingress_ports.parse("8080,8443") == {80: 8080, 443: 8443}
+    with pytest.raises(ValueError, match="must be auto, off, or"):
+        ingress_ports.parse(text)
