@@ -78,6 +78,10 @@ def test_an_address_is_served_and_reserved_until_the_type_changes(space: Pyb) ->
     assert listens(address)
     with pytest.raises(Invalid, match="provided IP is already allocated"):
         create(space, "other", type="ClusterIP", clusterIP=address)
+    for proxy_name in ("another", None):
+        labels = {"service.kubernetes.io/service-proxy-name": proxy_name}
+        assert addresses(patch(space, {"metadata": {"labels": labels}})) == [address]
+        assert listens(address) == (proxy_name is None)
     service = patch(space, {"spec": {"type": "ClusterIP"}})
     assert (addresses(service), service.metadata.finalizers, listens(address)) == ([], (), False)
     assert address not in [each.metadata.name for each in space.list(IPAddress)]
