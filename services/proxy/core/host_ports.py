@@ -1,7 +1,6 @@
 """Host ports of pods → routes.
 
-Source: the portmap plugin of CNI, which Kubernetes' nodes use. Differs: pods see connections come
-from their node.
+Source: the portmap plugin of CNI, which Kubernetes' nodes use.
 """
 
 from collections.abc import Iterable, Iterator
