@@ -267,6 +267,28 @@ def test_bad_requests_name_their_cause(
     assert (code, message in text) == ("INVALID_ARGUMENT", True), text
 
 
+def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(world: World) -> None:
+    sctp, text = {"protocol": "SCTP"}, "SCTP is not supported; this port will receive no traffic"
+    ports = [{"containerPort": 80, **sctp}, {"containerPort": 81, "hostPort": 81, **sctp}]
+    pod = {"containers": [{"name": "c", "image": "i", "ports": ports}]}
+    metadata = {**HERE, "name": "sctp"}
+    for plural, spec, path in (
+        ("Services", {"ports": [{"port": 80, **sctp}]}, "spec.ports[0].protocol"),
+        ("Pods", pod, "spec.containers[0].ports[1].hostPort"),
+    ):
+        body = {"metadata": metadata, "spec": spec}
+        url = f"/api/v1/namespaces/{HERE['namespace']}/{plural.lower()}?dryRun=All"
+        assert world.rest.ask("POST", url, body).warnings == (f"{path}: {text}",)
+        world.admin(f"core.v1.{plural}/Create", body, **{"dry-run": "All"})
+        assert ("warning", f"{path}: {text}") in world.admin.headers
+    dual = {"ports": [{"port": 80}], "ipFamilyPolicy": "RequireDualStack"}
+    code, message = refusal(
+        world.admin, "core.v1.Services/Create", {"metadata": metadata, "spec": dual}
+    )
+    assert code == "INVALID_ARGUMENT"
+    assert "this cluster is not configured for dual-stack services" in message
+
+
 def test_size_limits(world: World) -> None:
     def sized(size: int) -> Any:
         return {"metadata": {**HERE, "generateName": "large-"}, "data": {"a": "x" * size}}

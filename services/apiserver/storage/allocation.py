@@ -94,9 +94,12 @@ class Allocation:
         if new is None:
             transaction.deletes.extend(sorted(held))
             return
-        families = {"IPv6" if ":" in cidr else "IPv4" for cidr in self._cidrs()}
-        if causes := list(service_rules.validate_families(new, old, families)):
+        cidrs = self._cidrs()  # as in Kubernetes, a further ServiceCIDR adds no IP family
+        family = "IPv6" if cidrs and all(":" in cidr for cidr in cidrs) else "IPv4"
+        if causes := list(service_rules.validate_families(new, old, family)):
             raise errors.invalid(resource, trees.name_of(new), causes)
+        if services.needs_cluster_ip(new):
+            new["spec"].setdefault("ipFamilies", [family])
         self._settle_address(new, held, resource, claims)
         self._settle_ports(new, held, resource, claims)
         self._settle_health_port(new, held, resource, claims)

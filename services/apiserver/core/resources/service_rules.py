@@ -1,10 +1,11 @@
 """Validation of a Service by its type, and the fields that an update keeps.
 
 Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateService,
-ValidateServiceClusterIPsRelatedFields, ValidateServiceUpdate).
+ValidateServiceClusterIPsRelatedFields, ValidateServiceUpdate), and initIPFamilies of the Service
+registry.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from pybernetes.machinery import names
@@ -94,7 +95,7 @@ def validate_service_update(new: Json, old: Json) -> Causes:
     """Yield what may not change: addresses and families stay, but a second one may go."""
     kinds = (type_of(new), type_of(old))
     are_headless = (is_headless(new), is_headless(old))
-    if "ExternalName" not in kinds:
+    if "ExternalName" not in kinds and not any(_validate_addresses(trees.members(new, "spec"))):
         if are_headless != (True, True):
             yield from _validate_kept(new, old, "clusterIPs", "clusterIP")
         if not any(are_headless):
@@ -109,21 +110,45 @@ def validate_service_update(new: Json, old: Json) -> Causes:
             yield checks.forbidden("spec.healthCheckNodePort", checks.IMMUTABLE)
 
 
-def validate_families(new: Json, old: Json | None, configured: Collection[str]) -> Causes:
-    """Yield the IP families that a Service asks for and the cluster's ServiceCIDRs lack.
+def validate_families(new: Json, old: Json | None, configured: str) -> Causes:
+    """Yield what a single-stack cluster of the `configured` IP family refuses.
 
     An update that leaves the families as they are passes: earlier releases stored such Services.
     """
     spec, before = trees.members(new, "spec"), trees.members(old, "spec")
     is_unchanged = all(spec.get(key) == before.get(key) for key in ("ipFamilies", "ipFamilyPolicy"))
-    if is_unchanged or (is_headless(new) and not spec.get("selector")):
+    if (
+        is_unchanged
+        and trees.items(spec, "clusterIPs")[1:] == trees.items(before, "clusterIPs")[1:]
+    ):
         return
-    if spec.get("ipFamilyPolicy") == "RequireDualStack" and len(configured) < len(_FAMILIES):
-        text = "this cluster is not configured for dual-stack services"
-        yield checks.invalid("spec.ipFamilyPolicy", "RequireDualStack", text)
-    for path, family in trees.indexed(spec, "ipFamilies", "spec."):
-        if family == "IPv6" and family not in configured:  # IPv4 is every Service's default
-            yield checks.invalid(path, family, "not configured on this cluster")
+    if causes := list(_contradictions(spec, before, configured)):
+        yield from causes
+    elif not is_headless(new) or spec.get("selector"):
+        if spec.get("ipFamilyPolicy") == "RequireDualStack":
+            text = "this cluster is not configured for dual-stack services"
+            yield checks.invalid("spec.ipFamilyPolicy", "RequireDualStack", text)
+        for path, family in trees.indexed(spec, "ipFamilies", "spec."):
+            if family == "IPv6" != configured:  # IPv4 is every Service's default
+                yield checks.invalid(path, family, "not configured on this cluster")
+
+
+def _contradictions(spec: Json, before: Json, configured: str) -> Causes:
+    """Yield where the lists do not fit the policy, and addresses of a family that is missing."""
+    field, policy = "spec.ipFamilyPolicy", spec.get("ipFamilyPolicy")
+    addresses, families = trees.items(spec, "clusterIPs"), trees.items(spec, "ipFamilies")
+    if policy == "SingleStack":
+        for found, what in ((addresses, "cluster IPs"), (families, "IP families")):
+            if len(found) > 1:
+                text = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {what}"
+                yield checks.invalid(field, policy, f"{text} are specified")
+    elif 0 < len(families) < len(trees.items(before, "ipFamilies")):
+        text = "must be 'SingleStack' to release the secondary IP family"
+        yield checks.invalid(field, policy, text)
+    for index, address in enumerate(addresses):
+        if index >= len(families) and ips.family(address) == "IPv6" != configured:
+            text = "IPv6 is not configured on this cluster"
+            yield checks.invalid(f"spec.clusterIPs[{index}]", addresses, text)
 
 
 def validate_balancer_status(service: Json) -> Causes:

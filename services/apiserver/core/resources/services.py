@@ -142,7 +142,7 @@ class Services(Strategy):
         spec = trees.ensure(obj, "spec")
         if spec.get("clusterIP") and not spec.get("clusterIPs"):
             spec["clusterIPs"] = [spec["clusterIP"]]
-        _settle_families(obj)
+        _settle_families(obj, {})
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Keep what was allocated and is not mentioned; drop what does not go with a new type."""
@@ -162,7 +162,7 @@ class Services(Strategy):
             keep(spec, kept, "healthCheckNodePort")
         if type_of(new) != "LoadBalancer" and trees.at(new, "status.loadBalancer"):
             new["status"] = {**new["status"], "loadBalancer": {}}
-        _settle_families(new)
+        _settle_families(new, kept)
 
     def validate_metadata(self, obj: Json) -> Causes:
         """Yield what is wrong with the annotations."""
@@ -213,20 +213,26 @@ def _settle_addresses(spec: Json, kept: Json) -> None:
         spec["clusterIPs"] = [spec["clusterIP"]] if spec.get("clusterIP") else []
 
 
-def _settle_families(service: Json) -> None:
-    """Say which families of addresses the service has: a bare name for pods elsewhere has all."""
+def _settle_families(service: Json, kept: Json) -> None:
+    """Default the IP families: a headless Service without a selector has both.
+
+    The family of an IPv6 address is left out, because `validate_families` tells the two apart.
+    """
     spec = trees.ensure(service, "spec")
     if type_of(service) == "ExternalName":
         return
     addresses = trees.items(spec, "clusterIPs")
     is_bare = addresses == [HEADLESS] and not spec.get("selector")
-    families = [found for found in map(ips.family, addresses) if found]
     if not spec.get("ipFamilyPolicy"):
         spec["ipFamilyPolicy"] = "RequireDualStack" if is_bare else "SingleStack"
-    if not spec.get("ipFamilies"):
-        spec["ipFamilies"] = families or ["IPv4"]
-    if is_bare and spec["ipFamilyPolicy"] != "SingleStack" and len(spec["ipFamilies"]) == 1:
-        spec["ipFamilies"] += [each for each in ("IPv4", "IPv6") if each not in spec["ipFamilies"]]
+    if not spec.get("ipFamilies") and not (addresses and ips.family(addresses[0]) == "IPv6"):
+        spec["ipFamilies"] = ["IPv4"]
+    if spec["ipFamilyPolicy"] == "SingleStack":
+        for key in ("clusterIPs", "ipFamilies"):
+            if spec.get(key) and spec[key] == kept.get(key):
+                spec[key] = spec[key][:1]
+    elif is_bare and len(spec["ipFamilies"]) == 1 >= len(trees.items(kept, "ipFamilies")):
+        spec["ipFamilies"] = [*dict.fromkeys([*spec["ipFamilies"], "IPv4", "IPv6"])]
 
 
 def _keep_node_ports(new: Json, old: Json) -> None:

@@ -179,6 +179,10 @@ def _service(obj: Json) -> Warnings:
             yield "spec.SessionAffinity is ignored for headless services"
     elif kind != "ExternalName" and spec.get("externalIPs"):
         yield "spec.externalIPs is deprecated and may no longer be implemented in some clusters"
+    if not is_headless and kind != "ExternalName":
+        for path, port in trees.indexed(spec, "ports", "spec."):
+            if port.get("protocol") == "SCTP":
+                yield f"{path}.protocol: {pod_warnings.NO_SCTP}"
     if spec.get("trafficDistribution") == "PreferClose":
         yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'
 

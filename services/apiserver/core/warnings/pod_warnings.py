@@ -20,6 +20,9 @@ from ..resources.security import VISITED
 from ..rules import ips
 from .path_warnings import of_paths
 
+NO_SCTP: Final = "SCTP is not supported; this port will receive no traffic"
+"""Differs: Kubernetes leaves SCTP to the network plugin, and does not warn."""
+
 Warnings = Iterator[str]
 
 NODE_LABELS: Final = {
@@ -105,7 +108,7 @@ def _about(raw: bytes, field: str) -> Warnings:
     containers = [found for listed in VISITED for found in trees.indexed(spec, listed, f"{path}.")]
     for place, container in containers:
         yield from _container(container, place)
-    yield from _ports(containers)
+    yield from _ports(containers, has_host_network=bool(spec.get("hostNetwork")))
     if trees.count(spec, "terminationGracePeriodSeconds") < 0:
         text = "must be >= 0; negative values are invalid and will be treated as 1"
         yield f"{path}.terminationGracePeriodSeconds: {text}"
@@ -213,7 +216,7 @@ def _container(container: Json, path: str) -> Warnings:
         seen.add(name)
 
 
-def _ports(containers: Iterable[tuple[str, Json]]) -> Warnings:
+def _ports(containers: Iterable[tuple[str, Json]], *, has_host_network: bool) -> Warnings:
     """Ports of all containers are on one network."""
     ports = [
         found
@@ -225,6 +228,8 @@ def _ports(containers: Iterable[tuple[str, Json]]) -> Warnings:
         host, address = port.get("hostPort") or 0, port.get("hostIP") or ""
         if address and not host:
             yield f"{path}: hostIP set without hostPort: {_shown(port)}"
+        if host and port.get("protocol") == "SCTP" and not has_host_network:
+            yield f"{path}.hostPort: {NO_SCTP}"
         others = seen.setdefault((port.get("containerPort"), port.get("protocol")), [])
         for place, other in others:
             host_of_other, address_of_other = other.get("hostPort") or 0, other.get("hostIP") or ""

@@ -49,14 +49,49 @@ def pod(**spec: Any) -> Json:
                 "this cluster is not configured for dual-stack services"
             ],
         ),
+        (
+            {"clusterIP": "fd00::1"},
+            [
+                'spec.clusterIPs[0]: Invalid value: ["fd00::1"]: '
+                "IPv6 is not configured on this cluster"
+            ],
+        ),
+        (
+            {
+                **{"clusterIP": "10.0.0.1", "clusterIPs": ["10.0.0.1", "fd00::1"]},
+                **{"ipFamilies": ["IPv4"], "ipFamilyPolicy": "PreferDualStack"},
+            },
+            [
+                'spec.clusterIPs[1]: Invalid value: ["10.0.0.1","fd00::1"]: '
+                "IPv6 is not configured on this cluster"
+            ],
+        ),
+        (
+            {"ipFamilies": ["IPv4", "IPv6"]},
+            [
+                "spec.ipFamilyPolicy: Invalid value: \"SingleStack\": must be 'RequireDualStack' "
+                "or 'PreferDualStack' when multiple IP families are specified"
+            ],
+        ),
         ({"ipFamilyPolicy": "PreferDualStack"}, []),
         ({"clusterIP": "None"}, []),
     ],
 )
 def test_a_new_service_needs_its_ip_families_configured(spec: Json, causes: list[str]) -> None:
     service = create("Service", spec={"ports": [{"port": 80}], **spec})
-    assert said(service_rules.validate_families(service, None, {"IPv4"})) == causes
-    assert said(service_rules.validate_families(service, service, {"IPv4"})) == []
+    assert said(service_rules.validate_families(service, None, "IPv4")) == causes
+    assert said(service_rules.validate_families(service, service, "IPv4")) == []
+
+
+def test_only_single_stack_releases_the_second_family_of_a_headless_service() -> None:
+    old = create("Service", spec={"clusterIP": "None"})
+    single = update(old, lambda obj: obj["spec"].update(ipFamilyPolicy="SingleStack"))
+    assert single["spec"]["ipFamilies"] == ["IPv4"]
+    reduced = update(old, lambda obj: obj["spec"].update(ipFamilies=["IPv4"]))
+    assert said(service_rules.validate_families(reduced, old, "IPv4")) == [
+        "spec.ipFamilyPolicy: Invalid value: \"RequireDualStack\": must be 'SingleStack' to "
+        "release the secondary IP family"
+    ]
 
 
 def test_a_new_hpa_target_names_its_api_group() -> None:

@@ -132,8 +132,8 @@ def test_a_change_of_type_drops_what_the_new_type_has_not() -> None:
 
 def test_addresses_stay_and_a_second_one_is_given_up_on_purpose() -> None:
     both = ["10.0.0.1", "fd00::1"]
-    old = service(clusterIP=both[0], clusterIPs=both, ipFamilyPolicy="PreferDualStack")
-    assert old["spec"]["ipFamilies"] == ["IPv4", "IPv6"]
+    dual: Json = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "PreferDualStack"}
+    old = service(clusterIP=both[0], clusterIPs=both, **dual)
     single: Json = {"clusterIPs": both[:1], "ipFamilies": ["IPv4"]}
     assert refused_update(old, changed(**single, ipFamilyPolicy="SingleStack")) == []
     assert refused_update(old, changed(**single)) == [
