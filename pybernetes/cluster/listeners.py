@@ -8,8 +8,11 @@ from .plan import Process
 from .spec import LOOPBACK, ClusterError
 
 BACKLOG = 1_024
+IP_FREEBIND = 15
 
-FLAGS: tuple[str, ...] = ("--listen=", "--grpc-listen=")
+ON_BRIDGE = "--extra-listen"
+"""Its address does not exist until the first node has started."""
+FLAGS: tuple[str, ...] = ("--listen=", f"{ON_BRIDGE}=", "--grpc-listen=")
 """Not `--peer-listen`: new members of the store ask each other who is there, and being refused is
 an answer; a socket that listens while nobody accepts would cost them seconds."""
 GRPC_ONLY = ("pybernetes-store", "pybernetes-simulated-nodes")
@@ -32,12 +35,12 @@ class Listeners:
         found = self._open.setdefault(process.name, {})
         flags = FLAGS
         if chosen_pair() is Pair.GRPCIO:
-            flags = () if process.program in GRPC_ONLY else FLAGS[:1]
+            flags = () if process.program in GRPC_ONLY else FLAGS[:-1]
         for flag in process.flags:
             name, _, address = flag.partition("=")
             is_there = address.startswith(f"{LOOPBACK}:") or process.name == "apiserver"
             if f"{name}=" in flags and is_there and address not in found:
-                found[address] = _listen(process.name, address)
+                found[address] = _listen(process.name, address, is_future=name == ON_BRIDGE)
         return found
 
     def close(self, name: str) -> None:
@@ -51,10 +54,11 @@ class Listeners:
             self.close(other)
 
 
-def _listen(name: str, address: str) -> socket.socket:
+def _listen(name: str, address: str, *, is_future: bool) -> socket.socket:
     host, _, port = address.rpartition(":")
     listener = socket.socket()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    listener.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, is_future)
     try:
         listener.bind((host, int(port)))
         listener.listen(BACKLOG)

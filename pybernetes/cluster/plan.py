@@ -83,6 +83,7 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
         *service_names,
         f"kubernetes.default.svc.{spec.cluster_domain}",
         spec.kubernetes_address,
+        spec.node_ip(1),
         *((spec.api_address,) if spec.api_address != LOOPBACK else ()),
     )
     return [
@@ -250,12 +251,14 @@ def _stores(spec: ClusterSpec) -> Iterator[Process]:
 
 def _apiserver(spec: ClusterSpec) -> Process:
     components = ",".join(f"{name}={_address(spec, each)}" for name, each in COMPONENTS.items())
+    endpoint = spec.api_endpoint
     flags = (
         f"--listen={spec.api_address}:{spec.api_port}",
         f"--grpc-listen={_address(spec, 'apiserver-grpc')}",
         f"--etcd-servers={_store_endpoints(spec)}",
         f"--service-cidr={spec.service_cidr}",
-        f"--advertise-address={spec.api_address}",
+        *((f"--extra-listen={endpoint}:{spec.api_port}",) if endpoint != spec.api_address else ()),
+        f"--advertise-address={endpoint}",
         f"--advertise-port={spec.api_port}",
         f"--controlled-pod-toleration-s={TOLERATION_S}",
         f"--component-endpoints={components}",

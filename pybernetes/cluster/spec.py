@@ -147,6 +147,13 @@ class ClusterSpec:
         """ClusterIP of the `kubernetes` Service: the first service address."""
         return str(ipaddress.ip_network(self.service_cidr)[1])
 
+    @property
+    def api_endpoint(self) -> str:
+        """Address of the API server for pods; those with their own network lack our loopback."""
+        has_bridge = self.nodes > 0 and (self.privileged or self.has_rootless_network)
+        is_loopback = ipaddress.ip_address(self.api_address).is_loopback
+        return self.node_ip(1) if has_bridge and is_loopback else self.api_address
+
     def node_name(self, number: int) -> str:
         """Return the name of the Node object of node `number`, whose process is node-NUMBER."""
         is_kind = number <= len(self.kind_nodes)

@@ -298,6 +298,10 @@ class Supervisor:
             return
         self._spec = spec
         children, wanted = self._processes.children, {each.name: each for each in processes(spec)}
+        if children["apiserver"].plan != wanted["apiserver"]:  # its endpoint is on the first node
+            self._stop([children["apiserver"]])
+            children["apiserver"] = Child(wanted["apiserver"])
+            self._start(children["apiserver"])
         leaving = [child for name, child in children.items() if name not in wanted]
         for name in wanted.keys() - children.keys():
             children[name] = Child(wanted[name])

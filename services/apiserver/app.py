@@ -143,7 +143,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         *(streams, clock, identity.callers, identity.authorizers, auditor, flow_control),
     )
     http = HttpServer(
-        *(config.listen, tls, handler, recorder, tasks, clock),
+        *(config.rest_addresses, tls, handler, recorder, tasks, clock),
         *(rpc.accept, auditor, ids, gate.authenticate),
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)

@@ -24,6 +24,9 @@ class Config(FlowControlOptions):
     listen: str = option(
         "127.0.0.1:6443", "address for REST clients such as kubectl; also serves gRPC"
     )
+    extra_listen: str = option(
+        "", "second address like --listen, for pods that cannot reach that one"
+    )
     bind_address: str = option(
         "", "IP address to listen on (one IP family only); overrides the host of --listen"
     )
@@ -154,6 +157,11 @@ class Config(FlowControlOptions):
     def components(self) -> Mapping[str, Endpoint]:
         """Where other components listen. Raises ValueError."""
         return endpoints_of(self.component_endpoints)
+
+    @property
+    def rest_addresses(self) -> tuple[str, ...]:
+        """Where REST is served."""
+        return (self.listen, self.extra_listen) if self.extra_listen else (self.listen,)
 
     @property
     def shares_port(self) -> bool:

@@ -35,6 +35,13 @@ for _ in range(50):
     time.sleep(0.2)
 print(json.dumps(found))
 """
+API_VERSION = """
+import http.client, ssl, sys
+tls = ssl.create_default_context(cafile="/var/run/secrets/kubernetes.io/serviceaccount/ca.crt")
+api = http.client.HTTPSConnection(sys.argv[1], context=tls)
+api.request("GET", "/version")
+print(api.getresponse().status)
+"""
 
 
 def put(cluster: LocalCluster, kind: str, name: str, **spec: Any) -> None:
@@ -68,10 +75,18 @@ def test_services_and_pods_are_known_by_short_and_long_names(cluster: LocalClust
     wanted = {f"names{each}": [service] for each in suffixes}
     wanted |= {f"{name}{each}": [pod] for name in ("heads", "one.heads") for each in suffixes}
     assert json.loads(said(cluster, "asker", ASK, *wanted)) == wanted
+    on_host = {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
+    assert json.loads(said(cluster, "host-asker", ASK, *wanted, **on_host)) == wanted
     node = cluster.kubectl("get", "pod", "peer", "-o=jsonpath={.status.hostIP}")
     for address in (node, "127.0.0.1"):
         with urllib.request.urlopen(f"http://{address}:{port}/", timeout=10) as answer:
             assert answer.status == 200
+
+
+def test_a_pod_reaches_the_api_server_at_its_endpoint(cluster: LocalCluster) -> None:
+    where = "-o=jsonpath={.endpoints[0].addresses[0]}:{.ports[0].port}"
+    endpoint = cluster.kubectl("get", "endpointslice/kubernetes", "-n=default", where)
+    assert said(cluster, "api-client", API_VERSION, endpoint) == "200\n"
 
 
 def test_a_pod_may_say_whom_it_asks(cluster: LocalCluster) -> None:

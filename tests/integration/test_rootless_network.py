@@ -49,6 +49,8 @@ account, name = "/var/run/secrets/kubernetes.io/serviceaccount/", "kubernetes.de
 tls = ssl.create_default_context(cafile=account + "ca.crt")
 api = tls.wrap_socket(socket.create_connection((name, 443)), server_hostname=name)
 get(api, "/api", open(account + "token").read())
+endpoint = socket.create_connection((sys.argv[2], sys.argv[3]))
+get(tls.wrap_socket(endpoint, server_hostname=sys.argv[2]), "/api", open(account + "token").read())
 for host in ("web", sys.argv[1]):
     get(socket.create_connection((host, 80)))
 udp = socket.socket(type=socket.SOCK_DGRAM)
@@ -95,8 +97,9 @@ class Rootless:
         self.wait_ready()
         first, second = self.pods()
         client = (sys.executable, "-IS", "-c", CLIENT, second["status"]["podIP"])
-        said = self.pyb.exec(first["metadata"]["name"], *client)
-        assert said.split() == ["200", "200", "200", "echo"]
+        endpoint = (self.spec.api_endpoint, str(self.spec.api_port))
+        said = self.pyb.exec(first["metadata"]["name"], *client, *endpoint)
+        assert said.split() == ["200", "200", "200", "200", "echo"]
 
 
 def web(name: str, **port: int) -> dict[str, Any]:

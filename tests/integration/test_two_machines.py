@@ -16,6 +16,8 @@ import yaml
 from pybernetes.cluster.spec import load
 from pybernetes.machinery.dataclass import dataclass
 
+from .test_names_in_pods import API_VERSION
+
 pytestmark = [
     pytest.mark.needs("root", "ip", "iptables"),
     pytest.mark.timeout(240),
@@ -175,9 +177,13 @@ def test_a_machine_joins_with_a_token_and_its_pods_are_reached_like_all_others(
         requests = one.run(*kubectl, "get", "csr", "-o=name").split()
         one.run(*kubectl, "certificate", "approve", *requests)
         approved_s = time.monotonic()
+        where = "-o=jsonpath={.endpoints[0].addresses[0]}:{.ports[0].port}"
+        endpoint = one.run(*kubectl, "get", "endpointslice/kubernetes", where)
         for pod in one.run(*kubectl, "get", "pods", "-o=name").split():
             said = one.run(*kubectl, "exec", pod, "--", "python3", "-c", GET, *asked, "http://web/")
             assert said == "200 200 200\n"
+            client = ("python3", "-c", API_VERSION, endpoint)
+            assert one.run(*kubectl, "exec", pod, "--", *client) == "200\n"
 
         # Once all first certificates have expired, a new API server accepts only renewed ones.
         time.sleep(max(0.0, approved_s + LIFETIME_S - time.monotonic()))
@@ -194,6 +200,7 @@ def test_a_machine_joins_with_a_token_and_its_pods_are_reached_like_all_others(
         name = one.run(*as_proxy, "whoami", "-o=jsonpath={.status.userInfo.username}")
         label = name.replace("system:kube-proxy:", "pybernetes.io/proxy=")
         assert "endpointslices" in one.run(*as_proxy, "can-i", "--list")
+        one.run(*as_proxy, "can-i", "watch", "configmaps/kube-dns", "-n=kube-system")
         one.run(*kubectl, "delete", "clusterrolebindings", "-l", label)
         assert "endpointslices" not in one.run(*as_proxy, "can-i", "--list")
         one.run(*kubectl, "delete", "ds/web")
@@ -220,7 +227,7 @@ def test_without_an_api_address_a_neighbor_with_a_route_gets_nothing(
         (pod,) = json.loads(one.run(*kubectl, "get", "pods", "-o=json"))["items"]
         service = json.loads(one.run(*kubectl, "get", "service/web", "-o=json"))["spec"]
         one.run(sys.executable, "-c", WAIT, service["clusterIP"])
-        node_ports = (service["ports"][0]["nodePort"], 8080, spec.ports["node-1"])
+        node_ports = (service["ports"][0]["nodePort"], 8080, spec.ports["node-1"], spec.api_port)
         targets = [
             f"{pod['status']['podIP']}:8000",
             f"{service['clusterIP']}:80",

@@ -1,6 +1,7 @@
 """The HTTP server: adapts the transport's requests and responses to the types of `messages.py`."""
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -58,11 +59,11 @@ log = get_logger("http")
 
 
 class HttpServer:
-    """One listener of REST, and of gRPC when `grpc` takes its streams."""
+    """The listeners of REST, and of gRPC when `grpc` takes its streams."""
 
     def __init__(
         self,
-        listen: str,
+        listen: Sequence[str],
         tls: TlsFiles | None,
         handler: Handler,
         recorder: Recorder,
@@ -73,7 +74,6 @@ class HttpServer:
         ids: Ids | None = None,
         grpc_check: Check | None = None,
     ) -> None:
-        self._listen = listen
         self._auditor = auditor
         self._audit_prefix = (ids or SystemIds()).uid()[:24]
         self._requests = 0
@@ -81,25 +81,31 @@ class HttpServer:
         self._recorder = recorder
         self._is_secure = tls is not None
         self._fan_out = FanOut()
-        self._front = Front(
-            self._serve,
-            tasks,
-            clock,
-            context=asking_ssl_context(tls) if tls is not None else None,
-            grpc=grpc,
-            grpc_check=grpc_check,
-            limits=LIMITS,
-        )
-        self.port = 0
+        context = asking_ssl_context(tls) if tls is not None else None
+        self._fronts = {
+            address: Front(
+                self._serve,
+                tasks,
+                clock,
+                context=context,
+                grpc=grpc,
+                grpc_check=grpc_check,
+                limits=LIMITS,
+            )
+            for address in listen
+        }
 
     async def start(self) -> None:
-        """Bind and serve. Raises OSError when the address cannot be had."""
-        self.port = await self._front.start(self._listen)
-        log.info("serving REST", listen=self._listen, port=self.port, tls=self._is_secure)
+        """Bind and serve. Raises OSError when an address cannot be had."""
+        for address, front in self._fronts.items():
+            port = await front.start(address)
+            log.info("serving REST", listen=address, port=port, tls=self._is_secure)
 
     async def drain(self, grace_s: float) -> None:
         """Stop accepting, let requests in flight finish for `grace_s` seconds, then end them."""
-        await self._front.drain(grace_s)
+        async with asyncio.TaskGroup() as draining:
+            for front in self._fronts.values():
+                draining.create_task(front.drain(grace_s), name="http-drain")
 
     async def _serve(self, request: http.Request, reply: Reply) -> None:
         """Answer one request, and count it."""

@@ -1,5 +1,6 @@
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -57,6 +58,26 @@ def test_an_api_that_others_reach_says_so_everywhere(spec: ClusterSpec) -> None:
     flags = {each.name: each.flags for each in processes(reached)}
     assert f"--listen=192.0.2.1:{spec.api_port}" in flags["apiserver"]
     assert "--external-ip=192.0.2.1" in flags["node-2"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "endpoint"),
+    [
+        ({}, "10.244.1.1"),
+        ({"api_address": "192.0.2.1"}, "192.0.2.1"),
+        ({"nodes": 0}, "127.0.0.1"),
+        ({"privileged": False}, "127.0.0.1"),
+        ({"privileged": False, "rootless_network": "isolated"}, "10.244.1.1"),
+    ],
+)
+def test_the_api_server_advertises_an_address_that_pods_reach(
+    spec: ClusterSpec, changes: dict[str, Any], endpoint: str
+) -> None:
+    spec = replace(spec, **changes)
+    (flags,) = (each.flags for each in processes(spec) if each.name == "apiserver")
+    assert f"--advertise-address={endpoint}" in flags
+    assert sum(flag.endswith(f"listen={endpoint}:6443") for flag in flags) == 1
+    assert endpoint in {each.file_name: each.hosts for each in certificates(spec)}["apiserver"]
 
 
 def test_who_joins_gets_addresses_that_no_other_node_ever_has(spec: ClusterSpec) -> None:

@@ -1,0 +1,187 @@
+"""Cluster DNS of a real cluster: the kube-dns ConfigMap, and the same queries to CoreDNS."""
+
+import json
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any
+
+import dnslib
+import pytest
+from dnslib.server import DNSLogger, DNSServer
+
+from pybernetes.testing.local_cluster import LocalCluster, run, running
+from pybernetes.testing.own_network import own_network
+
+pytestmark = [pytest.mark.needs("root", "ip", "kubectl"), pytest.mark.timeout(300)]
+
+STUB, UPSTREAM, LOOP, COREDNS = (f"127.0.0.{number}" for number in range(2, 6))
+COREFILE = """.:53 {{
+  bind {address}
+  kubernetes cluster.local in-addr.arpa ip6.arpa {{
+    kubeconfig {spec.kubeconfig} {spec.context}
+    pods insecure
+  }}
+}}
+"""
+PORTS = [{"name": "http", "port": 80}, {"name": "dns", "port": 53, "protocol": "UDP"}]
+
+
+class Resolver:
+    """Answers with its own address, or passes the query on to another server."""
+
+    def __init__(self, address: str, forward_to: str = "") -> None:
+        self.address, self.forward_to = address, forward_to
+
+    def resolve(self, query: dnslib.DNSRecord, handler: object) -> dnslib.DNSRecord:
+        if self.forward_to:
+            return dnslib.DNSRecord.parse(query.send(self.forward_to, timeout=60))
+        reply = query.reply()
+        reply.add_answer(dnslib.RR(query.q.qname, rdata=dnslib.A(self.address)))
+        return reply
+
+
+@contextmanager
+def serving(resolver: Resolver, port: int = 53, *, tcp: bool = False) -> Iterator[None]:
+    server = DNSServer(resolver, resolver.address, port, tcp, DNSLogger(logf=lambda _: None))
+    server.start_thread()
+    try:
+        yield
+    finally:
+        server.stop()
+        server.server.server_close()
+
+
+@pytest.fixture(scope="module")
+def dns_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    with own_network():
+        run("ip", "link", "set", "lo", "up")
+        with running(LocalCluster(tmp_path_factory.mktemp("dns"), runtime="fake")) as cluster:
+            yield cluster
+
+
+def until(is_done: Callable[[], object]) -> None:
+    while True:
+        with suppress(OSError):  # the server is starting
+            if is_done():
+                return
+        time.sleep(0.05)
+
+
+def ask(server: str, name: str, qtype: str = "A", *, tcp: bool = False) -> dnslib.DNSRecord:
+    query = dnslib.DNSRecord.question(name, qtype)
+    return dnslib.DNSRecord.parse(query.send(server, tcp=tcp, timeout=10))
+
+
+def apply(cluster: LocalCluster, *objects: dict[str, Any]) -> None:
+    items = [{"apiVersion": "v1", **each} for each in objects]
+    listed = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+    cluster.kubectl("apply", "-f", "-", stdin=listed)
+
+
+def test_the_configmap_chooses_servers_and_bad_content_changes_nothing(
+    dns_cluster: LocalCluster,
+) -> None:
+    cluster, ours = dns_cluster, dns_cluster.spec.dns_address
+
+    def configure(stubs: object, *more: dict[str, Any]) -> None:
+        data = {"stubDomains": json.dumps(stubs), "upstreamNameservers": f'["{UPSTREAM}"]'}
+        metadata = {"name": "kube-dns", "namespace": "kube-system"}
+        apply(cluster, *more, {"kind": "ConfigMap", "metadata": metadata, "data": data})
+
+    def answered_by(name: str, *, tcp: bool = False) -> list[str]:
+        return [str(each.rdata) for each in ask(ours, name, tcp=tcp).rr][-1:]
+
+    def warning(reason: str) -> str:
+        events = ("get", "events", "-n=kube-system", f"--field-selector=reason={reason}")
+        until(lambda: cluster.kubectl(*events, "-o=name"))
+        return cluster.kubectl(*events, "-o=jsonpath={.items[0].message}")
+
+    with ExitStack() as held:
+        held.enter_context(serving(Resolver(STUB), 8600))
+        held.enter_context(serving(Resolver(STUB), 8600, tcp=True))
+        held.enter_context(serving(Resolver(UPSTREAM)))
+        held.enter_context(serving(Resolver(LOOP, forward_to=ours)))
+        alias = {"type": "ExternalName", "externalName": "db.corp"}
+        service = {"kind": "Service", "metadata": {"name": "alias"}, "spec": alias}
+        configure({"corp": ["127.0.0.9", f"{STUB}:8600"], "loop": [LOOP]}, service)
+        until(lambda: answered_by("alias.default.svc.cluster.local") == [STUB])
+        assert answered_by("db.corp") == answered_by("db.corp", tcp=True) == [STUB]
+        assert answered_by("example.org") == [UPSTREAM]
+        assert warning("DNSForwardingLoop") == (
+            f"{LOOP} port 53 forwards queries for loop back to cluster DNS"
+        )
+        assert dnslib.RCODE[ask(ours, "a.loop").header.rcode] == "SERVFAIL"
+
+        configure({"corp": ["nowhere"]})
+        assert "stubDomains[corp]: 'nowhere' is not an IP address" in warning("InvalidDNSConfig")
+        assert answered_by("db.corp") == [STUB]
+        cluster.kill("proxy", signal.SIGKILL)
+        until(lambda: answered_by("db.corp", tcp=True) == [STUB])
+
+        cluster.kubectl("delete", "configmap/kube-dns", "-n=kube-system")
+        until(lambda: not (cluster.data_dir / "proxy" / "dns.json").exists())
+        assert answered_by("db.corp") == []  # this namespace does not reach the host's servers
+
+
+def service_with(name: str, addresses: list[str], **spec: Any) -> list[dict[str, Any]]:
+    """Return a Service and its slice: a pod with a hostname, a pod that is not ready, others."""
+    endpoints: list[dict[str, Any]] = [{"addresses": [each]} for each in addresses]
+    endpoints[0]["hostname"] = "named"
+    endpoints[1] |= {"hostname": "unready", "conditions": {"ready": False}}
+    spec = {"ports": PORTS, **spec}
+    part = {
+        **{"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice"},
+        "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
+        "addressType": f"IPv{ip_address(addresses[0]).version}",
+        "endpoints": endpoints,
+        "ports": spec["ports"],
+    }
+    return [part, {"kind": "Service", "metadata": {"name": name}, "spec": spec}]
+
+
+def content(response: dnslib.DNSRecord) -> object:
+    """Return what must be equal; the order of records, and which fit into a datagram, is free."""
+    if response.header.tc:
+        return "truncated", bool(response.rr)
+    records = sorted(each.toZone().lower() for each in response.rr)
+    return response.header.rcode, response.header.aa, records, [a.rtype for a in response.auth]
+
+
+@pytest.mark.needs("coredns")
+def test_coredns_gives_the_same_answers(dns_cluster: LocalCluster, tmp_path: Path) -> None:
+    cluster, ours = dns_cluster, dns_cluster.spec.dns_address
+    pods = {
+        name: [f"198.18.{index}.{number}" for number in range(1, 100 if name == "large" else 4)]
+        for index, name in enumerate(("web", "db", "portless", "large"))
+    } | {"six": ["2001:db8::1", "2001:db8::2", "2001:db8::3"]}
+    specs: dict[str, dict[str, Any]] = {"web": {}, "portless": {"clusterIP": "None", "ports": []}}
+    empty = {"kind": "Service", "metadata": {"name": "empty"}, "spec": {"clusterIP": "None"}}
+    objects = [
+        each
+        for name, addresses in pods.items()
+        for each in service_with(name, addresses, **specs.get(name, {"clusterIP": "None"}))
+    ]
+    apply(cluster, empty, *objects)
+    cluster_ip = cluster.kubectl("get", "service/web", "-o=jsonpath={.spec.clusterIP}")
+    prefixes = ("", "named.", "unready.", "198-18-1-3.", "2001-db8--3.", "_http._tcp.", "_x._udp.")
+    names = [f"{p}{name}.default.svc" for name in (*pods, "empty", "nope") for p in prefixes]
+    names += ["NaMeD.DB.Default.SVC", "default.svc", "nope.svc", "svc", "pod", "default.pod"]
+    queries = [(f"{n}.cluster.local", qtype) for n in names for qtype in ("A", "AAAA", "SRV", "MX")]
+    queries += [(f"{n}.default.pod.cluster.local", "A") for n in ("1-2-3-4", "1-2-3", "1--2")]
+    addresses = [cluster_ip, *(each[index] for each in pods.values() for index in (0, 2))]
+    queries += [(ip_address(each).reverse_pointer, "PTR") for each in addresses]
+    (tmp_path / "Corefile").write_text(COREFILE.format(address=COREDNS, spec=cluster.spec))
+    with ExitStack() as held:
+        command = ["coredns", "-quiet", "-conf", tmp_path / "Corefile"]
+        held.callback(held.enter_context(subprocess.Popen(command)).kill)
+        for server in (ours, COREDNS):
+            until(lambda s=server: ask(s, "six.default.svc.cluster.local", "AAAA", tcp=True).rr)
+        for name, qtype in queries:
+            for tcp in (False, True):
+                found = [content(ask(each, name, qtype, tcp=tcp)) for each in (ours, COREDNS)]
+                assert found[0] == found[1], (name, qtype, tcp)
