@@ -144,7 +144,7 @@ def _endpoints(
 
 def _srv(targets: list[_Target]) -> Answer:
     """Return SRV records, with the targets' addresses as additional records."""
-    hosts = {host: wire.encode_name(host) for host in {each.host for each in targets}}
+    hosts = {host: wire.encode_name(host) for host in dict.fromkeys(t.host for t in targets)}
     distinct = dict.fromkeys((each.host, each.port) for each in targets)
     weight = max(1, 100 // len(distinct))
     records = (
