@@ -130,6 +130,16 @@ def machines(tmp_path: Path) -> Iterator[tuple[Machine, Machine]]:
         yield made[0], made[1]
 
 
+def assert_proxy_can_be_revoked(one: Machine, kubectl: tuple[str, ...], invitation: Path) -> None:
+    as_proxy = ("kubectl", f"--kubeconfig={invitation}", "--context=proxy", "auth")
+    name = one.run(*as_proxy, "whoami", "-o=jsonpath={.status.userInfo.username}")
+    label = name.replace("system:kube-proxy:", "pybernetes.io/proxy=")
+    assert "endpointslices" in one.run(*as_proxy, "can-i", "--list")
+    one.run(*as_proxy, "can-i", "watch", "configmaps/kube-dns", "-n=kube-system")
+    one.run(*kubectl, "delete", "clusterrolebindings", "-l", label)
+    assert "endpointslices" not in one.run(*as_proxy, "can-i", "--list")
+
+
 @pytest.mark.usefixtures("kubectl")
 def test_a_machine_joins_with_a_token_and_its_pods_are_reached_like_all_others(
     machines: tuple[Machine, Machine], tmp_path: Path
@@ -196,13 +206,7 @@ def test_a_machine_joins_with_a_token_and_its_pods_are_reached_like_all_others(
         for pod in one.run(*kubectl, "get", "pods", "-o=name").split():
             assert one.run(*kubectl, "exec", pod, "--", "echo", "hello") == "hello\n"
 
-        as_proxy = ("kubectl", f"--kubeconfig={invitation}", "--context=proxy", "auth")
-        name = one.run(*as_proxy, "whoami", "-o=jsonpath={.status.userInfo.username}")
-        label = name.replace("system:kube-proxy:", "pybernetes.io/proxy=")
-        assert "endpointslices" in one.run(*as_proxy, "can-i", "--list")
-        one.run(*as_proxy, "can-i", "watch", "configmaps/kube-dns", "-n=kube-system")
-        one.run(*kubectl, "delete", "clusterrolebindings", "-l", label)
-        assert "endpointslices" not in one.run(*as_proxy, "can-i", "--list")
+        assert_proxy_can_be_revoked(one, kubectl, invitation)
         one.run(*kubectl, "delete", "ds/web")
     assert "10.24" not in two.run("ip", "route")
 
