@@ -18,6 +18,7 @@ from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.testing.local_cluster import PYBERNETES, run
+from pybernetes.testing.routes import ingress
 
 from .test_process_without_root import NOBODY, somebody
 
@@ -169,10 +170,23 @@ def test_the_host_reaches_services_node_ports_and_host_ports(rootless: Rootless)
 
 
 def test_the_host_and_pods_reach_a_load_balancer(rootless: Rootless) -> None:
-    (ingress,) = rootless.pyb.get("service", "web")["status"]["loadBalancer"]["ingress"]
-    assert get(f"{ingress['ip']}:64080") in ("a", "b")
-    program = f"import socket; print(socket.socket().connect_ex(({ingress['ip']!r}, 80)))"
+    (balancer,) = rootless.pyb.get("service", "web")["status"]["loadBalancer"]["ingress"]
+    assert get(f"{balancer['ip']}:64080") in ("a", "b")
+    program = f"import socket; print(socket.socket().connect_ex(({balancer['ip']!r}, 80)))"
     assert rootless.pyb.exec("a", sys.executable, "-IS", "-c", program) == "0\n"
+
+
+def test_an_ingress_redirects_each_client_to_a_port_that_it_reaches(rootless: Rootless) -> None:
+    rootless.pyb.apply(ingress("web", "", nginx={"force-ssl-redirect": "true"}))
+    found = rootless.pyb.wait("ingress", "web", lambda it: it["status"]["loadBalancer"])
+    address = found["status"]["loadBalancer"]["ingress"][0]["ip"]
+    program = (
+        "import ssl, sys, urllib.request as u; any_certificate = ssl._create_unverified_context();"
+        "print(u.urlopen(sys.argv[1], context=any_certificate).url)"
+    )
+    client = (sys.executable, "-IS", "-c", program)
+    assert rootless.pyb.exec("a", *client, f"http://{address}/") == f"https://{address}/\n"
+    assert run(*client, f"http://{address}:64080/").strip() == f"https://{address}:64443/"
 
 
 @pytest.mark.needs("kubectl")
