@@ -1,5 +1,6 @@
 """The Ingress and Gateway API controller in an in-process cluster, with a server as its backend."""
 
+import asyncio
 import http.client
 import socket
 import ssl
@@ -15,6 +16,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress
+from pybernetes.client.informer import Informers
 from pybernetes.cluster import status
 from pybernetes.cluster.ports import free_port
 from pybernetes.machinery.resource import Json
@@ -22,6 +24,7 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.services.proxy.core.routes.addresses import LOCALHOST_PORTS, localhost_ports
 from pybernetes.services.proxy.core.routes.objects import GROUP
 from pybernetes.services.proxy.routes.certificates import self_signed
+from pybernetes.services.proxy.routes.lookups import Key, Lookups
 from pybernetes.testing.routes import gateway_crd, gateway_object, ingress, ingress_path
 
 TIMEOUT_S = 60
@@ -190,6 +193,29 @@ def test_a_localhost_port_can_be_chosen_and_gives_way_to_a_service(shop: Pyb) ->
     assert get(moved, "shop") == (200, "/")
 
 
+def test_a_change_marks_only_the_objects_that_read_it(shop: Pyb) -> None:
+    first, second = ("Ingress", "", "first"), ("Ingress", "", "second")
+
+    async def marked_by_new_service() -> set[Key]:
+        client, woken = (await shop.cluster.access()).client, asyncio.Event()
+        async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as tasks:
+            informers = Informers(client, tasks)
+            lookups = Lookups(informers, tasks, woken.set)
+            informers.start()
+            await informers.wait_synced()
+            for reader, name in ((first, "new"), (second, "new"), (second, "web")):
+                with lookups.reading(reader):  # forgets what the reader read before
+                    lookups.service(shop.namespace, name)
+            await client.create(Service, service("new", 80)[0], shop.namespace)
+            while lookups.services.get(shop.namespace, "new") is None:
+                woken.clear()
+                await woken.wait()
+            informers.stop()
+        return lookups.take("Ingress")
+
+    assert shop.cluster.run(marked_by_new_service()) == {first}
+
+
 def http_route(name: str, **more: object) -> Json:
     rule = {"backendRefs": [{"name": "web", "port": 80}]}
     spec = {"parentRefs": [{"name": "main"}], "hostnames": [name], "rules": [rule], **more}
@@ -210,6 +236,7 @@ def test_gateway_api_works_from_when_its_crds_are_added_until_they_are_removed(s
     listeners = [{"name": "http", "port": port, "protocol": "HTTP"}]
     elsewhere = {"name": "kubernetes", "namespace": "default", "port": 443}
     shop.apply(
+        *service("main-pybernetes", 80),
         http_route("shop.localhost"),
         {**http_route("nonsense"), "spec": "nonsense"},
         http_route("broken", rules="nonsense"),
@@ -221,6 +248,9 @@ def test_gateway_api_works_from_when_its_crds_are_added_until_they_are_removed(s
     assert route_reasons(shop, "shop.localhost") == ["Accepted", "ResolvedRefs"]
     assert route_reasons(shop, "broken") == ["UnsupportedValue", "ResolvedRefs"]
     assert route_reasons(shop, "foreign") == ["Accepted", "RefNotPermitted"]
+    programmed = shop.get("gateways", "main")["status"]["conditions"][1]
+    assert "main-pybernetes already exists" in programmed["message"]
+    shop.delete("services", "main-pybernetes")
     address = shop.wait("gateways", "main", "Programmed")["status"]["addresses"][0]["value"]
     local = localhost_ports(shop.get(Service, "main-pybernetes"))[port]
     assert get(port, "shop.localhost", ip=address) == get(local, "shop.localhost") == (200, "/")

@@ -48,7 +48,7 @@ class DefaultIngressClass:
         if controller == ingress_annotations.CONTROLLER:
             for text in ingress_annotations.warnings(annotations):
                 request_notes.warn(text)
-        elif controller is None and name == "nginx":
+        elif controller is None and spec.get("ingressClassName") == "nginx":
             request_notes.warn(ingress_annotations.class_advice(name))
 
     def basis(self, attributes: Attributes) -> int:

@@ -34,8 +34,8 @@ class Gateways:
         """The routes that name each Gateway, whether or not it exists."""
         self._parents: dict[Key, dict[Key, list[Json]]] = {}
         """For each of our Gateways, its entries in the status of each route."""
-        self._statuses: dict[Key, tuple[str, Json]] = {}
-        """For each of our Gateways, its UID and the status that it should have."""
+        self._statuses: dict[Key, tuple[object, Json]] = {}
+        """For each of our Gateways, the compiled version and the status that it should have."""
         self._namespaces = lookups.namespaces = proxy.informers.of(Namespace)
         lookups.follow(self._namespaces, lookups.changed)
         self._kinds = Kinds(proxy, lookups, writer, self._changed)
@@ -65,6 +65,8 @@ class Gateways:
     def _changed(self, key: Key) -> None:
         if key[0] == "ReferenceGrant":
             self._lookups.changed((key[0], key[1], ""))
+        elif key in self._statuses and self._statuses[key][0] == _version(self._kinds.get(key)):
+            self._writer.add(key, partial(self._write_gateway, key))  # its spec is the same
         else:
             self._lookups.mark(key)
             self._lookups.changed(key)
@@ -108,7 +110,7 @@ class Gateways:
         if found is None or compiled is None:  # an invalid Gateway keeps its address
             self._publisher.delete_service(namespace, addresses.service_name(name))
         else:
-            self._statuses[key] = (found.metadata.uid, gateway.gateway_status(compiled, published))
+            self._statuses[key] = (_version(found), gateway.gateway_status(compiled, published))
 
     def _class_of(self, found: Object) -> Object | None:
         """Return a Gateway's class, if it is ours."""
@@ -129,8 +131,8 @@ class Gateways:
             await self._writer.patch_status(found, patch)
 
     async def _write_gateway(self, key: Key) -> None:
-        found, (uid, wanted) = self._kinds.get(key), self._statuses.get(key, ("", {}))
-        if found is not None and found.metadata.uid == uid:
+        found, (version, wanted) = self._kinds.get(key), self._statuses.get(key, ("", {}))
+        if found is not None and _version(found) == version:
             patch = status.status_patch(found.status, wanted, self._clock.now())
             await self._writer.patch_status(found, patch)
 
@@ -140,6 +142,14 @@ class Gateways:
             ours = [entry for each in parents for entry in self._parents.get(each, {}).get(key, ())]
             patch = status.parents_patch(found.status, ours, self._clock.now())
             await self._writer.patch_status(found, patch)
+
+
+def _version(found: Object | None) -> object:
+    """Return what changes with a Gateway's spec or API version, but not with its status."""
+    if found is None:
+        return None
+    meta = found.metadata
+    return found.resource, meta.uid, meta.generation, meta.deletion_timestamp
 
 
 def _parent_keys(route: Route | None) -> list[Key]:

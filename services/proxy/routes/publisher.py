@@ -139,7 +139,7 @@ class Publisher:
         """Move an owner away from a localhost port; return False if none can move from it."""
         for owner in self._owners.values():
             is_there = any(Front(LOOPBACK, each) == front for each in owner.on_host.values())
-            if is_there and not owner.is_fixed:
+            if is_there and not owner.is_fixed and front[:2] not in owner.unbound:
                 self._lookups.mark(owner.key)
                 return True
         return False
@@ -159,9 +159,10 @@ class Publisher:
         """Keep the ports that the Service names while they are free, so that URLs stay the same."""
         remembered, chosen = addresses.localhost_ports(service), dict[int, int]()
         held = {x for x in owner.on_host.values() if (LOOPBACK, x) not in owner.unbound}
+        reserved = ingress_ports.parse(self._proxy.config.ingress).values()
         for number in numbers:
             for port in _candidates(number, remembered.get(number) or owner.on_host.get(number)):
-                if port in chosen.values() or Front(LOOPBACK, port) in self._claimed:
+                if port in (*chosen.values(), *reserved) or Front(LOOPBACK, port) in self._claimed:
                     continue
                 if port in held or _bind_error(Place(LOOPBACK, port)) is None:
                     chosen[number] = port

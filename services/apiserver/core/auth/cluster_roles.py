@@ -14,18 +14,6 @@ cluster-admin
   * * *
   * *
 edit > admin < edit
-pybernetes:gateway-controller
-  list,watch core namespaces,secrets
-  create,patch,delete core services
-  read apiextensions.k8s.io customresourcedefinitions
-  list,watch networking.k8s.io ingressclasses,ingresses
-  create networking.k8s.io ingressclasses
-  patch networking.k8s.io ingresses/status
-  list,watch gateway.networking.k8s.io gatewayclasses,gateways,grpcroutes,httproutes,
-      referencegrants,tlsroutes
-  create gateway.networking.k8s.io gatewayclasses
-  patch gateway.networking.k8s.io gatewayclasses/status,gateways/status,grpcroutes/status,
-      httproutes/status,tlsroutes/status
 system:aggregate-to-admin > admin
   create authorization.k8s.io localsubjectaccessreviews
   read,write rbac.authorization.k8s.io rolebindings,roles
@@ -197,6 +185,18 @@ system:persistent-volume-provisioner
   create,update,patch core,events.k8s.io events
 system:public-info-viewer
   get /healthz,/livez,/readyz,/version,/version/
+system:pybernetes-gateway
+  list,watch core namespaces,secrets
+  create,patch,delete core services
+  read apiextensions.k8s.io customresourcedefinitions
+  list,watch networking.k8s.io ingressclasses,ingresses
+  create networking.k8s.io ingressclasses
+  patch networking.k8s.io ingresses/status
+  list,watch gateway.networking.k8s.io gatewayclasses,gateways,grpcroutes,httproutes,
+      referencegrants,tlsroutes
+  create gateway.networking.k8s.io gatewayclasses
+  patch gateway.networking.k8s.io gatewayclasses/status,gateways/status,grpcroutes/status,
+      httproutes/status,tlsroutes/status
 system:service-account-issuer-discovery
   get /.well-known/openid-configuration,/.well-known/openid-configuration/,/openid/v1/jwks,
       /openid/v1/jwks/

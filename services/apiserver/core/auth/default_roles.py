@@ -32,7 +32,7 @@ _SYSTEM: Final = "kube-system"
 _LOOP: Final = "system:controller:"
 
 _TO_USERS: Final = {
-    "pybernetes:gateway-controller": ("system:kube-proxy",),  # not the proxies of joined machines
+    "system:pybernetes-gateway": ("system:kube-proxy",),  # not the proxies of joined machines
     "system:auth-delegator": ("system:kube-proxy",),  # Differs: its metrics are not for everybody
     "system:kube-controller-manager": ("system:kube-controller-manager",),
     "system:kube-scheduler": ("system:kube-scheduler",),

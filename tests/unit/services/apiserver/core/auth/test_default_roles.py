@@ -39,7 +39,7 @@ def test_every_binding_names_a_role_that_there_is() -> None:
 
 
 def test_only_the_control_plane_proxy_may_read_secrets() -> None:
-    binding = WANTED["clusterrolebindings", "", "pybernetes:gateway-controller"]
+    binding = WANTED["clusterrolebindings", "", "system:pybernetes-gateway"]
     assert [each["name"] for each in binding["subjects"]] == ["system:kube-proxy"]
     for_joined_machines = WANTED["clusterroles", "", "system:node-proxier"]["rules"]
     assert not any("secrets" in rule["resources"] for rule in for_joined_machines)
