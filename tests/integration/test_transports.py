@@ -59,6 +59,8 @@ def test_one_port_serves_health_metrics_and_grpc(
 @pytest.mark.needs("kubectl")
 def test_the_demo_passes_and_logs_and_exec_reach_its_pods(transport_cluster: LocalCluster) -> None:
     assert "The guestbook stays at" in run(sys.executable, DEMO, transport_cluster.kubeconfig)
+    warnings = transport_cluster.kubectl("events", "--for=ingress/guestbook")
+    assert "not served: ngh2 is not installed" in warnings
     assert "listening on" in transport_cluster.kubectl("logs", "guestbook-db-0")
     assert transport_cluster.kubectl("exec", "guestbook-db-0", "--", "echo", "hello") == "hello\n"
 

@@ -5,6 +5,9 @@ from collections.abc import Awaitable, Container, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pybernetes.client.informer import Informer
+from pybernetes.client.kinds import T
+from pybernetes.component.logs import get_logger
 from pybernetes.machinery.ingress_ports import URLS_FILE
 
 from ..core.table import Front, Route
@@ -18,6 +21,8 @@ if TYPE_CHECKING:
     from .controller import Controller
 
 GATEWAY_CRD = "metadata.name=gateways.gateway.networking.k8s.io"
+
+log = get_logger("routes")
 
 
 class Trigger:
@@ -62,20 +67,29 @@ class Trigger:
             yield from self._controller.publisher.server.metrics()
 
     async def _ingresses(self) -> None:
-        informer = self._proxy.informers.of(IngressMetadata)
-        await first_object(informer)
-        self._started().serve_ingresses()
-        self._proxy.informers.drop(informer)
+        if controller := await self._needed(self._proxy.informers.of(IngressMetadata)):
+            controller.serve_ingresses()
 
     async def _gateways(self) -> None:
-        informer = self._proxy.informers.of(CrdMetadata, field_selector=GATEWAY_CRD)
+        crds = self._proxy.informers.of(CrdMetadata, field_selector=GATEWAY_CRD)
+        if controller := await self._needed(crds):
+            controller.serve_gateways()
+
+    async def _needed(self, informer: Informer[T]) -> "Controller | None":
+        """Return the controller once the informer has an object; None if it cannot be imported."""
         await first_object(informer)
-        self._started().serve_gateways()
-        self._proxy.informers.drop(informer)
-
-    def _started(self) -> "Controller":
-        if self._controller is None:
+        try:
             from .controller import Controller
+        except ImportError as error:  # `--transport grpcio` must work without ngh2
+            text = f"Ingress and Gateway API are not served: {error}"
+            log.error(text)
 
-            self._controller = Controller(self._proxy, self._claimed)
+            def warn(old: T | None, new: T | None) -> None:
+                if old is None and new is not None:
+                    self._proxy.events.event(new, "Warning", "ControllerUnavailable", text)
+
+            informer.add_handler(warn)
+            return None
+        self._proxy.informers.drop(informer)
+        self._controller = self._controller or Controller(self._proxy, self._claimed)
         return self._controller
