@@ -33,6 +33,8 @@ OWNER: Final = "Ingress default/shop"
 GET: Final = b"GET / HTTP/1.1\r\nHost: shop\r\n\r\n"
 OK: Final = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 POLL_S: Final = 0.002
+TIMEOUT_S: Final = 50.0
+"""Then all tasks are cancelled: uvloop swallows the exception of pytest-timeout."""
 
 
 def target(service: str = "web", **fields: Any) -> model.Target:
@@ -69,7 +71,7 @@ def client_context(*alpn: str) -> ssl.SSLContext:
 
 
 async def until(condition: Callable[[], object]) -> None:
-    """Wait for a condition; the test's timeout is the limit."""
+    """Wait for a condition."""
     while not condition():  # noqa: ASYNC110  (there is no event for it)
         await asyncio.sleep(POLL_S)
 
@@ -196,6 +198,8 @@ class Lab:
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self._wires.append(Wire(reader, writer))
             backend.accepted.put_nowait(self._wires[-1])
+            if not backend.server.is_serving():  # it was accepted just before the close
+                writer.transport.abort()
 
         backend.server = await asyncio.start_server(accept, HOST, 0, ssl=context)
         backend.port = backend.server.sockets[0].getsockname()[1]
@@ -242,15 +246,24 @@ async def gateway_lab(**limits: Any) -> AsyncIterator[Lab]:
                     await slices.synced.wait()
                     chosen = GatewayLimits(**{"sweep_s": 0.02} | limits)
                     ready.set_result(Lab(objects, slices, tasks, chosen))
-                    await over.wait()
-                    await ready.result().close()
+                    try:
+                        await over.wait()
+                    finally:
+                        await ready.result().close()
                     raise _Over
             except* _Over:
                 pass
 
         running = asyncio.ensure_future(run())  # a fixture's two halves run in different tasks
+        watchdog = asyncio.get_running_loop().call_later(TIMEOUT_S, _cancel_tasks)
         try:
             yield await ready
         finally:
             over.set()
             await running
+            watchdog.cancel()
+
+
+def _cancel_tasks() -> None:
+    for task in asyncio.all_tasks():
+        task.cancel()

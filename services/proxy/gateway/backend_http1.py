@@ -183,6 +183,8 @@ class Http1Backend(asyncio.Protocol):
 
         Its FIN acknowledges everything that it has received.
         """
+        if self._transport.get_write_buffer_size():
+            return True
         descriptor = self._transport.get_extra_info("socket").fileno()
         return any(fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4)))
 

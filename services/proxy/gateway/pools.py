@@ -89,6 +89,7 @@ class Http1Pool:
             if not connection.is_usable:
                 raise ConnectionResetError(errno.ECONNRESET, "closed by the backend")
         except OSError as error:
+            dialer.connections.discard(connection)  # after a timeout, uvloop does not tell it
             exchange.not_connected(error)
         else:
             exchange.connected(connection)
@@ -159,6 +160,7 @@ class Http2Pool:
             if not connection.has_room:
                 raise ConnectionError(errno.EPROTO, "the backend accepts no HTTP/2 requests")
         except OSError:
+            dialer.connections.discard(connection)
             if connection.is_open:
                 connection.abort()
             raise

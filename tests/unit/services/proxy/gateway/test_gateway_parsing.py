@@ -1,0 +1,173 @@
+"""What the gateway parses itself, on malformed and on mutated input.
+
+For a longer run, set GATEWAY_FUZZ_CASES=1000000 and pass `--timeout 0`.
+"""
+
+import os
+import posixpath
+import random
+import ssl
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Any
+from urllib.parse import unquote
+
+import h11
+import pytest
+
+from pybernetes.services.proxy.core.gateway import client_hello, http1, paths
+from pybernetes.services.proxy.core.gateway.messages import HttpError
+
+CASES = int(os.environ.get("GATEWAY_FUZZ_CASES", "1500"))
+
+POST = b"POST / HTTP/1.1\r\nHost: a\r\n"
+CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n"
+CHUNKS = b"4;x=y\r\n\r\n\r\n\r\n1\r\n!\r\n0\r\nSum: 1\r\n\r\n"
+REQUESTS = (
+    b"GET /a?b HTTP/1.1\r\nHost: a\r\nEmpty:\r\nConnection: x\r\nX: y\r\n\r\n",
+    POST + b"Expect: 100-continue\r\nContent-Length: 3\r\n\r\nabc",
+    POST + CHUNKED + CHUNKS,
+    POST + b"Connection: upgrade\r\nUpgrade: websocket\r\nContent-Length: 1\r\n\r\n!",
+    b"\r\nGET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n",
+)
+RESPONSES = (
+    b"HTTP/1.1 200 OK\r\nA: b\r\nContent-Length: 2\r\n\r\nok",
+    b"HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n",
+    b"HTTP/1.1 200 OK\r\n" + CHUNKED + CHUNKS,
+)
+INSERTS = (*b"\r|\n|\r\n| |\t|\0|:|,|0|-|\xff|Content-Length: 1\r\n".split(b"|"), CHUNKED[:-2])
+
+
+def mutations(samples: Sequence[bytes], joined_max: int = 3) -> Iterator[tuple[bytes, list[bytes]]]:
+    """Yield damaged input, whole and in pieces."""
+    rng = random.Random(1)
+    for _ in range(CASES):
+        data = b"".join(rng.choices(samples, k=rng.randint(1, joined_max)))
+        for _ in range(rng.randint(0, 3)):
+            at, new = rng.randrange(len(data)), rng.choice((*INSERTS, b"", rng.randbytes(1)))
+            data = data[:at] + new + data[at + rng.choice((0, 0, 1, 2)) :]
+        cuts = sorted(rng.sample(range(1, len(data)), min(rng.choice((1, 30)), len(data) - 1)))
+        yield data, [data[a:b] for a, b in zip([0, *cuts], [*cuts, None], strict=True)]
+
+
+def read(pieces: Sequence[bytes], *, is_request: bool = True) -> tuple[list[Any], int]:
+    """Return the complete messages as (head, body, trailers), and the status of an error."""
+    reader: Any = http1.RequestReader() if is_request else http1.ResponseReader()
+    messages: list[Any] = []
+    head, body = None, b""
+    try:
+        for piece in pieces:
+            reader.pending += piece
+            while reader.pending:
+                if reader.is_complete:
+                    head, body = reader.read_head() if is_request else reader.read_head(b"GET"), b""
+                else:
+                    body += reader.read_body()
+                if head is not None and reader.is_complete:
+                    messages.append((head, body, reader.trailers))
+    except HttpError as error:
+        return messages, error.status
+    return messages, 0
+
+
+def summary(messages: list[Any]) -> list[Any]:
+    return [([getattr(head, name) for name in head.__slots__], *rest) for head, *rest in messages]
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        b"Content-Length: 1\r\n" + CHUNKED,
+        CHUNKED[:-2] + b"Content-Length: 1\r\n\r\n",
+        CHUNKED[:-2] + CHUNKED,
+        b"Content-Length: 1\r\nContent-Length: 1\r\n\r\n",
+        b"Content-Length: 1, 1\r\n\r\n",
+        b"Content-Length: +1\r\n\r\n",
+        b"Content-Length: %b\r\n\r\n" % (b"0" * 5_000),
+        b"Content-Length : 1\r\n\r\n",
+        b"Transfer-Encoding: gzip, chunked\r\n\r\n",
+        b"Transfer-Encoding: identity\r\n\r\n",
+        b"Transfer-Encoding:\r\n chunked\r\n\r\n",
+        b"A: b\nContent-Length: 1\r\n\r\n",
+        CHUNKED + b"1\na\r\n",
+        CHUNKED + b"1\r\nab\r\n",
+        CHUNKED + b"10000000000000001\r\n",
+        CHUNKED + b"1;" + b"x" * 70_000,
+    ],
+    ids=lambda rest: repr(rest[:60]),
+)
+def test_ambiguous_framing_is_400(rest: bytes) -> None:
+    assert read([POST + rest]) == ([], 400)
+
+
+def test_the_limits_of_a_head_are_exact() -> None:
+    room = http1.HEAD_BYTES_MAX - len(POST + b"A: \r\n\r\n")
+    assert [read([POST + b"A: %b\r\n\r\n" % (b"x" * n)])[1] for n in (room, room + 1)] == [0, 431]
+    counts = (http1.HEADERS_MAX, http1.HEADERS_MAX + 1)
+    assert [read([POST + b"A: b\r\n" * n + b"\r\n"])[1] for n in counts] == [0, 431]
+
+
+@pytest.mark.parametrize("is_request", [True, False])
+def test_messages_do_not_depend_on_how_the_bytes_arrive(is_request: bool) -> None:
+    accepted = 0
+    for data, pieces in mutations(REQUESTS if is_request else RESPONSES):
+        whole, split = (read(each, is_request=is_request) for each in ([data], pieces))
+        assert (summary(whole[0]), whole[1]) == (summary(split[0]), split[1]), pieces
+        accepted += len(whole[0])
+    assert accepted > CASES / 2
+
+
+def test_another_parser_reads_each_forwarded_request_as_exactly_that_request() -> None:
+    for data, _ in mutations(REQUESTS):
+        for request, body, trailers in read([data])[0]:
+            if not request.target.isascii():  # the router escapes or refuses it
+                continue
+            sent = http1.format_request(request, body, is_end=not trailers)
+            other = h11.Connection(h11.SERVER)
+            other.receive_data(sent + (http1.format_last_chunk(trailers) if trailers else b""))
+            head, seen = other.next_event(), b""
+            while isinstance(event := other.next_event(), h11.Data):
+                seen += event.data
+            assert isinstance(head, h11.Request)
+            assert isinstance(event, h11.EndOfMessage)
+            assert (head.target, seen, other.trailing_data[0]) == (request.target, body, b""), data
+
+
+def test_normalized_paths_are_stable_and_cannot_leave_their_directory() -> None:
+    rng = random.Random(1)
+    parts = [*"///.ab\\;%é", "..", "%2e", "%2E", "%2f", "%5c", "%3b", "%25", "%41"]
+    for _ in range(CASES):
+        path = "/" + "".join(rng.choices(parts, k=rng.randint(0, 8)))
+        try:
+            normal = paths.normalize(path)
+            lenient = paths.lenient_reading(normal)
+        except HttpError:
+            assert not paths.is_plain(path)
+            continue
+        assert paths.normalize(normal) == normal
+        assert not paths.is_plain(path) or path == normal == lenient
+        decoded = [each for each in unquote(normal).split("/") if each]
+        assert posixpath.normpath("/" + "/".join(decoded)) == "/" + "/".join(decoded)
+
+
+def hello(name: str | None) -> bytes:
+    context, outgoing = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO()
+    context.check_hostname = False
+    with suppress(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname=name).do_handshake()
+    return outgoing.read()
+
+
+def test_the_server_name_is_found_in_one_record_or_many() -> None:
+    whole = hello("Shop.example")
+    records = b"".join(b"\x16\x03\x01\x00\x01%c" % byte for byte in whole[5:])
+    assert client_hello.server_name(whole) == client_hello.server_name(records) == "shop.example"
+    assert client_hello.server_name(hello(None)) == ""
+    assert client_hello.server_name(whole[:-1]) == len(whole)
+
+
+def test_a_damaged_client_hello_gives_a_name_a_larger_size_or_an_error() -> None:
+    for data, _ in mutations([hello("shop.example")], joined_max=1):
+        with suppress(client_hello.MalformedHello):
+            found = client_hello.server_name(data)
+            assert isinstance(found, str) or len(data) < found <= client_hello.HELLO_BYTES_MAX
