@@ -128,8 +128,8 @@ bench: setup  ## run the benchmarks of docs/performance.md, except images and CE
 bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_APISERVER=FILE, 3 minutes)
 	$(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)'
 
-bench-network: setup  ## compare Services and DNS with HAProxy and CoreDNS (as root, peers on the PATH)
-	for it in proxy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
+bench-network: setup  ## compare Services, DNS and Ingress with HAProxy, CoreDNS and Traefik (as root)
+	for it in proxy ingress; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
 
 bench-store: setup  ## compare the store with etcd
 	$(BIN)/python tests/benchmarks/bench_store.py
