@@ -123,10 +123,7 @@ def build_parser() -> argparse.ArgumentParser:
     showing.add_argument(
         "-v", "--verbose", action="store_true", help="also show controllers and proxy routes"
     )
-    why = of_one("why", _why, "Explain why a pod was scheduled to its node, or is unschedulable.")
-    why.add_argument("pod", metavar="pod/NAME", help="the pod to explain")
-    why.add_argument("-n", "--namespace", default="default", help='namespace (default "default")')
-    why.add_argument("--node", default="", help="show only the result for this node")
+    _add_why(of_one("why", _why, "Explain a pod's scheduling, or NetworkPolicy verdicts on it."))
     _add_chaos(of_one("chaos", _chaos, "Kill and freeze a cluster's processes; report the impact."))
     listing = command("list", _list, "List all clusters.")
     for sub in (showing, listing):
@@ -148,6 +145,25 @@ class _CommaSeparated(argparse.Action):
     def __call__(self, parser: object, given: object, value: object, flag: object = None) -> None:
         earlier = getattr(given, self.dest)
         setattr(given, self.dest, f"{earlier},{value}" if earlier else value)
+
+
+def _add_why(why: argparse.ArgumentParser) -> None:
+    add = why.add_argument
+    add("pod", metavar="pod/NAME", help="the pod to explain")
+    add("-n", "--namespace", default="default", help='namespace (default "default")')
+    topic = why.add_mutually_exclusive_group().add_argument
+    topic("--node", default="", help="show only the scheduler's result for this node")
+    topic("--to", metavar="TARGET", help="explain connections to svc/NAME, pod/NAME or an IP")
+    add(
+        "--to-namespace",
+        default="",
+        metavar="NAME",
+        help="namespace of TARGET (default: the pod's)",
+    )
+    add("--port", default="", help="port of TARGET, such as 80, 53/UDP or http (default: all)")
+    add(
+        "--kubeconfig", type=Path, metavar="FILE", help="with --to: read as this user, not as admin"
+    )
 
 
 def _add_shape(up: argparse.ArgumentParser) -> None:
@@ -367,12 +383,21 @@ def _kind(arguments: argparse.Namespace) -> int:
 
 
 def _why(arguments: argparse.Namespace) -> int:
-    from .why import explain
-
     kind, slash, name = arguments.pod.rpartition("/")
     if slash and kind not in ("pod", "pods", "po"):
         raise ClusterError(f'{arguments.pod}: Invalid value: "{kind}": only pods are supported')
-    print(explain(_running(arguments), arguments.namespace, name, arguments.node))
+    if arguments.to is None:
+        from .why import explain
+
+        if arguments.to_namespace or arguments.port or arguments.kubeconfig:
+            raise ClusterError("--to-namespace, --port and --kubeconfig need --to")
+        print(explain(_running(arguments), arguments.namespace, name, arguments.node))
+        return 0
+    from . import why_connection
+
+    spec, target = _running(arguments), (arguments.to, arguments.to_namespace, arguments.port)
+    question = why_connection.Question(arguments.namespace, name, *target)
+    print(why_connection.explain(spec, arguments.kubeconfig or spec.kubeconfig, question))
     return 0
 
 

@@ -32,7 +32,7 @@ ENTRIES_MAX: Final = 250_000
 ENTRIES_PER_SELECTOR: Final = 100
 """A selector is counted as this many pods."""
 
-_NAMESPACE: Final = "namespace:"
+NAMESPACE: Final = "namespace:"
 """The key of the namespace's name, and the prefix of its labels. No label key has a colon."""
 
 _PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
@@ -83,8 +83,8 @@ class Member:
 
     def endpoint(self, namespace_labels: Mapping[str, str]) -> Endpoint:
         """Return the pod as selectors see it."""
-        inherited = {_NAMESPACE + key: value for key, value in namespace_labels.items()}
-        merged = {**self.labels, **inherited, _NAMESPACE: self.namespace}
+        inherited = {NAMESPACE + key: value for key, value in namespace_labels.items()}
+        merged = {**self.labels, **inherited, NAMESPACE: self.namespace}
         return Endpoint(self.address, merged, self.ports, self.uid)
 
 
@@ -216,10 +216,10 @@ def _rule(
 
 def _selector(namespace: str, peer: NetworkPolicyPeer) -> Selector:
     if peer.namespace_selector is None:
-        scope = [Requirement(_NAMESPACE, "=", (namespace,))]
+        scope = [Requirement(NAMESPACE, "=", (namespace,))]
     else:
         wanted = labels.from_label_selector(peer.namespace_selector).requirements
-        scope = [replace(each, key=_NAMESPACE + each.key) for each in wanted]
+        scope = [replace(each, key=NAMESPACE + each.key) for each in wanted]
     return Selector((*labels.from_label_selector(peer.pod_selector).requirements, *scope))
 
 

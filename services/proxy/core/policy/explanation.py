@@ -1,0 +1,114 @@
+"""Puts verdicts into words, for a caller who may not be allowed to read every object."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from . import verdicts
+from .model import EGRESS, INGRESS, NAMESPACE, Endpoint, NamedPort, Policy
+from .verdicts import Connection, Verdict
+
+ALLOWED, DENIED, UNKNOWN = "allowed", "denied", "unknown"
+NAME_LABEL: Final = "kubernetes.io/metadata.name"
+"""The one label of a namespace that follows from its name."""
+NAMES_SHOWN: Final = 3
+
+
+class End(NamedTuple):
+    """What the caller knows of one end of a connection."""
+
+    name: str
+    namespace: str
+    endpoint: Endpoint
+    policies: Sequence[Policy] | None = ()
+    """Those of its namespace; None if the caller may not list them."""
+    ports: Sequence[NamedPort] = ()
+    """All that it declares, also without a name."""
+    has_namespace_labels: bool = True
+    is_node: bool = False
+
+
+class Finding(NamedTuple):
+    """About the connections to one port of a server."""
+
+    server: str
+    protocol: str
+    port: int
+    outcome: str
+    reasons: tuple[str, ...]
+
+
+def examine(client: End, server: End, protocol: str, port: int) -> Finding:
+    """Return what both ends' policies say."""
+    connection = Connection(client.endpoint, server.endpoint, protocol, port)
+    if client.is_node or client.endpoint.address == server.endpoint.address:
+        why = "a node" if client.is_node else "a pod to itself"
+        return Finding(server.name, protocol, port, ALLOWED, (f"policies do not apply from {why}",))
+
+    def selecting(pod: Endpoint) -> list[Policy]:
+        policies = client.policies if pod is client.endpoint else server.policies
+        return [each for each in policies or () if verdicts.selects(each, pod)]
+
+    sides = {
+        EGRESS: _side(EGRESS, verdicts.egress(selecting, connection), client, server),
+        INGRESS: _side(INGRESS, verdicts.ingress(selecting, connection), server, client),
+    }
+    outcomes = [outcome for outcome, _ in sides.values()]
+    outcome = next(each for each in (DENIED, UNKNOWN, ALLOWED) if each in outcomes)
+    reasons = tuple(f"{direction}: {text}" for direction, (_, text) in sides.items())
+    return Finding(server.name, protocol, port, outcome, reasons)
+
+
+def of_direct(client: End, finding: Finding) -> Iterator[str]:
+    """Yield the lines about a connection to a pod or an address."""
+    server, protocol, port, outcome, reasons = finding
+    yield f"{client.name} -> {server}, port {port}/{protocol}: {outcome}"
+    yield from (f"  {each}" for each in reasons)
+
+
+def of_service(
+    client: End, service: str, protocol: str, port: int, backends: Sequence[Finding]
+) -> Iterator[str]:
+    """Yield the lines about a Service port. Backends with the same reasons are shown together."""
+    outcomes = [each.outcome for each in backends]
+    summary = next(
+        (it for it in (ALLOWED, UNKNOWN, DENIED) if it in outcomes), "no ready endpoints"
+    )
+    if 0 < outcomes.count(ALLOWED) < len(outcomes):
+        summary = f"{ALLOWED} to {outcomes.count(ALLOWED)} of {len(outcomes)} backends"
+    yield f"{client.name} -> {service}, port {port}/{protocol}: {summary}"
+    alike: dict[Finding, list[str]] = {}
+    for each in backends:
+        alike.setdefault(each._replace(server=""), []).append(each.server)
+    for finding, names in alike.items():
+        yield f"  {_some(names)}, port {finding.port}: {finding.outcome}"
+        yield from (f"    {each}" for each in finding.reasons)
+
+
+def _side(direction: str, verdict: Verdict, pod: End, peer: End) -> tuple[str, str]:
+    if pod.policies is None:
+        return UNKNOWN, f"you may not list the NetworkPolicies of namespace {pod.namespace}"
+    if not verdict.isolating:
+        return ALLOWED, "allowed: no NetworkPolicy isolates it"
+    deciding = verdict.isolating if verdict.allowing is None else verdict.allowing[:1]
+    if not peer.has_namespace_labels and _needs_namespace_labels(deciding, direction):
+        return UNKNOWN, f"it depends on labels of namespace {peer.namespace}, which you may not get"
+    if verdict.allowing is not None:
+        policy, index = verdict.allowing
+        return ALLOWED, f"allowed by NetworkPolicy {policy.name}, spec.{direction}[{index}]"
+    names = [f"{it.name} ({it.error})" if it.error else it.name for it in verdict.isolating]
+    return DENIED, f"denied: isolated by NetworkPolicy {_some(names)}, and no rule matches"
+
+
+def _needs_namespace_labels(policies: Sequence[Policy], direction: str) -> bool:
+    return any(
+        each.key.startswith(NAMESPACE) and each.key not in (NAMESPACE, NAMESPACE + NAME_LABEL)
+        for policy in policies
+        for rule in policy.rules[direction]
+        for selector in rule.selectors
+        for each in selector.requirements
+    )
+
+
+def _some(names: Sequence[str]) -> str:
+    more = len(names) - NAMES_SHOWN
+    return ", ".join(names[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")

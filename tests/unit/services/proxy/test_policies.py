@@ -1,0 +1,168 @@
+from dataclasses import replace
+
+import pytest
+
+from pybernetes.services.proxy.core.policy.model import NamedPort
+from pybernetes.services.proxy.core.policy.state import State, Update
+from pybernetes.services.proxy.core.table import Backend, Front
+from pybernetes.services.proxy.policy.saved import SavedPolicies
+from pybernetes.testing import network_policies as given
+from pybernetes.testing.network_policies import DNS, NODE, app, pod, policy
+
+WEB, DB, OTHER, OUTSIDE = "10.244.1.2", "10.244.1.3", "10.244.1.4", "192.0.2.9"
+SYSTEM = {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}
+GATEWAY = {
+    "namespaceSelector": SYSTEM,
+    "podSelector": {"matchLabels": {"k8s-app": "pybernetes-gateway"}},
+}
+
+
+def cluster(*policies) -> State:
+    state = given.state(blue={"team": "blue"})
+    sql = NamedPort("sql", "TCP", 5432)
+    pods = [pod("web", WEB), pod("db", DB, "default", sql), pod("web", OTHER, "blue")]
+    assert state.apply(Update(policies, pods=pods)) == {}
+    return state
+
+
+def clients(state, port=5432, protocol="TCP", server=DB, via_gateway=False):
+    backend = Backend(server, port)
+    return [
+        it for it in (WEB, OTHER, OUTSIDE, NODE) if state.allows(it, backend, protocol, via_gateway)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("peer", "expected"),
+    [
+        ({"podSelector": app("web")}, [WEB]),
+        ({"namespaceSelector": {"matchLabels": {"team": "blue"}}}, [OTHER]),
+        ({"namespaceSelector": {}, "podSelector": app("web")}, [WEB, OTHER]),
+        ({"namespaceSelector": {}, "podSelector": app("nobody")}, []),
+        ({"ipBlock": {"cidr": "0.0.0.0/0", "except": [f"{OTHER}/30"]}}, [WEB, OUTSIDE]),
+        ({"ipBlock": {"cidr": "::/0"}}, []),
+    ],
+)
+def test_an_isolated_pod_admits_its_peers_and_the_node(peer, expected):
+    state = cluster(policy("db", app("db"), ingress=[{"from": [peer]}]))
+    assert clients(state) == [*expected, NODE]
+
+
+@pytest.mark.parametrize("direction", ["ingress", "egress"])
+@pytest.mark.parametrize(
+    ("port", "expected"),
+    [
+        ({"port": "sql"}, [("TCP", 5432)]),
+        ({"port": 5433, "endPort": 6000}, [("TCP", 5433), ("TCP", 6000)]),
+        ({"protocol": "UDP"}, [("UDP", 5432)]),
+    ],
+)
+def test_ports_are_matched_by_name_range_and_protocol(direction, port, expected):
+    state = cluster(policy("ports", {}, **{direction: [{"ports": [port]}]}))
+    tried = [("TCP", 5432), ("TCP", 5433), ("TCP", 6000), ("TCP", 6001), ("UDP", 5432)]
+    assert [each for each in tried if WEB in clients(state, each[1], each[0])] == expected
+
+
+def test_cluster_dns_counts_as_a_kube_dns_pod_that_is_never_isolated():
+    peer = {"namespaceSelector": SYSTEM, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}}
+    state = cluster(
+        policy("dns", {}, egress=[{"to": [peer], "ports": [{"port": "dns", "protocol": "UDP"}]}]),
+        policy("closed", {}, "blue", egress=[]),
+        policy("closed", {}, "kube-system", ingress=[]),
+    )
+    assert clients(state, 53, "UDP", DNS) == [WEB, OUTSIDE, NODE]
+
+
+@pytest.mark.parametrize(
+    ("peer", "expected"),
+    [
+        (GATEWAY, [WEB, OUTSIDE, NODE]),
+        ({"podSelector": app("web")}, [WEB]),
+        ({"ipBlock": {"cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"]}}, [OUTSIDE]),
+    ],
+)
+def test_through_a_gateway_the_backend_admits_it_or_the_client_and_egress_applies(peer, expected):
+    state = cluster(
+        policy("db", app("db"), ingress=[{"from": [peer]}]),
+        policy("only-gateway", {}, "blue", egress=[{"to": [GATEWAY]}]),
+    )
+    assert clients(state, via_gateway=True) == expected
+
+
+def test_a_backend_that_is_a_port_of_the_proxy_is_no_way_around_policies():
+    state = cluster(
+        policy("db", app("db"), ingress=[{"from": [{"podSelector": app("web")}]}]),
+        policy(
+            "outside", app("web"), "blue", egress=[{"to": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}]
+        ),
+    )
+    state.put_route(Front(NODE, 30080), (Backend(DB, 5432), Backend(NODE, 30081)))
+    state.put_route(Front(NODE, 30081), (Backend(NODE, 30080), Backend(WEB, 80)))
+    assert clients(state, 30081, server=NODE) == [WEB, NODE]
+    state.apply(Update(gateways=[(("default", "gateway"), (Front("10.96.0.30", 80),))]))
+    assert clients(state, 80, server="10.96.0.30") == [WEB, OUTSIDE, NODE]
+
+
+def test_an_address_is_closed_until_its_pod_is_known_and_follows_the_newest_pod():
+    state = cluster(policy("db", app("db"), ingress=[]))
+    address, (key, first) = "10.244.1.9", pod("open", "10.244.1.9")
+    assert clients(state, server=address) == [NODE]
+    state.apply(Update(pods=[(key, first)]))
+    assert clients(state, server=address) == [WEB, OTHER, OUTSIDE, NODE]
+    second = replace(first, labels={"app": "db"}, uid="2", precedence=(True, "later"))
+    state.apply(Update(pods=[(("default", "second"), second)]))
+    assert clients(state, server=address) == [NODE]
+    state.apply(Update(pods=[(key, None)]))
+    assert state.compiler.pod(address).uid == "2"
+
+
+def test_a_policy_over_the_size_limit_isolates_and_allows_nothing():
+    def sized(ports):
+        peers = [{"podSelector": app(name)} for name in ("web", *map(str, range(49)))]
+        listed = [{"port": 5432 + each} for each in range(ports)]
+        return policy("large", app("db"), ingress=[{"from": peers, "ports": listed}])
+
+    state = cluster(sized(50))
+    assert clients(state) == [WEB, NODE]
+    (error,) = state.apply(Update([sized(51)])).values()
+    assert "the limit is 250000" in error
+    assert clients(state) == [NODE]
+
+
+def test_neither_a_change_nor_a_packet_costs_more_among_many_policies():
+    def costs(count):
+        state, everyone = given.state(), [{"from": [{"podSelector": {}}]}]
+        pods = [pod(f"p{i}", f"10.244.{1 + i // 200}.{2 + i % 200}") for i in range(count)]
+        policies = [policy("shared", {}, ingress=everyone)]
+        for i in range(count):
+            rules = [{"from": [{"podSelector": app(f"p{i + 1}")}], "ports": [{"port": 1 + i}]}]
+            policies += [policy(f"own{i}", app(f"p{i}"), ingress=rules)]
+            policies += [policy(f"same{i}", app("p0"), ingress=rules)]
+        state.apply(Update(policies, pods=pods))
+        found = [state.compiler.layout]
+        for update in (Update([(policies[5][0], None)]), Update(pods=[(pods[7][0], None)])):
+            state.compiler.elements.take_changes()
+            state.apply(update)
+            found += map(len, state.compiler.elements.take_changes())
+        return found
+
+    assert costs(10) == costs(300)
+
+
+def test_saved_policies_decide_alike_and_a_cut_off_line_is_ignored(tmp_path):
+    path, state = tmp_path / "policies.json", cluster(policy("db", app("db"), ingress=[]))
+    saved = SavedPolicies(path)
+    saved.save(state, Update())
+    update = Update([policy("web", app("db"), ingress=[{"from": [{"podSelector": app("web")}]}])])
+    state.apply(update)
+    saved.save(state, update)
+    path.write_bytes(path.read_bytes() + b"\n[[")
+    restored = State(given.PODS, DNS, lambda address: address == NODE)
+    for each in SavedPolicies(path).load():
+        restored.apply(each)
+    assert clients(restored) == [WEB, NODE]
+
+    path.write_bytes(b"another boot" + path.read_bytes())
+    assert [*SavedPolicies(path).load()] == []
+    saved.save(given.state(), Update())
+    assert not path.exists()
