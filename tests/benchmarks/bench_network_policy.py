@@ -1,0 +1,144 @@
+"""What NetworkPolicies cost: new connections with 1,000 of them, and one change among 5,000.
+
+As root: python tests/benchmarks/bench_network_policy.py [connections] [changes]
+"""
+
+import argparse
+import asyncio
+import os
+import shutil
+import statistics
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from network_lab import Lab, Sample, compare, cpu_s, is_listening, lab, measure, until, wrk
+
+from pybernetes.testing.network_policies import app
+
+POLICIES = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
+PODS = "/api/v1/namespaces/default/pods"
+POLICY_COUNT, FEW, MANY, CHANGES = 1_000, 50, 5_000, 40
+NGINX = """daemon off; master_process off; pid {directory}/nginx.pid; error_log stderr;
+events {{ worker_connections 1024; }}
+http {{ access_log off; server {{ listen 80 backlog=4096; return 200 "ok"; }} }}
+"""
+
+
+def settle(running: Lab) -> None:
+    async def wait() -> None:
+        async with running.cluster.components() as components:
+            await components.settle(300)
+
+    asyncio.run(wait())
+
+
+def spec(pods: Any, peer: Any, port: int) -> dict[str, Any]:
+    ports = [{"port": port}]
+    ingress, egress = [{"from": [peer], "ports": ports}], [{"to": [peer], "ports": ports}]
+    return {"podSelector": pods, "ingress": ingress, "egress": egress}
+
+
+def add_policy(running: Lab, name: str, pods: Any, peer: Any, port: int) -> None:
+    running.request("POST", POLICIES, {"metadata": {"name": name}, "spec": spec(pods, peer, port)})
+
+
+def connections(running: Lab, rounds: int, seconds: int) -> None:
+    """Every policy isolates the client or the server, and only the last allows the connection."""
+    client, server = running.pod("client"), running.pod("server")
+    config = running.file("nginx.conf", NGINX.format(directory=running.directory))
+    nginx = running.start("nginx", "-e", "stderr", "-c", config, pod=server)
+    cluster_ip, has_policies = running.service("server", "server", 80), False
+    until(lambda: is_listening(cluster_ip, 80))
+
+    def sample(address: str, pid: int, wants_policies: bool) -> Sample:
+        nonlocal has_policies
+        if wants_policies and not has_policies:
+            for i in range(POLICY_COUNT - 1):
+                block = {"ipBlock": {"cidr": f"10.{i // 250}.{i % 250}.0/24"}}
+                peer = ({"podSelector": {}}, {"podSelector": app(f"p{i}")}, block)[i % 3]
+                add_policy(running, f"n{i}", app(("client", "server")[i % 2]), peer, 1000 + i)
+            add_policy(running, "last", {}, {"podSelector": {}}, 80)
+        elif has_policies and not wants_policies:
+            running.request("DELETE", POLICIES)
+        has_policies = wants_policies
+        settle(running)
+        url = f"http://{address}/"
+        return measure(pid, partial(wrk, client, url, seconds, "-H", "Connection: close"))
+
+    for title, address, pid in (
+        ("through a Service (the proxy's CPU)", cluster_ip, running.proxy_pid),
+        ("from pod to pod (the server's CPU)", server.address, nginx),
+    ):
+        cases = {f"{POLICY_COUNT:,} policies": True, "none": False}
+        samples = {name: partial(sample, address, pid, it) for name, it in cases.items()}
+        compare(f"new connections {title}", samples, rounds)
+    running.request("DELETE", POLICIES)
+
+
+def changes(running: Lab, rounds: int, seconds: int) -> None:
+    """Each pod has its own policy, and one more policy lets all of them reach each other."""
+
+    def cost_ms(change: Callable[[int], object]) -> float:
+        costs = []
+        for turn in range(CHANGES):
+            before_s = cpu_s(running.proxy_pid)
+            change(turn)
+            until(partial(has_rested, [before_s], before_s))
+            costs.append(cpu_s(running.proxy_pid) - before_s)
+        return statistics.median(costs) * 1000
+
+    def has_rested(readings: list[float], before_s: float) -> bool:
+        readings.append(cpu_s(running.proxy_pid))
+        return readings[-1] > before_s and readings[-6:] == readings[-1:] * 6
+
+    def change_policy(turn: int) -> None:
+        changed = spec(app("p7"), {"podSelector": app(f"p{9 + turn % 2}")}, 81 + turn)
+        running.request("PATCH", f"{POLICIES}/n7", {"spec": changed})
+
+    def change_pod(turn: int) -> None:
+        running.request("PATCH", f"{PODS}/p20", {"metadata": {"labels": {"app": f"p{21 - turn % 2}"}}})
+
+    add_policy(running, "shared", {}, {"podSelector": {}}, 443)
+    network = running.spec.pod_cidr.rsplit(".", 2)[0]
+    print("the proxy's CPU for one change")
+    for first, total in ((0, FEW), (FEW, MANY)):
+        for i in range(first, total):
+            pod_spec = {"schedulerName": "none", "containers": [{"name": "main", "image": "idle"}]}
+            metadata = {"name": f"p{i}", "labels": {"app": f"p{i}"}}
+            running.request("POST", PODS, {"metadata": metadata, "spec": pod_spec})
+            status = {"podIP": f"{network}.{100 + i // 250}.{2 + i % 250}"}
+            running.request("PATCH", f"{PODS}/p{i}/status", {"status": status})
+            add_policy(running, f"n{i}", app(f"p{i}"), {"podSelector": app(f"p{i + 1}")}, 80)
+        settle(running)
+        policy_ms, pod_ms = cost_ms(change_policy), cost_ms(change_pod)
+        print(f"  among {total:5,} policies and pods: policy {policy_ms:.2f} ms, pod {pod_ms:.2f} ms")
+
+
+ROWS = {"connections": (connections, ("nginx", "wrk")), "changes": (changes, ())}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("rows", nargs="*", metavar="ROW", help=", ".join(ROWS))
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=int, default=2, help="length of one round")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.rows) - set(ROWS):
+        parser.error(f"unknown rows: {', '.join(sorted(unknown))}")
+    if os.geteuid() != 0 or not shutil.which("ip"):
+        print("skipped: bench_network_policy.py needs root and iproute2", file=sys.stderr)
+        return
+    with lab() as running:
+        for name, (row, programs) in ROWS.items():
+            if arguments.rows and name not in arguments.rows:
+                continue
+            if missing := [each for each in programs if not shutil.which(each)]:
+                print(f"{name}: skipped, not on the PATH: {', '.join(missing)}")
+            else:
+                row(running, arguments.rounds, arguments.seconds)
+
+
+if __name__ == "__main__":
+    main()
