@@ -129,7 +129,7 @@ bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_AP
 	$(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)'
 
 bench-network: setup  ## compare Services, DNS and Ingress with HAProxy, CoreDNS and Traefik (as root)
-	for it in proxy ingress; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
+	for it in proxy ingress network_policy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
 
 bench-store: setup  ## compare the store with etcd
 	$(BIN)/python tests/benchmarks/bench_store.py

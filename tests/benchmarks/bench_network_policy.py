@@ -98,7 +98,9 @@ def changes(running: Lab, rounds: int, seconds: int) -> None:
         running.request("PATCH", f"{POLICIES}/n7", {"spec": changed})
 
     def change_pod(turn: int) -> None:
-        running.request("PATCH", f"{PODS}/p20", {"metadata": {"labels": {"app": f"p{21 - turn % 2}"}}})
+        running.request(
+            "PATCH", f"{PODS}/p20", {"metadata": {"labels": {"app": f"p{21 - turn % 2}"}}}
+        )
 
     add_policy(running, "shared", {}, {"podSelector": {}}, 443)
     network = running.spec.pod_cidr.rsplit(".", 2)[0]
@@ -113,7 +115,9 @@ def changes(running: Lab, rounds: int, seconds: int) -> None:
             add_policy(running, f"n{i}", app(f"p{i}"), {"podSelector": app(f"p{i + 1}")}, 80)
         settle(running)
         policy_ms, pod_ms = cost_ms(change_policy), cost_ms(change_pod)
-        print(f"  among {total:5,} policies and pods: policy {policy_ms:.2f} ms, pod {pod_ms:.2f} ms")
+        print(
+            f"  among {total:5,} policies and pods: policy {policy_ms:.2f} ms, pod {pod_ms:.2f} ms"
+        )
 
 
 ROWS = {"connections": (connections, ("nginx", "wrk")), "changes": (changes, ())}

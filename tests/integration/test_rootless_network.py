@@ -17,10 +17,12 @@ from pybernetes.cluster import faults, leftovers
 from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.pytest import Clusters, Pyb
+from pybernetes.services.proxy.firewall import is_bridge_filtered
 from pybernetes.testing.local_cluster import PYBERNETES, run
 from pybernetes.testing.routes import ingress
 
 from .test_process_without_root import NOBODY, somebody
+from .test_two_machines import CLOSED, REACHED
 
 pytestmark = [pytest.mark.needs("setpriv"), pytest.mark.timeout(300)]
 
@@ -207,6 +209,26 @@ def test_a_pod_reaches_a_server_outside_the_cluster(rootless: Rootless, address:
         with server.accept()[0] as client:
             client.sendall(b"hello")
         assert said.result() == "b'hello'\n"
+
+
+def test_network_policies_are_enforced(rootless: Rootless) -> None:
+    if not is_bridge_filtered():
+        pytest.skip("the kernel has no br_netfilter")
+    pyb, node = rootless.pyb, rootless.spec.node_ip(1)
+    a, b = (f"{each['status']['podIP']}:80" for each in rootless.pods())
+    targets = (a, f"{node}:{rootless.host_port}", b)
+
+    def reached() -> list[str]:
+        pyb.settle()
+        return pyb.exec("b", sys.executable, "-IS", "-c", REACHED, "0.3", *targets).split()
+
+    pyb.apply(CLOSED)
+    assert reached() == [b]
+    assert get(targets[1]) == "a"
+    pyb.apply(
+        CLOSED.replace("{podSelector: {}}", "{podSelector: {}, ingress: [{ports: [{port: 80}]}]}")
+    )
+    assert reached() == [*targets]
 
 
 def test_pods_keep_their_network_when_services_are_killed(rootless: Rootless) -> None:

@@ -13,7 +13,16 @@ from .document_steps import Step, steps
 
 DOCS = Path(__file__).parents[2] / "docs"
 MANIFEST = re.compile(r"```yaml\n# (\S+\.yaml)\n(.*?)```\n", re.DOTALL)
-PAGES = ("apiserver", "crds", "devices", "ingress", "networking", "storage", "workloads")
+PAGES = (
+    "apiserver",
+    "crds",
+    "devices",
+    "ingress",
+    "network-policy",
+    "networking",
+    "storage",
+    "workloads",
+)
 
 
 def output(step: Step, pyb: Pyb, directory: Path) -> list[str]:

@@ -63,6 +63,12 @@ def reached(target):
         return "" if client.connect_ex((host, int(port))) else target
 print(*ThreadPoolExecutor(10).map(reached, sys.argv[2:]))
 """
+CLOSED = """
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: closed}
+spec: {podSelector: {}}
+"""
 WAIT = """
 import socket, sys, time
 while socket.socket().connect_ex((sys.argv[1], 80)):
@@ -140,6 +146,23 @@ def assert_proxy_can_be_revoked(one: Machine, kubectl: tuple[str, ...], invitati
     assert "endpointslices" not in one.run(*as_proxy, "can-i", "--list")
 
 
+def assert_each_machine_enforces_policies(
+    machines: tuple[Machine, Machine], kubectl: tuple[str, ...], pods: list[str]
+) -> None:
+    one = machines[0]
+    one.run(*kubectl, "create", "-f", "-", stdin=CLOSED)
+    for name, own in zip(one.run(*kubectl, "get", "pods", "-o=name").split(), pods, strict=True):
+        probe = (*kubectl, "exec", name, "--", "python3", "-c", REACHED, "0.3", *pods)
+        while one.run(*probe).split() != [own]:
+            pass
+    for machine in machines:
+        while "policy" not in machine.run("nft", "list", "tables"):
+            pass
+        assert machine.run(sys.executable, "-c", REACHED, "30", *pods).split() == pods
+    one.run(*kubectl, "delete", "networkpolicy/closed")
+
+
+@pytest.mark.needs("nft")
 @pytest.mark.usefixtures("kubectl")
 def test_a_machine_joins_with_a_token_and_its_pods_are_reached_like_all_others(
     machines: tuple[Machine, Machine], tmp_path: Path
@@ -194,6 +217,7 @@ def test_a_machine_joins_with_a_token_and_its_pods_are_reached_like_all_others(
             assert said == "200 200 200\n"
             client = ("python3", "-c", API_VERSION, endpoint)
             assert one.run(*kubectl, "exec", pod, "--", *client) == "200\n"
+        assert_each_machine_enforces_policies(machines, kubectl, [f"{it}:8000" for it in listed])
 
         # Once all first certificates have expired, a new API server accepts only renewed ones.
         time.sleep(max(0.0, approved_s + LIFETIME_S - time.monotonic()))

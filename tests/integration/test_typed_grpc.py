@@ -399,6 +399,15 @@ def over_grpc(world: World, verb: str, plural: str, body: Any, headers: dict[str
     return 200, [value for key, value in world.plain.headers if key == "warning"], []
 
 
+def test_a_network_policy_that_no_node_enforces_gets_a_warning(world: World) -> None:
+    warning = "NetworkPolicies are not enforced: the cluster has no node that runs containers"
+    policy = {"metadata": {**HERE, "generateName": "closed-"}}
+    world.admin("networking.v1.NetworkPolicies/Create", policy)
+    assert [value for key, value in world.admin.headers if key == "warning"] == [warning]
+    path = f"/apis/networking.k8s.io/v1/namespaces/{HERE['namespace']}/networkpolicies"
+    assert world.rest.ask("POST", path, policy).warnings == (warning,)
+
+
 def audited(world: World, ids: list[str]) -> list[Any]:
     """Wait for the audit events of requests; return what must not depend on the protocol."""
     deadline = time.monotonic() + 60
