@@ -104,6 +104,7 @@ def start_ingress(running: Lab) -> str:
 def start_traefik(running: Lab, address: str, backend: Pod) -> int:
     """Start Traefik with the same routes, and return its pid."""
     pair = certificate(HOSTS[0])
+    files = {"certFile": pair.chain.decode(), "keyFile": pair.key.decode()}
     routers = {host: {"rule": f"Host(`{host}`)", "service": "backend"} for host in HOSTS}
     routers["tls"] = routers[HOSTS[0]] | {"tls": {}}
     servers = [{"url": f"http://{backend.address}"}]
@@ -112,7 +113,7 @@ def start_traefik(running: Lab, address: str, backend: Pod) -> int:
             "routers": routers,
             "services": {"backend": {"loadBalancer": {"servers": servers}}},
         },
-        "tls": {"certificates": [{"certFile": pair.chain.decode(), "keyFile": pair.key.decode()}]},
+        "tls": {"stores": {"default": {"defaultCertificate": files}}},
     }
     return running.start(
         "traefik",

@@ -22,6 +22,8 @@ from .state import Gateway, Site
 HTTP2_PREFACE: Final = b"PRI * HTTP/2.0\r\n"
 PIPELINED_BYTES_MAX: Final = 64 << 10
 """Received after the current request; beyond, the connection is not read."""
+TURN_S: Final = 0.01
+"""After so long, a client with pipelined requests or tiny chunks lets the others go first."""
 
 
 class Http1Client(asyncio.Protocol):
@@ -44,6 +46,7 @@ class Http1Client(asyncio.Protocol):
         self._is_closing = False
         self._is_blocked = False
         self._is_paused = False
+        self._is_yielding = False
         self._awaits_continue = False
         self._is_discarding = False
         """The response has ended before the request's body."""
@@ -77,10 +80,10 @@ class Http1Client(asyncio.Protocol):
 
     def _advance(self) -> None:
         """Use what has been received, as far as possible."""
-        if self._is_advancing:  # a response that ended at once
+        if self._is_advancing or self._is_yielding:
             return
         self._is_advancing = True
-        reader = self._reader
+        reader, until_s = self._reader, monotonic() + TURN_S
         try:
             while reader.pending and not self._is_closing:
                 if not reader.is_complete:
@@ -95,10 +98,25 @@ class Http1Client(asyncio.Protocol):
                         self._begin(request)
                     elif not is_begun:
                         self._since_s = monotonic()
+                if monotonic() > until_s:
+                    self._yield()
+                    break
         except HttpError as error:
             self._refuse(error)
         finally:
             self._is_advancing = False
+
+    def _yield(self) -> None:
+        if not self._is_closing and not self._transport.is_closing():
+            self._is_yielding = True
+            self._transport.pause_reading()
+            asyncio.get_running_loop().call_soon(self._continue)
+
+    def _continue(self) -> None:
+        self._is_yielding = False
+        self._advance()
+        if not self._is_paused:
+            self._read()
 
     def _begin(self, request: Request) -> None:
         reader = self._reader
@@ -188,7 +206,7 @@ class Http1Client(asyncio.Protocol):
         """Send a 101 response, and give up the connection."""
         hop = b"Connection: Upgrade\r\nUpgrade: %b\r\n" % response.upgrade
         self._write(http1.format_response(response, hop, b""))
-        self._is_closing = True
+        self._is_closing = self._is_paused = True  # so that `_continue` leaves it alone
         self._unregister()
         return self._transport, self._reader.pending
 
@@ -200,8 +218,12 @@ class Http1Client(asyncio.Protocol):
 
     def resume_reading(self) -> None:
         """Go on reading."""
-        if self._is_paused and not self._transport.is_closing():
+        if self._is_paused:
             self._is_paused = False
+            self._read()
+
+    def _read(self) -> None:
+        if not self._is_yielding and not self._transport.is_closing():
             self._transport.resume_reading()
 
     def _write(self, data: bytes) -> None:
@@ -237,7 +259,8 @@ class Http1Client(asyncio.Protocol):
         if self._is_responding:
             return
         limits, reader, waited_s = self._gateway.limits, self._reader, now_s - self._since_s
-        if self._is_blocked or self._transport.get_write_buffer_size():
+        transport = self._transport
+        if self._is_blocked or transport.is_closing() or transport.get_write_buffer_size():
             if waited_s > limits.stall_s:
                 self.abort()
         elif self._is_closing or not reader.is_complete:

@@ -14,7 +14,7 @@ from ..core.gateway.endpoints import backends_of
 from ..core.gateway.messages import HttpError
 from ..core.gateway.model import ServicePortRef
 from ..core.outliers import Outliers
-from ..core.table import Backend, Front, Route
+from ..core.table import Backend, Front, Inconsistent, Route
 from ..sockets import Network
 from .pools import POOLS, Dialer, Pool
 
@@ -101,25 +101,30 @@ class Endpoints:
         key = f"{service.namespace}/{service.name}"
         route = self._route(key, service)
         port = _ServicePort(route, Balancer(route, self.load, self.outliers, self._rng))
-        if route.backends:  # otherwise nothing might ever remove the entry
+        if self._slices.by_index(_INDEX, key):  # otherwise nothing might ever remove the entry
             self._ports[service] = port
             self._by_service.setdefault(key, []).append(service)
         return port
 
     def _route(self, key: str, service: ServicePortRef) -> Route:
         backends = backends_of(self._slices.by_index(_INDEX, key), service.port_name)
-        return Route(key, service.port_name, _NO_FRONT, backends)
+        try:
+            return Route(key, service.port_name, _NO_FRONT, backends)
+        except Inconsistent as error:
+            log.warning("invalid EndpointSlice", error=str(error))
+            return Route(key, service.port_name, _NO_FRONT, ())
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         for key in {key for part in (old, new) if part is not None for key in _service_of(part)}:
             for service in self._by_service.pop(key, ()):
-                if self._update(key, service):
+                self._update(key, service)
+                if self._slices.by_index(_INDEX, key):
                     self._by_service.setdefault(key, []).append(service)
                 else:
                     del self._ports[service]
 
-    def _update(self, key: str, service: ServicePortRef) -> bool:
-        """Close the pools of removed endpoints; return whether any endpoint is left."""
+    def _update(self, key: str, service: ServicePortRef) -> None:
+        """Select the endpoints again, and close the pools of those that are gone."""
         port = self._ports[service]
         route = self._route(key, service)
         removed = set(port.route.backends).difference(route.backends)
@@ -130,7 +135,6 @@ class Endpoints:
             for protocol in POOLS:
                 if (pool := port.pools.pop((backend, protocol), None)) is not None:
                     pool.close()
-        return bool(route.backends)
 
 
 def _service_of(part: EndpointSlice) -> Iterator[str]:

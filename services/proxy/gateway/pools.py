@@ -2,9 +2,9 @@
 
 import asyncio
 import errno
-import socket
 import ssl
 from collections.abc import Callable
+from contextlib import ExitStack
 from functools import cache, partial
 
 from ..core.table import Backend
@@ -20,6 +20,8 @@ class Dialer:
 
     def __init__(self, network: Network, limits: GatewayLimits, spawn: Spawn, room: int) -> None:
         self.connections: set[Connection] = set()
+        self.own_addresses: set[tuple[str, int]] = set()
+        """Where the gateway listens. A request sent there would loop and use up all connections."""
         self.idle_s = limits.backend_idle_s
         self.spawn = spawn
         self._network = network
@@ -30,24 +32,21 @@ class Dialer:
         self, backend: Backend, protocol: Callable[[], asyncio.Protocol], alpn: str = ""
     ) -> None:
         """Connect a protocol, with TLS if `alpn` is given. Raises OSError."""
+        if backend in self.own_addresses:
+            raise OSError(errno.ELOOP, "the endpoint is the gateway itself")
         if len(self.connections) + self._dialing >= self._room:
             raise OSError(errno.EMFILE, "too many backend connections")
         loop = asyncio.get_running_loop()
-        sock: socket.socket | None = backend_socket(self._network, backend.address)
-        assert sock is not None
+        context, name = (_unverified_context(alpn), "") if alpn else (None, None)
         self._dialing += 1
         try:
-            await loop.sock_connect(sock, backend)
-            owned, sock = sock, None
-            if alpn:
-                context = _unverified_context(alpn)
-                await loop.create_connection(protocol, sock=owned, ssl=context, server_hostname="")
-            else:
-                await loop.create_connection(protocol, sock=owned)
+            with ExitStack() as held:
+                sock = held.enter_context(backend_socket(self._network, backend.address))
+                await loop.sock_connect(sock, backend)
+                held.pop_all()  # from here on the event loop closes it
+            await loop.create_connection(protocol, sock=sock, ssl=context, server_hostname=name)
         finally:
             self._dialing -= 1
-            if sock is not None:
-                sock.close()
 
 
 @cache

@@ -106,7 +106,7 @@ class GatewayServer:
         if new:
             self._sites[owner] = new
         for address, site in new.items():
-            if not site.closers or site.error is not None:
+            if not site.sockets or site.error is not None:
                 self._bind(owner, address)
         if len(self._contexts) + len(self._gateway.metrics) >= self._prune_at:
             self._prune()
@@ -139,9 +139,9 @@ class GatewayServer:
         before, site.error = site.error, None
         try:
             for place in self._network.places(Front(*address)):
-                if place not in site.closers:
-                    sock = listening_socket(*place)
-                    site.closers[place] = partial(self._close_listener, sock)
+                if place not in site.sockets:
+                    sock = site.sockets[place] = listening_socket(*place)
+                    self._dialer.own_addresses.add(place[:2])
                     self._listen(sock, site)
         except OSError as error:
             site.error = error.with_traceback(None)
@@ -156,14 +156,12 @@ class GatewayServer:
         if site.is_open:
             self._loop.add_reader(sock.fileno(), self._accept, sock, site)
 
-    def _close_listener(self, sock: socket.socket) -> None:
-        self._loop.remove_reader(sock.fileno())
-        sock.close()
-
     def _close(self, site: Site) -> None:
         site.is_open = False
-        for close in site.closers.values():
-            close()
+        for place, sock in site.sockets.items():
+            self._dialer.own_addresses.discard(place[:2])
+            self._loop.remove_reader(sock.fileno())
+            sock.close()
         self._drain_connections(site)
 
     def _drain_connections(self, site: Site) -> None:

@@ -1,10 +1,11 @@
 """The state that all connections of a gateway server share."""
 
 import random
-from collections.abc import Callable
+import socket
 from typing import Protocol
 
 from ..core.gateway.routing import Router
+from ..sockets import Place
 from .endpoints import Endpoints
 from .limits import GatewayLimits
 from .metrics import RequestMetrics
@@ -40,7 +41,6 @@ class Site:
         self.connections: set[Connection] = set()
         """Those that speak HTTP, to drain when the port is removed."""
         self.is_open = True
-        self.closers: dict[object, Callable[[], None]] = {}
-        """For each place where it listens."""
+        self.sockets: dict[Place, socket.socket] = {}
         self.error: OSError | None = None
         """Why it does not listen everywhere."""

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 import ssl
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from functools import partial
 from time import monotonic
 from typing import Final
@@ -91,7 +91,7 @@ async def open_tunnel(
         while target is not None and target.service is not None and len(tried) < TRIES_MAX:
             backend, _ = endpoints.pick(target.service, "http", client_ip, monotonic(), tried)
             endpoints.load.opened(backend)
-            closed: Callable[[], None] = partial(endpoints.load.closed, backend)
+            closed = partial(endpoints.load.closed, backend)
             tunnel = Tunnel(gateway.clients, closed, idle_s=0, stall_s=gateway.limits.stall_s)
             try:
                 async with asyncio.timeout(CONNECT_TIMEOUT_S):

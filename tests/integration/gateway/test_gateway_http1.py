@@ -72,6 +72,12 @@ async def test_pipelined_requests_share_one_backend_connection_and_stay_in_order
     assert b"default/shop" not in exposition(lab.server.metrics())
 
 
+async def test_a_long_pipeline_is_served_completely(lab: Lab) -> None:
+    lab.serve()
+    client = await lab.client(GET * 3_000 + GET[:-2] + b"Connection: close\r\n\r\n")
+    assert (await client.rest()).count(b"HTTP/1.1 404") == 3_001
+
+
 async def test_bodies_that_end_with_the_connection(lab: Lab) -> None:
     backend = await lab.backend()
     for request, expected in (

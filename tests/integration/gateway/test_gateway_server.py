@@ -9,6 +9,7 @@ from contextlib import suppress
 import pytest
 
 from pybernetes.cluster.ports import free_port
+from pybernetes.component.metrics import exposition
 from pybernetes.services.proxy.core.gateway.model import Listener, Match, VirtualHost
 from pybernetes.services.proxy.core.table import Backend
 from pybernetes.testing.gateway_lab import (
@@ -164,6 +165,32 @@ async def test_a_refused_connection_is_retried_on_another_endpoint(lab: Lab) -> 
     wire, _, body = await backend.request()
     wire.send(OK)
     assert (body, await client.status()) == (b"hi", 200)
+
+
+async def test_an_invalid_or_looping_endpoint_fails_only_its_own_requests(lab: Lab) -> None:
+    backend, client = await lab.backend(), await lab.client()
+    await pooled(client, backend)
+    for port, status in ((70_000, 503), (lab.address[1], 502)):
+        await lab.endpoints("web", port)
+        client.send(GET)
+        assert await client.status() == status
+    assert b"gateway_connections 1.0" in exposition(lab.server.metrics())
+    await lab.endpoints("web", backend.port)
+    await pooled(client, backend)
+
+
+async def test_a_websocket_over_tls(lab: Lab) -> None:
+    hosts = (VirtualHost(hostname="", rules=(rule(),)),)
+    lab.listen(Listener(hosts=hosts, certificates=(("", certificate("shop")),)), is_tls=True)
+    backend, upgrade = await lab.backend(), b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+    client = await lab.client(GET[:-2] + upgrade, server_hostname="shop")
+    wire, _, _ = await backend.request()
+    wire.send(b"HTTP/1.1 101 Switching Protocols\r\n" + upgrade + b"hello")
+    assert await client.status() == 101
+    client.send(b"hi")
+    assert await client.reader.readexactly(5) == b"hello"
+    client.writer.close()
+    assert await wire.rest() == b"hi"
 
 
 async def test_only_safe_requests_are_sent_again_when_a_pooled_connection_closes(lab: Lab) -> None:

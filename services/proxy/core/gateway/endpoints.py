@@ -1,9 +1,13 @@
-"""Selects the endpoints of a Service's port from its EndpointSlices."""
+"""Selects the endpoints of a Service's port from its EndpointSlices.
+
+Unlike the L4 proxy, the gateway serves headless Services, and ignores topology hints.
+"""
 
 from collections.abc import Iterable
 
 from pybernetes.api.discovery_v1 import EndpointSlice
 
+from ..endpoints import is_ready
 from ..table import TCP, Backend
 
 
@@ -19,8 +23,8 @@ def backends_of(slices: Iterable[EndpointSlice], port_name: str) -> tuple[Backen
         for endpoint in part.endpoints:
             conditions = endpoint.conditions
             backends = [Backend(address, number) for address in endpoint.addresses[:1]]
-            if conditions.ready is not False:
+            if is_ready(conditions):
                 ready.update(backends)
-            elif conditions.serving and conditions.terminating:
+            elif conditions.terminating and conditions.serving is not False:
                 terminating.update(backends)
     return tuple(sorted(ready or terminating))

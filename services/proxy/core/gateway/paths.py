@@ -12,7 +12,7 @@ RULE_PATHS_MAX: Final = 16_384
 _UNESCAPED: Final = "/!$&'()*+,;=:@"
 """Allowed in a path, besides letters, digits and `-._~`."""
 
-is_plain: Final = re.compile(r"(?:/[\w~-][\w.~-]*+)*+/?", re.ASCII).fullmatch
+is_plain: Final = re.compile(r"(?:/[\w~-][\w.~-]*)*/?", re.ASCII).fullmatch
 """Matches paths that are normalized, and that every backend reads in the same way."""
 
 _MALFORMED: Final = re.compile(r"%(?![0-9A-Fa-f]{2})|%00")
@@ -55,7 +55,7 @@ def lenient_reading(path: str) -> str:
     segments = _PARAMETERS.sub(b"", decoded).split(b"/")
     if b".." in segments or b"." in segments:
         raise HttpError(400, "ambiguous dot segment in the path")
-    return normalize(quote(b"/".join(segments), _UNESCAPED))
+    return normalize(quote(b"/".join(segments), _UNESCAPED + '"<>[]^`{|}'))
 
 
 def escape(text: str) -> str:

@@ -120,7 +120,7 @@ def test_messages_do_not_depend_on_how_the_bytes_arrive(is_request: bool) -> Non
 def test_another_parser_reads_each_forwarded_request_as_exactly_that_request() -> None:
     for data, _ in mutations(REQUESTS):
         for request, body, trailers in read([data])[0]:
-            if not request.target.isascii():  # the router escapes or refuses it
+            if not request.target.isascii():  # h11 refuses it; nginx and Go do not
                 continue
             sent = http1.format_request(request, body, is_end=not trailers)
             other = h11.Connection(h11.SERVER)
