@@ -83,7 +83,8 @@ class Config:
             with checking("--no-masquerade", cidr):
                 ipaddress.IPv4Network(cidr)
         with checking("--ingress", self.ingress):
-            ingress_ports.parse(self.ingress)
+            if ingress_ports.parse(self.ingress) and self.kubeconfig is not None:
+                raise ValueError("the proxy of a joined machine serves no Ingresses")
         if len(self.local_bridge.encode()) > INTERFACE_NAME_BYTES_MAX:
             raise ValueError(f"--local-bridge: {self.local_bridge!r} is not an interface name")
         if self.dns_address:

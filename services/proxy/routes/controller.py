@@ -41,7 +41,7 @@ class Controller:
 
     def left(self) -> Iterator[str]:
         """Say whether there are changes to compile."""
-        if self._changed.is_set():
+        if self._changed.is_set() or self._lookups.is_loading:
             yield "of Ingresses and Gateways"
 
     def serve_ingresses(self) -> None:

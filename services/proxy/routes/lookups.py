@@ -62,6 +62,11 @@ class Lookups:
             task.cancel()
         self._wake()
 
+    @property
+    def is_loading(self) -> bool:
+        """Whether the loop is still to be woken for a cache's first list."""
+        return bool(self._unsynced)
+
     def is_synced(self, *informers: Informer[Any]) -> bool:
         """Return whether these caches, and those of Services and Secrets, are full."""
         needed: tuple[Informer[Any], ...] = (self.services, self._secrets, *informers)
