@@ -5,15 +5,17 @@ leaves open, CoreDNS' kubernetes plugin: endpoints without a hostname, endpoints
 have a ClusterIP, and SRV records at the names of Services and endpoints.
 """
 
-import socket
+import ipaddress
 import struct
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 
 from . import wire
+from .table import ADDRESSES_MAX
 
 TTL_S = 5
 """As CoreDNS: how long a client may keep using a deleted pod."""
@@ -81,11 +83,12 @@ def address_records(addresses: Iterable[bytes]) -> RecordSets:
     return {rtype: Answer(tuple(records)) for rtype, records in by_type.items()}
 
 
+@lru_cache(maxsize=ADDRESSES_MAX)
 def packed(address: str) -> bytes:
     """Return an IPv4 or IPv6 address as bytes; empty if the text is neither."""
     try:
-        return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
-    except (OSError, ValueError):
+        return ipaddress.ip_address(address).packed
+    except ValueError:
         return b""
 
 
