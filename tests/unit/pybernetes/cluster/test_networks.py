@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.networks import choose, reserve
+from pybernetes.cluster.networks import choose, load_balancer_problems, reserve
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 
 LOOPBACK = ClusterSpec(
@@ -49,3 +49,16 @@ def test_a_network_that_was_asked_for_is_taken_or_refused() -> None:
         with pytest.raises(ClusterError, match=r"--pod-cidr: 127\.7\.0\.0/16 belongs to another"):
             choose(wanted, ("pod_cidr",), ())
     reserve("pod_cidr", "127.7.0.0/16").close()  # let go of with the sockets
+
+
+def test_load_balancers_use_the_end_of_the_service_network_unless_switched_off() -> None:
+    assert LOOPBACK.load_balancer_range == "127.96.240.0/20"
+    off = replace(LOOPBACK, load_balancer=False, load_balancer_cidr="192.0.2.0/28")
+    assert (off.load_balancer_range, load_balancer_problems(off)) == ("", [])
+
+
+def test_a_rootless_load_balancer_range_must_be_in_the_service_network() -> None:
+    assert load_balancer_problems(replace(LOOPBACK, load_balancer_cidr="127.96.9.0/24")) == []
+    assert load_balancer_problems(replace(LOOPBACK, load_balancer_cidr="192.0.2.0/28")) == [
+        "without root, 192.0.2.0/28 must be within the Service range 127.96.0.0/16"
+    ]

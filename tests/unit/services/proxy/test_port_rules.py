@@ -1,0 +1,32 @@
+"""Policy routing rules for addresses that the machine lacks, in a private network namespace."""
+
+import socket
+from ipaddress import IPv4Network
+
+import pytest
+
+from pybernetes.component.netlink import Netlink
+from pybernetes.services.proxy.core.table import Front
+from pybernetes.services.proxy.port_rules import RTM_GETRULE, RULES_MAX, PortRules
+from pybernetes.testing.own_network import own_network
+
+OURS, THEIRS = IPv4Network("10.96.0.0/16"), IPv4Network("10.97.0.0/16")
+
+
+@pytest.mark.needs("root")
+def test_rules_are_limited_and_a_sweep_leaves_those_of_other_clusters() -> None:
+    with own_network(), Netlink() as kernel, socket.socket() as listener:
+        kernel.set_up(kernel.index("lo"))
+        for network in (OURS, THEIRS):
+            kernel.own_network(network)
+        PortRules(THEIRS).add(Front("203.0.113.1", 80), listener)
+        before = kernel.dump(RTM_GETRULE)
+        rules = PortRules(OURS)
+        for port in range(1, RULES_MAX + 1):
+            rules.add(Front("203.0.113.1", port), listener)
+        with pytest.raises(OSError, match="1024 ports are intercepted already"):
+            rules.add(Front("203.0.113.2", 80), listener)
+        rules.discard(Front("203.0.113.1", 1))
+        assert len(kernel.dump(RTM_GETRULE)) == len(before) + RULES_MAX - 1
+        PortRules(OURS).sweep()
+        assert kernel.dump(RTM_GETRULE) == before
