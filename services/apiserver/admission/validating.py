@@ -87,14 +87,7 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
     yield CertificateApproval(settings.authorizers)
     yield CertificateSigning(settings.authorizers)
     yield CertificateSubjectRestriction()
-    if "DenyServiceExternalIPs" in acting:
-        from .networking import DenyServiceExternalIPs
-
-        yield DenyServiceExternalIPs()
-    if not settings.is_rootless:
-        yield LoopbackEndpoints()
-    yield PublishedPorts(settings.authorizers)
-    yield NetworkPolicyEnforcement(caches)
+    yield from _networking(caches, settings)
     yield PodResizeValidator(caches)
     yield PolicyTypes(settings.policies.resources)
     yield ValidatingAdmissionPolicy(settings.policies)
@@ -104,3 +97,14 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
         from .always_deny import AlwaysDeny
 
         yield AlwaysDeny()
+
+
+def _networking(caches: Caches, settings: Settings) -> Iterator[Validating]:
+    if "DenyServiceExternalIPs" in settings.acting:
+        from .networking import DenyServiceExternalIPs
+
+        yield DenyServiceExternalIPs()
+    if not settings.is_rootless:
+        yield LoopbackEndpoints()
+    yield PublishedPorts(settings.authorizers)
+    yield NetworkPolicyEnforcement(caches)

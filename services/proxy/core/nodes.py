@@ -3,7 +3,6 @@
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
-from socket import inet_aton
 
 import msgspec
 
@@ -52,7 +51,7 @@ class Nodes:
 
     def locate(self, client_ip: str) -> str | None:
         """Return the node of a client on this machine, or HOST; None for any other client."""
-        number = int.from_bytes(inet_aton(client_ip))
+        number = int.from_bytes(map(int, client_ip.split(".")))  # IPv4Address is slower
         for bits, owners in self._owners.items():
             if (owner := owners.get(number >> bits)) is not None:
                 return owner
