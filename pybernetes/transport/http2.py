@@ -72,7 +72,7 @@ GONE: Final = _Gone()
 class ServerStream(Stream):
     """One request and its response."""
 
-    handler: StreamHandler
+    handler: StreamHandler = GONE
     is_complete = False
     """Whether the whole request is here."""
     reset_delay_s = 0.0
@@ -252,8 +252,6 @@ class ServerConnection(Carrier):
     def _broken(self, stream: ServerStream) -> None:
         """One stream's handler must not take the others with it."""
         log.exception("stream handler failed", path=stream.path, peer=self.peer.address)
-        if not hasattr(stream, "handler"):
-            stream.handler = GONE
         stream.reset(ErrorCode.INTERNAL_ERROR)
 
     def _closed(self, stream: ServerStream, code: int) -> None:

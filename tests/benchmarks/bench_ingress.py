@@ -1,6 +1,6 @@
 """HTTP requests through an Ingress, against Traefik on the same core.
 
-Run as root: .venv/bin/python tests/benchmarks/bench_ingress.py [ROW ...]    (about 2 minutes)
+Run as root: .venv/bin/python tests/benchmarks/bench_ingress.py [ROW ...]    (about 3 minutes)
 A client pod calls nginx in another pod of a real cluster, by one of 100 host names. On a busy
 machine, only the ratio per CPU second is reliable.
 """
@@ -12,6 +12,8 @@ import os
 import platform
 import re
 import shutil
+import signal
+import subprocess
 import sys
 import time
 from functools import partial
@@ -25,6 +27,7 @@ from pybernetes.testing.local_cluster import run
 
 PROGRAMS = ("ip", "nginx", "wrk", "h2load", "traefik")
 HOSTS = [f"app{number}.example" for number in range(100)]
+REPLICAS = 2
 INGRESSES = "/apis/networking.k8s.io/v1/namespaces/default/ingresses"
 
 NGINX = """daemon off; master_process off; pid {directory}/nginx.pid; error_log stderr;
@@ -129,17 +132,69 @@ def is_routed(client: Pod, address: str) -> bool:
     return is_listening(address, 80) and "Non-2xx" not in run(*client.command("wrk", *flags))
 
 
+def rollouts(running: Lab, client: Pod, address: str, method: str, pre_stop_s: int) -> None:
+    """Count failed requests while a Deployment is rolled out twice. nginx exits at once."""
+    deployments = "/apis/apps/v1/namespaces/default/deployments"
+    config = NGINX.format(directory="/mnt")
+    start = f"echo '{config}' >/mnt/conf; exec {shutil.which('nginx')} -e stderr -c /mnt/conf"
+    container = {
+        "name": "nginx",
+        "image": "nginx",
+        "command": ["sh", "-c", start],
+        "volumeMounts": [{"name": "files", "mountPath": "/mnt"}],
+        "readinessProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 1},
+        "lifecycle": {"preStop": {"sleep": {"seconds": pre_stop_s}}} if pre_stop_s else None,
+    }
+    labels = {"app": "rolling"}
+    pod = {"containers": [container], "volumes": [{"name": "files", "emptyDir": {}}]}
+    template = {"metadata": {"labels": labels}, "spec": pod}
+    spec = {"replicas": REPLICAS, "selector": {"matchLabels": labels}, "template": template}
+
+    def is_rolled_out() -> bool:
+        found = running.request("GET", f"{deployments}/rolling")
+        counts = [found["status"].get(x) for x in ("replicas", "updatedReplicas", "readyReplicas")]
+        is_current = found["status"].get("observedGeneration") == found["metadata"]["generation"]
+        time.sleep(0.1)
+        return is_current and counts == [REPLICAS] * 3
+
+    running.request("POST", deployments, {"metadata": {"name": "rolling"}, "spec": spec})
+    until(is_rolled_out)
+    service = "/api/v1/namespaces/default/services/backend"
+    running.request("PATCH", service, {"spec": {"selector": labels}})
+    until(partial(is_routed, client, address))
+    script = running.file("wrk.lua", f'wrk.method = "{method}"\n')
+    flags = ("-t1", "-c32", "-d10m", "--timeout", "30s", "-s", script, "-H", f"Host: {HOSTS[0]}")
+    command = client.command("wrk", *flags, f"http://{address}/api/ok")
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as load:
+        try:
+            for turn in range(2):
+                change = {"template": {"metadata": {"annotations": {"turn": str(turn)}}}}
+                running.request("PATCH", f"{deployments}/rolling", {"spec": change})
+                until(is_rolled_out)
+            time.sleep(pre_stop_s + 1)  # until the last old pod has exited
+        finally:
+            load.send_signal(signal.SIGINT)
+        output = load.communicate()[0]
+    running.request("PATCH", service, {"spec": {"selector": {"app": "backend"}}})
+    running.request("DELETE", f"{deployments}/rolling")
+    (total,) = re.findall(r"(\d+) requests in", output)
+    failed = sum(map(int, re.findall(r"(?:responses:|connect|read|write|timeout) (\d+)", output)))
+    print(f"Ingress: rollouts, {method}, preStop {pre_stop_s} s: {failed} of {total} failed")
+
+
 def main() -> None:
+    names = [*ROWS, "rollout"]
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("rows", nargs="*", metavar="ROW", help=", ".join(ROWS))
+    parser.add_argument("rows", nargs="*", metavar="ROW", help=", ".join(names))
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=2, help="length of one round")
     arguments = parser.parse_args()
-    if unknown := set(arguments.rows) - set(ROWS):
+    if unknown := set(arguments.rows) - set(names):
         parser.error(f"unknown rows: {', '.join(sorted(unknown))}")
     if os.geteuid() != 0 or not all(map(shutil.which, PROGRAMS)):
         print(f"skipped: bench_ingress.py needs root and {', '.join(PROGRAMS)}", file=sys.stderr)
         return
+    chosen = arguments.rows or names
     print(time.strftime("%Y-%m-%d"), platform.release(), interpreter.machine())
     with lab() as running:
         client, backend = running.pod("client"), running.pod("backend")
@@ -153,12 +208,15 @@ def main() -> None:
         }
         for _, address in servers.values():
             until(partial(is_routed, client, address))
-        for title, load in (ROWS[name] for name in arguments.rows or ROWS):
+        for title, load in (ROWS[name] for name in chosen if name in ROWS):
             rounds = {
                 name: partial(measure, pid, partial(load, client, address, arguments.seconds))
                 for name, (pid, address) in servers.items()
             }
             compare(f"Ingress: {title}", rounds, arguments.rounds)
+        if "rollout" in chosen:
+            for method, pre_stop_s in (("GET", 0), ("POST", 0), ("POST", 1)):
+                rollouts(running, client, servers["pybernetes"][1], method, pre_stop_s)
 
 
 if __name__ == "__main__":

@@ -1,13 +1,12 @@
 """An HTTP/1.1 connection to a backend."""
 
 import asyncio
-import fcntl
-import termios
 from time import monotonic
 from typing import cast
 
 from ..core.gateway import http1
 from ..core.gateway.messages import SWITCHING_PROTOCOLS, Fields, HttpError, Request, Response
+from . import tcp
 from .peers import Connection, ResponseSink
 
 IDLE_MAX = 512
@@ -169,7 +168,8 @@ class Http1Backend(asyncio.Protocol):
     def eof_received(self) -> None:
         """End a body that has no length; anything else is cut short."""
         exchange, self._exchange = self._exchange, None
-        is_unread = exchange is not None and self._has_unacknowledged_bytes()
+        # A FIN acknowledges all that was received, so this one was sent before the request arrived.
+        is_unread = exchange is not None and tcp.has_unacknowledged_bytes(self._transport)
         self._transport.abort()
         if exchange is None:
             return
@@ -177,16 +177,6 @@ class Http1Backend(asyncio.Protocol):
             exchange.response_end([])
         else:
             exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unread)
-
-    def _has_unacknowledged_bytes(self) -> bool:
-        """Tell whether the backend closed before the request reached it.
-
-        Its FIN acknowledges everything that it has received.
-        """
-        if self._transport.get_write_buffer_size():
-            return True
-        descriptor = self._transport.get_extra_info("socket").fileno()
-        return any(fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4)))
 
     def pause_writing(self) -> None:
         """Stop the client."""

@@ -57,12 +57,12 @@ class Http2Backend(ClientConnection):
     @property
     def has_room(self) -> bool:
         """Whether another request can be sent now."""
-        allowed = self.engine.remote_settings.get(Setting.MAX_CONCURRENT_STREAMS, STREAMS_MAX)
-        return (
-            self.is_usable
-            and len(self._streams) < min(allowed, STREAMS_MAX)
-            and self.engine.can_send_request
-        )
+        try:
+            allowed = self.engine.remote_settings.get(Setting.MAX_CONCURRENT_STREAMS, STREAMS_MAX)
+        except NGH2Error:  # the backend broke the protocol, and the connection is about to close
+            return False
+        is_free = len(self._streams) < min(allowed, STREAMS_MAX)
+        return is_free and self.is_usable and self.engine.can_send_request
 
     def open_stream(self, block: Fields, handler: "Http2Upstream", *, is_end: bool) -> ClientStream:
         """Send a request's headers. Raises NGH2Error."""

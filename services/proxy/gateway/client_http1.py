@@ -14,6 +14,7 @@ from ..core.gateway.messages import (
     Request,
     Response,
 )
+from . import tcp
 from .client_http2 import Http2Client
 from .dispatch import dispatch, refuse
 from .peers import RequestSink
@@ -250,16 +251,19 @@ class Http1Client(asyncio.Protocol):
         if reader.is_complete and not reader.pending:
             transport.close()
         elif transport.can_write_eof():
-            transport.write_eof()
+            tcp.half_close(transport)
 
     # --- Connection ---
 
     def check(self, now_s: float) -> None:
         """Enforce the timeouts outside an exchange."""
+        transport = self._transport
         if self._is_responding:
+            is_unwatched = self._is_paused and not transport.is_closing()
+            if is_unwatched and tcp.has_peer_closed(transport.get_extra_info("socket")):
+                self.abort()  # the event loop would not notice
             return
         limits, reader, waited_s = self._gateway.limits, self._reader, now_s - self._since_s
-        transport = self._transport
         if self._is_blocked or transport.is_closing() or transport.get_write_buffer_size():
             if waited_s > limits.stall_s:
                 self.abort()

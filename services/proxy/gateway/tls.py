@@ -15,6 +15,7 @@ from ..core.gateway.filters import pick_target
 from ..core.gateway.messages import HttpError
 from ..core.gateway.model import Certificate, Target
 from ..core.table import Backend
+from . import tcp
 from .endpoints import TRIES_MAX
 from .state import Gateway
 from .tunnel import Tunnel
@@ -68,17 +69,12 @@ async def peek_server_name(sock: socket.socket) -> str:
             if isinstance(found, str):
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
                 return found
-            if len(data) < needed and _has_closed(sock):
+            if len(data) < needed and tcp.has_peer_closed(sock):
                 raise client_hello.MalformedHello("truncated ClientHello")
             needed = found
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, needed)
     finally:
         loop.remove_reader(descriptor)
-
-
-def _has_closed(sock: socket.socket) -> bool:
-    established = b"\x01"  # the first byte of tcp_info is the state
-    return sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != established
 
 
 async def open_tunnel(

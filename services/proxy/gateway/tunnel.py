@@ -5,6 +5,7 @@ from collections.abc import Callable
 from time import monotonic
 from typing import cast
 
+from . import tcp
 from .peers import Connection
 
 
@@ -114,7 +115,7 @@ class End(asyncio.Protocol):
         stays_open = own is not None and own.can_write_eof()
         if target is not None and not target.is_closing():
             if stays_open and target.can_write_eof() and not self.other._is_eof:
-                target.write_eof()
+                tcp.half_close(target)
             else:
                 self._tunnel.close()
         return stays_open

@@ -182,6 +182,14 @@ async def test_a_slow_reader_stops_the_sender_in_both_directions(lab: Lab) -> No
     assert await wire.rest() == b""
 
 
+async def test_a_client_that_leaves_is_noticed_while_it_is_not_read(lab: Lab) -> None:
+    backend = await lab.backend()
+    client = await lab.client(GET + bytes(70_000))
+    wire, _, _ = await backend.request()
+    client.writer.close()
+    assert await wire.rest() == b""
+
+
 async def test_a_websocket_is_tunnelled_but_an_upgrade_to_http2_is_not(lab: Lab) -> None:
     backend = await lab.backend()
     client = await lab.client(UPGRADE % b"h2c")

@@ -156,6 +156,20 @@ async def test_http1_to_an_http2_backend_with_tls_and_a_refused_stream(lab: Lab)
     assert (again.data, await client.status()) == (b"ho", 202)
 
 
+async def test_an_http2_backend_that_breaks_the_protocol_is_connected_again(lab: Lab) -> None:
+    lab.serve(rule(targets=(target(protocol="h2c"),)))
+    backend, client = await lab.backend(), await lab.client(GET)
+    for status in ("201", "202"):
+        server = Http2(await backend.accepted.get(), is_client=False)
+        request = await server.next(events.RequestReceived)
+        server.h2.send_headers(request.stream_id, [(":status", status)], end_stream=True)
+        server.flush()
+        assert await client.status() == int(status)
+        client.send(GET)
+        await server.next(events.RequestReceived)
+        server.wire.send(bytes(9))  # DATA on stream 0
+
+
 async def test_alpn_selects_http2(lab: Lab) -> None:
     hosts = (VirtualHost(hostname="", rules=(rule(),)),)
     lab.listen(Listener(hosts=hosts, certificates=(("", certificate("shop")),)), is_tls=True)
