@@ -6,6 +6,7 @@ As root: python tests/benchmarks/bench_network_policy.py [connections] [changes]
 import argparse
 import asyncio
 import os
+import resource
 import shutil
 import statistics
 import sys
@@ -13,7 +14,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from network_lab import Lab, Sample, compare, cpu_s, is_listening, lab, measure, until, wrk
+from network_lab import Lab, Sample, compare, cpu_s, is_listening, lab, until, wrk
 
 from pybernetes.testing.network_policies import app
 
@@ -52,7 +53,7 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
     cluster_ip, has_policies = running.service("server", "server", 80), False
     until(lambda: is_listening(cluster_ip, 80))
 
-    def sample(address: str, pid: int, wants_policies: bool) -> Sample:
+    def sample(address: str, wants_policies: bool) -> Sample:
         nonlocal has_policies
         if wants_policies and not has_policies:
             for i in range(POLICY_COUNT - 1):
@@ -64,16 +65,19 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
             running.request("DELETE", POLICIES)
         has_policies = wants_policies
         settle(running)
-        url = f"http://{address}/"
-        return measure(pid, partial(wrk, client, url, seconds, "-H", "Connection: close"))
+        before_s = used_s()
+        count = wrk(client, f"http://{address}/", seconds, "-H", "Connection: close")
+        return Sample(count / seconds, (used_s() - before_s) / count)
 
-    for title, address, pid in (
-        ("through a Service (the proxy's CPU)", cluster_ip, running.proxy_pid),
-        ("from pod to pod (the server's CPU)", server.address, nginx),
-    ):
-        cases = {f"{POLICY_COUNT:,} policies": True, "none": False}
-        samples = {name: partial(sample, address, pid, it) for name, it in cases.items()}
-        compare(f"new connections {title}", samples, rounds)
+    def used_s() -> float:
+        """The kernel checks a packet in the time of its sender, so wrk counts too."""
+        children = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return cpu_s(running.proxy_pid) + cpu_s(nginx) + children.ru_utime + children.ru_stime
+
+    for title, address in (("through a Service", cluster_ip), ("pod to pod", server.address)):
+        cases = {"policies": True, "none": False}
+        samples = {name: partial(sample, address, it) for name, it in cases.items()}
+        compare(f"new connections with {POLICY_COUNT:,} policies, {title}", samples, rounds)
     running.request("DELETE", POLICIES)
 
 

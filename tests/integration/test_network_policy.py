@@ -77,6 +77,7 @@ class World:
         asyncio.run(settle())
 
     def look(self):
+        self.kubectl("wait", "pods", "--all", "--for=condition=Ready", f"--timeout={WAIT_S}s")
         self.settle()
         for each in self.cluster.kubectl_json("get", "pods,services")["items"]:
             meta = each["metadata"]
@@ -257,7 +258,6 @@ def test_a_new_pod_waits_for_the_proxy_and_a_restarted_proxy_needs_no_api_server
         world.assert_guest_is_kept_out()
     finally:
         faults.thaw(world.spec, "apiserver")
-    world.kubectl("wait", "pod/late", "--for=condition=Ready", f"--timeout={WAIT_S}s")
     world.look()
     assert [world.connects(each, "late") for each in ("clerk", "guest")] == [True, False]
 

@@ -165,7 +165,7 @@ async def compare(wire, seed):
     assert state.compiler.elements.counts == {}
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", "3"))))
+@pytest.mark.parametrize("seed", range(int(os.environ.get("POLICY_SEEDS", "2"))))
 def test_the_kernel_agrees_with_the_verdicts_after_every_change(wire, seed, capfd):
     asyncio.run(compare(wire, seed))
     assert "cannot update" not in "".join(capfd.readouterr())

@@ -71,8 +71,7 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
     if "PodTolerationRestriction" in acting:
         from .tolerations import PodTolerationRestriction
 
-        found = configurations.get("PodTolerationRestriction") or {}
-        yield PodTolerationRestriction(caches, found)
+        yield PodTolerationRestriction(caches, configurations.get("PodTolerationRestriction") or {})
     if "EventRateLimit" in acting:
         from .event_rate_limit import EventRateLimit
 
@@ -84,8 +83,7 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
         yield OwnerReferencesPermissionEnforcement(settings.authorizers, resources)
     yield PersistentVolumeClaimResize(caches)
     yield RuntimeClass(caches)
-    yield CertificateApproval(settings.authorizers)
-    yield CertificateSigning(settings.authorizers)
+    yield from (CertificateApproval(settings.authorizers), CertificateSigning(settings.authorizers))
     yield CertificateSubjectRestriction()
     yield from _networking(caches, settings)
     yield PodResizeValidator(caches)
