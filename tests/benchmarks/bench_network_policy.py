@@ -23,8 +23,12 @@ PODS = "/api/v1/namespaces/default/pods"
 POLICY_COUNT, FEW, MANY, CHANGES = 1_000, 50, 5_000, 40
 NGINX = """daemon off; master_process off; pid {directory}/nginx.pid; error_log stderr;
 events {{ worker_connections 1024; }}
-http {{ access_log off; server {{ listen 80 backlog=4096; return 200 "ok"; }} }}
+http {{
+  access_log off;
+  server {{ listen 80 backlog=4096; listen 81 backlog=4096; return 200 "ok"; }}
+}}
 """
+"""Direct connections use port 81, so that they do not collide with those of the proxy."""
 
 
 def settle(running: Lab) -> None:
@@ -46,7 +50,7 @@ def add_policy(running: Lab, name: str, pods: Any, peer: Any, port: int) -> None
 
 
 def connections(running: Lab, rounds: int, seconds: int) -> None:
-    """Every policy isolates the client or the server, and only the last allows the connection."""
+    """Every policy isolates the client or the server, and only one allows the connection."""
     client, server = running.pod("client"), running.pod("server")
     config = running.file("nginx.conf", NGINX.format(directory=running.directory))
     nginx = running.start("nginx", "-e", "stderr", "-c", config, pod=server)
@@ -56,11 +60,12 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
     def sample(address: str, wants_policies: bool) -> Sample:
         nonlocal has_policies
         if wants_policies and not has_policies:
-            for i in range(POLICY_COUNT - 1):
+            for i in range(POLICY_COUNT - 2):
                 block = {"ipBlock": {"cidr": f"10.{i // 250}.{i % 250}.0/24"}}
                 peer = ({"podSelector": {}}, {"podSelector": app(f"p{i}")}, block)[i % 3]
                 add_policy(running, f"n{i}", app(("client", "server")[i % 2]), peer, 1000 + i)
-            add_policy(running, "last", {}, {"podSelector": {}}, 80)
+            for port in (80, 81):
+                add_policy(running, f"port{port}", {}, {"podSelector": {}}, port)
         elif has_policies and not wants_policies:
             running.request("DELETE", POLICIES)
         has_policies = wants_policies
@@ -74,7 +79,8 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         return cpu_s(running.proxy_pid) + cpu_s(nginx) + children.ru_utime + children.ru_stime
 
-    for title, address in (("through a Service", cluster_ip), ("pod to pod", server.address)):
+    targets = {"through a Service": cluster_ip, "pod to pod": f"{server.address}:81"}
+    for title, address in targets.items():
         cases = {"policies": True, "none": False}
         samples = {name: partial(sample, address, it) for name, it in cases.items()}
         compare(f"new connections with {POLICY_COUNT:,} policies, {title}", samples, rounds)
