@@ -63,7 +63,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     resources.push_async_callback(channel.close, None)
     client = ObjectsClient(channel, field_manager=FIELD_MANAGER, progress=progress)
     syncs, load, outliers = Syncs(clock), Load(), Outliers()
-    engine = _engine(config, load, outliers)
+    engine = _engine(config, load, outliers, resources)
     log.info("file descriptor limit", limit=raise_descriptor_limit())
     informers = Informers(client, tasks, managed_fields=False)
     events = EventRecorder(client, component=FIELD_MANAGER, clock=clock, ids=SystemIds())
@@ -121,7 +121,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     return Service(drain)
 
 
-def _engine(config: Config, load: Load, outliers: Outliers) -> Engine:
+def _engine(config: Config, load: Load, outliers: Outliers, resources: AsyncExitStack) -> Engine:
     inside = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
     if inside is None:
         pods = IPv4Network(config.cluster_cidr)
@@ -130,7 +130,12 @@ def _engine(config: Config, load: Load, outliers: Outliers) -> Engine:
             return IPv4Address(address) not in pods and is_here(address)
 
         clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
-        return Engine(load, outliers, network=Network(clients))
+        host = Network(clients)
+        if anyip.is_needed(config.service_cidr):
+            from .steering import attached  # only as root
+
+            host.steering = resources.enter_context(attached(IPv4Network(config.service_cidr)))
+        return Engine(load, outliers, network=host)
     from .rootless import BothNetworks  # most proxies have one network
 
     network = BothNetworks(inside)

@@ -22,7 +22,7 @@ from .core.table import UDP, Backend, Front, Origin, Route
 from .datagrams import Datagrams
 from .engine import Engine
 from .port_rules import PortRules
-from .sockets import Place, datagram_socket, is_here, listening_socket
+from .sockets import Place, datagram_socket, is_here
 
 if TYPE_CHECKING:
     from .health_checks import HealthChecks
@@ -146,7 +146,7 @@ class Listeners:
         if front.protocol == UDP:
             sock = datagram_socket(*place, receive_bytes=RECEIVE_BYTES)
         else:
-            sock = listening_socket(*place)
+            sock = self._engine.network.listen(place)
         try:
             self._intercept(route, sock)
         except OSError:

@@ -3,12 +3,15 @@
 import resource
 import socket
 from collections.abc import Callable, Collection
-from typing import NamedTuple, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from .client_addresses import ClientAddresses
 from .core.table import LOOPBACK, TCP, Backend, Front
 from .nftables import Nftables
 from .sides import Chooser
+
+if TYPE_CHECKING:
+    from .steering import Steering
 
 BACKLOG = 4096
 """Clients that may wait for accept; the kernel caps it at net.core.somaxconn."""
@@ -43,6 +46,8 @@ class Network:
     def __init__(self, clients: ClientAddresses | None = None) -> None:
         self.clients = clients
         """None where pods share the host's network."""
+        self.steering: Steering | None = None
+        """Set where the proxy may load eBPF programs."""
         self.allows: Allows | None = None
         """Set while the cluster has NetworkPolicies."""
         self.nftables: Nftables | None = None if clients is None else Nftables()
@@ -76,6 +81,12 @@ class Network:
     def socket_for(self, address: str, kind: int) -> socket.socket:
         """Return a non-blocking socket that reaches `address`. Raises OSError."""
         return host_socket(kind)
+
+    def listen(self, place: Place) -> socket.socket:
+        """Return a non-blocking TCP listener. Raises OSError."""
+        if self.steering is not None and self.steering.covers(place.address):
+            return self.steering.listen(place.address, place.port)
+        return listening_socket(*place)
 
     def places(self, front: Front) -> list[Place]:
         """Return where to listen for a front."""

@@ -22,7 +22,7 @@ from ..core.gateway.model import Port
 from ..core.gateway.routing import Router
 from ..core.outliers import Outliers
 from ..core.table import Front
-from ..sockets import Network, listening_socket
+from ..sockets import Network
 from . import tls
 from .client_http1 import Http1Client
 from .endpoints import Endpoints
@@ -140,7 +140,7 @@ class GatewayServer:
         try:
             for place in self._network.places(Front(*address)):
                 if place not in site.sockets:
-                    sock = site.sockets[place] = listening_socket(*place)
+                    sock = site.sockets[place] = self._network.listen(place)
                     self._dialer.own_addresses.add(place[:2])
                     self._listen(sock, site)
         except OSError as error:

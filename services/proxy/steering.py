@@ -1,0 +1,140 @@
+"""Listens on Service addresses without holding their ports.
+
+Service addresses are local, so a socket bound to 10.96.0.20:80 would conflict with any server of
+the host, or any hostNetwork pod, on 0.0.0.0:80. Instead, each listener is bound to an address that
+no packet has, and an eBPF `sk_lookup` program selects it by destination address and port. The
+kernel removes a closed socket from the map, and the program when this process exits.
+
+TCP only: a UDP socket would reply from the port that it is bound to.
+Source: linux/bpf.h; Documentation/bpf/prog_sk_lookup.rst (Linux 5.9).
+"""
+
+import ctypes
+import errno
+import itertools
+import os
+import socket
+import struct
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+
+from .sockets import listening_socket
+
+SYS_BPF: Final = {"x86_64": 321, "aarch64": 280}
+MAP_CREATE, MAP_UPDATE, PROG_LOAD, LINK_CREATE = 0, 2, 5, 28
+MAP_SOCKHASH, PROG_SK_LOOKUP, ATTACH_SK_LOOKUP, NOEXIST = 18, 30, 36, 1
+KEY: Final = struct.Struct("=4sI")
+LISTENERS_MAX: Final = 32_768
+"""Further ones are bound in the ordinary way."""
+UNROUTED: Final = IPv4Address("240.0.0.0")
+"""The start of a reserved range. Each listener gets its own address there."""
+
+log = get_logger("steering")
+
+
+class Steering:
+    """The listeners of the Service network."""
+
+    def __init__(self, services: IPv4Network, table: int, port: int) -> None:
+        self._services = services
+        self._table = table
+        self._port = port
+        self._numbers = itertools.count(1)
+
+    def covers(self, address: str) -> bool:
+        """Tell whether `listen` is for this address. Node ports must conflict with host servers."""
+        return IPv4Address(address) in self._services
+
+    def listen(self, address: str, port: int) -> socket.socket:
+        """Return a non-blocking listener for the connections to an address. Raises OSError."""
+        sock = listening_socket(str(UNROUTED + next(self._numbers)), self._port)
+        key = ctypes.create_string_buffer(KEY.pack(socket.inet_aton(address), port))
+        value = ctypes.c_uint64(sock.fileno())
+        try:
+            _bpf(MAP_UPDATE, "I4xQQQ", self._table, *map(ctypes.addressof, (key, value)), NOEXIST)
+        except OSError as error:
+            sock.close()
+            if error.errno == errno.E2BIG:
+                return listening_socket(address, port)
+            if error.errno == errno.EEXIST:
+                raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE)) from error
+            raise
+        return sock
+
+
+@contextmanager
+def attached(services: IPv4Network) -> Iterator[Steering | None]:
+    """Attach the program to this network namespace; yield None where that is not possible."""
+    with ExitStack() as held:
+
+        def hold(descriptor: int) -> int:
+            held.callback(os.close, descriptor)
+            return descriptor
+
+        steering = None
+        try:
+            table = hold(_bpf(MAP_CREATE, "4I", MAP_SOCKHASH, KEY.size, 8, LISTENERS_MAX))
+            program = hold(_load(_program(table)))
+            namespace = hold(os.open("/proc/thread-self/ns/net", os.O_RDONLY))
+            hold(_bpf(LINK_CREATE, "3I", program, namespace, ATTACH_SK_LOOKUP))
+            reserved = held.enter_context(listening_socket(str(UNROUTED), 0))
+            steering = Steering(services, table, reserved.getsockname()[1])
+        except OSError as error:
+            log.warning(
+                "a Service's port will conflict with host servers that listen on all addresses",
+                error=str(error),
+                hint="avoiding this needs CAP_BPF and Linux 5.9",
+            )
+        yield steering
+
+
+def _program(table: int) -> bytes:
+    """Return: if the connection is IPv4 and its destination is in the table, assign that socket."""
+    move, move_value, add, load, store, load_wide = 0xBF, 0xB7, 0x07, 0x61, 0x63, 0x18
+    skip_if_equal, skip_unless_equal, call, leave = 0x15, 0x55, 0x85, 0x95
+    context, stack, family, local_ip4, local_port = 6, 10, 8, 40, 60
+    map_lookup, sk_assign, sk_release, map_descriptor, sk_pass = 1, 124, 86, 1, 1
+
+    def op(code: int, to: int = 0, source: int = 0, offset: int = 0, value: int = 0) -> bytes:
+        return struct.pack("<BBhi", code, to | source << 4, offset, value)
+
+    assign = [
+        *(op(move, 7, 0), op(move, 1, context), op(move, 2, 7), op(move_value, 3)),
+        op(call, value=sk_assign),  # fails for UDP, which then takes the ordinary way
+        *(op(move, 1, 7), op(call, value=sk_release)),
+    ]
+    look_up = [
+        *(op(load, 2, context, local_ip4), op(store, stack, 2, -8)),
+        *(op(load, 2, context, local_port), op(store, stack, 2, -4)),
+        *(op(load_wide, 1, map_descriptor, value=table), op(0)),
+        *(op(move, 2, stack), op(add, 2, value=-8), op(call, value=map_lookup)),
+        *(op(skip_if_equal, 0, offset=len(assign)), *assign),
+    ]
+    return b"".join(
+        (
+            *(op(move, context, 1), op(load, 2, context, family)),
+            *(op(skip_unless_equal, 2, offset=len(look_up), value=socket.AF_INET), *look_up),
+            *(op(move_value, 0, value=sk_pass), op(leave)),
+        )
+    )
+
+
+def _load(code: bytes) -> int:
+    buffers = ctypes.create_string_buffer(code), ctypes.create_string_buffer(b"Apache-2.0")
+    fields = PROG_SK_LOOKUP, len(code) // 8, *map(ctypes.addressof, buffers), ATTACH_SK_LOOKUP
+    return _bpf(PROG_LOAD, "IIQQ44xI", *fields)
+
+
+def _bpf(command: int, layout: str, *fields: int) -> int:
+    """Call bpf(2). Raises OSError."""
+    if (number := SYS_BPF.get(os.uname().machine)) is None:
+        raise OSError(errno.ENOSYS, "bpf(2) is not known on this architecture")
+    attributes = struct.pack(f"={layout}", *fields)
+    result = ctypes.CDLL(None, use_errno=True).syscall(number, command, attributes, len(attributes))
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return int(result)

@@ -1,0 +1,54 @@
+"""A Service's port and a host server on the same port do not conflict."""
+
+import socket
+from collections.abc import Iterator
+from ipaddress import IPv4Network
+
+import pytest
+
+from pybernetes.services.proxy import anyip
+from pybernetes.services.proxy.steering import Steering, attached
+from pybernetes.testing.local_cluster import run
+from pybernetes.testing.own_network import own_network
+
+pytestmark = [pytest.mark.needs("root", "ip")]
+
+SERVICES, WEB = "10.96.0.0/16", "10.96.0.20"
+
+
+@pytest.fixture
+def steering() -> Iterator[Steering]:
+    with own_network(), attached(IPv4Network(SERVICES)) as found:
+        if found is None:
+            pytest.skip("this kernel has no sk_lookup")
+        run("ip", "link", "set", "lo", "up")
+        anyip.install(SERVICES)
+        yield found
+
+
+def assert_reaches(listener: socket.socket, address: str) -> None:
+    listener.settimeout(60)
+    with socket.create_connection((address, 80)), listener.accept()[0] as accepted:
+        assert accepted.getsockname() == (address, 80)
+
+
+def test_a_host_server_starts_after_a_service_on_its_port(steering: Steering) -> None:
+    with steering.listen(WEB, 80) as service:
+        assert_reaches(service, WEB)
+        with socket.create_server(("", 80)) as host:
+            assert_reaches(service, WEB)
+            assert_reaches(host, "127.0.0.1")
+
+
+def test_a_service_starts_after_a_host_server_on_its_port(steering: Steering) -> None:
+    with socket.create_server(("", 80)), steering.listen(WEB, 80) as service:
+        assert_reaches(service, WEB)
+
+
+def test_an_address_has_one_listener_until_that_is_closed(steering: Steering) -> None:
+    with steering.listen(WEB, 80), pytest.raises(OSError, match="Address already in use"):
+        steering.listen(WEB, 80)
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection((WEB, 80))
+    with steering.listen(WEB, 80) as service:
+        assert_reaches(service, WEB)
