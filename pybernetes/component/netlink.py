@@ -25,6 +25,7 @@ MAKE: Final = NLM_F_CREATE | NLM_F_EXCL
 
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MASTER, IFLA_LINKINFO, IFLA_NET_NS_FD = 1, 3, 10, 18, 28
 IFLA_INFO_KIND, IFLA_INFO_DATA = 1, 2
+IFLA_AF_SPEC, IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE = 26, 8, b"\1"
 VETH_INFO_PEER, IFLA_BR_NF_CALL_IPTABLES = 1, 36
 IFA_ADDRESS, IFA_LOCAL = 1, 2
 RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PRIORITY = 1, 4, 5, 6
@@ -116,6 +117,16 @@ class Netlink:
         outside = _link() + _text(IFLA_IFNAME, name) + number_attribute(IFLA_MASTER, bridge)
         veth = _kind("veth", attribute(VETH_INFO_PEER, inside))
         self.change(RTM_NEWLINK, MAKE, outside + veth)
+
+    def omit_ipv6_address(self, index: int) -> None:
+        """Keep a link from getting an IPv6 link-local address when it is switched on."""
+        mode = attribute(IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE)
+        body = _link(index) + attribute(IFLA_AF_SPEC, attribute(socket.AF_INET6, mode))
+        try:
+            self.change(RTM_NEWLINK, 0, body)
+        except OSError as error:
+            if error.errno != errno.EAFNOSUPPORT:  # a kernel without IPv6
+                raise
 
     def set_up(self, index: int) -> None:
         """Switch a link on."""

@@ -116,6 +116,10 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
             f"udp:{cluster_ip}:80": client["podIP"],
         }
         assert seen_as("client", *expected) == [*expected.values()]
+        interfaces = host.run(
+            *kubectl, "exec", "client", "--", "sh", "-c", "cat /proc/net/if_inet6 || true"
+        )
+        assert "eth0" not in interfaces  # a link-local address would bypass NetworkPolicy
         nodes = {client["hostIP"], server["hostIP"]}
         assert set(seen_as("server", f"tcp:{cluster_ip}:80")) <= nodes
         assert host.run(sys.executable, "-c", SEEN_AS, f"tcp:{cluster_ip}:80").strip() in nodes

@@ -91,7 +91,7 @@ def stop_rolling_out(reconcile: Function, seen: Any) -> Any:
     return reconcile(seen) if seen.owner.metadata.generation <= 2 else iter(())
 
 
-@bug("I9", "services.proxy.core.compiler:is_ready")
+@bug("I9", "services.proxy.core.endpoints:is_ready")
 def ignore_readiness(_is_ready: Function, _conditions: Any) -> bool:
     """The proxy takes every endpoint for ready."""
     return True

@@ -198,6 +198,7 @@ def _connect(
             route_loopback_addresses(inside)
         index = _there(inside, "eth0")
         inside.add_address(index, pod)
+        inside.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
         inside.set_up(index)
         inside.add_default_route(gateway)
     outside.set_up(_there(outside, interface))
