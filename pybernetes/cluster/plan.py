@@ -144,6 +144,7 @@ def processes(spec: ClusterSpec) -> list[Process]:
             *_network(spec),
             f"--load-balancer-cidr={spec.load_balancer_range}",
             f"--reserved-addresses={spec.api_address}:{spec.api_port}",
+            f"--reserved-addresses={spec.node_ip(1)}:{spec.api_port}",
             *((f"--ingress={spec.ingress}",) if spec.ingress != "auto" else ()),
             f"--dns-address={spec.dns_address}",
             f"--cluster-domain={spec.cluster_domain}",

@@ -7,7 +7,6 @@ import asyncio
 import shutil
 import subprocess
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
@@ -45,12 +44,15 @@ class Firewall:
             if protected_networks(self._config):
                 table = firewall.isolation_table(self._config.local_bridge)
                 lost = "other machines with a route can reach pods and Services"
-                tasks.create_task(keep(self._nftables, table, self._isolation, lost))
+                tasks.create_task(_keep(self._nftables, table, self._isolation, lost))
             if has_host_bridge(self._config):
                 await asyncio.to_thread(_load_bridge_filter)
                 lost = "pods cannot reach other machines, and backends do not see client IPs"
                 table = firewall.nat_table(self._pods)
-                tasks.create_task(keep(self._nftables, table, self._nat, lost, self._forward))
+                tasks.create_task(_keep(self._nftables, table, self._nat, lost))
+                lost = "the host's firewall may drop the packets of pods"
+                tasks.create_task(_repeat(self._accept_forwarding, lost))
+                tasks.create_task(_repeat(_set_sysctls, "cannot set a sysctl for pod egress"))
 
     def protect(self, networks: Iterable[IPv4Network]) -> None:
         """Isolate these networks like the first Service network. Blocks. Raises OSError."""
@@ -65,7 +67,12 @@ class Firewall:
             self._nftables.remove(firewall.isolation_table(self._config.local_bridge))
         if has_host_bridge(self._config):
             self._nftables.remove(firewall.nat_table(self._pods))
-            for rule in _forward_rules(self._pods).keys() & _iptables("-S", "FORWARD"):
+            try:
+                there = _iptables("-S", "FORWARD")
+            except OSError as error:  # then it cannot have added any either
+                log.warning("cannot list the iptables rules", error=str(error))
+                return
+            for rule in _forward_rules(self._pods).keys() & there:
                 _iptables("-D", *rule.split()[1:])
 
     def _isolation(self) -> list[nft.Message]:
@@ -75,43 +82,45 @@ class Firewall:
     def _nat(self) -> list[nft.Message]:
         return firewall.nat(self._pods, self._exempt, keeps_clients=is_bridge_filtered())
 
-    def _forward(self) -> None:
+    def _accept_forwarding(self) -> None:
         """Let the host route for pods, even if Docker or ufw made DROP the default."""
-        _raise_sysctl(FORWARDING, 1)
-        _raise_sysctl(CLOSE_WAIT, CLOSE_WAIT_S)
         there = _iptables("-S", "FORWARD")
         for rule, command in _forward_rules(self._pods).items():
             if rule not in there:
                 _iptables(command, *rule.split()[1:])
 
 
-async def keep(
-    nftables: Nftables,
-    table: str,
-    messages: Callable[[], list[nft.Message]],
-    consequence: str,
-    check: Callable[[], None] = lambda: None,
+async def _keep(
+    nftables: Nftables, table: str, messages: Callable[[], list[nft.Message]], consequence: str
 ) -> None:
-    """Write a table now and whenever it is missing, and call `check` regularly, until cancelled."""
-    is_installed, last_error = False, ""
+    """Write a table now and whenever it is missing, until cancelled."""
+    last_error = ""
     while True:
         try:
-            if not is_installed:
-                nftables.commit(messages())
-                log.info("installed nftables table", table=table)
-            is_installed = True
-            await asyncio.to_thread(check)
+            nftables.commit(messages())
+            log.info("installed nftables table", table=table)
             last_error = ""
-            with suppress(TimeoutError):
-                async with asyncio.timeout(CHECK_S):
-                    await nftables.missing(table)
-                is_installed = False
+            await nftables.missing(table)
         except OSError as error:
             if str(error) != last_error:
                 hint = "this needs CAP_NET_ADMIN, and a kernel with nf_tables and NAT"
                 log.error(consequence, error=str(error), hint=hint)
-            is_installed, last_error = False, str(error)
+            last_error = str(error)
             await asyncio.sleep(CHECK_S)
+
+
+async def _repeat(step: Callable[[], None], consequence: str) -> None:
+    """Call a blocking step regularly, until cancelled: reloading a firewall may undo it."""
+    last_error = ""
+    while True:
+        try:
+            await asyncio.to_thread(step)
+            last_error = ""
+        except OSError as error:
+            if str(error) != last_error:
+                log.error(consequence, error=str(error))
+            last_error = str(error)
+        await asyncio.sleep(CHECK_S)
 
 
 def is_bridge_filtered() -> bool:
@@ -131,9 +140,10 @@ def _load_bridge_filter() -> None:
         log.warning("without br_netfilter, backends do not see client IPs", error=str(error))
 
 
-def _raise_sysctl(path: Path, value: int) -> None:
-    if int(path.read_text()) < value:
-        path.write_text(str(value))
+def _set_sysctls() -> None:
+    for path, least in ((FORWARDING, 1), (CLOSE_WAIT, CLOSE_WAIT_S)):
+        if int(path.read_text()) < least:
+            path.write_text(str(least))
 
 
 def _forward_rules(pods: IPv4Network) -> dict[str, str]:

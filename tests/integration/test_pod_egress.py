@@ -136,6 +136,6 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
             os.kill(proxy, signal.SIGKILL)
         host.run(sys.executable, "-c", WAIT, cluster_ip)
         assert seen_as("client", *expected) == [*expected.values()]
-        host.run("iptables", "-P", "FORWARD", "DROP")
+        host.run("iptables", "-P", "FORWARD", "DROP")  # as before the flush
     assert "pybernetes" not in host.run("nft", "list", "tables")
     assert host.run("iptables", "-S") == before

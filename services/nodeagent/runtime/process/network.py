@@ -240,7 +240,8 @@ def _let_pass(bridge: str) -> None:
     command = [iptables, "--wait"]
     there = subprocess.run([*command, "-C", *rule], capture_output=True, check=False)
     if there.returncode != 0:
-        subprocess.run([*command, "-I", *rule], capture_output=True, check=True)
+        # If iptables does not work here, pods still start; the proxy logs the error.
+        subprocess.run([*command, "-I", *rule], capture_output=True, check=False)
 
 
 def _forget_passing(bridge: str) -> None:
