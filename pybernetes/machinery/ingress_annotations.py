@@ -29,7 +29,7 @@ _OF_A_CONTROLLER: Final = (
 _RESTRICTS: Final = (
     r"auth|allow-?list|white-?list|deny-?list|black-?list|source-range|inbound-cidrs|snippet"
     r"|satisfy|modsecurity|owasp|jwt|middlewares|plugins|tls\.options|ssl-passthrough"
-    r"|proxy-ssl-(secret|verify)"
+    r"|proxy-ssl-(secret|verify)|client-ca|^config-|^waf|^methods$|^headers\.|router\.entrypoints"
 )
 
 

@@ -5,6 +5,8 @@ from typing import Final
 
 URLS_FILE: Final = "urls.json"
 """In the proxy's data directory: the localhost URLs of the Ingress controller and each Gateway."""
+LOCALHOST_PORTS: Final = "pybernetes.io/localhost-ports"
+"""On their Services: the port on 127.0.0.1 for each port, such as `80=64080,443=64443`."""
 _PORT_MAX: Final = 65_535
 
 

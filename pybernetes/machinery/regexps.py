@@ -68,6 +68,22 @@ def compile(pattern: str) -> Regexp:
     return found
 
 
+def fits(pattern: str, bytes_max: int) -> bool:
+    """Return whether a valid pattern compiles within this much memory.
+
+    The time to match one character grows with the size of the compiled program.
+    """
+    import re2
+
+    re2.set_fallback_notification(re2.FALLBACK_EXCEPTION)
+    unique = f"(?P<fits{bytes_max}>)"  # the binding's cache ignores max_mem
+    try:
+        re2.compile(_ESCAPE.sub(_translated, pattern) + unique, re2.ASCII, max_mem=bytes_max)
+    except re2.error:
+        return False
+    return True
+
+
 @lru_cache(maxsize=PATTERNS_MAX)
 def _compile(pattern: str) -> Regexp | _Refused:
     import re2  # few processes need it

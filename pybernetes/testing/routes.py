@@ -15,7 +15,10 @@ from pybernetes.services.proxy.core.routes.references import TlsSecret
 
 @dataclass(frozen=True, slots=True)
 class FakeCluster:
-    """A `references.Cluster`. Every Service whose name starts with `web` exists, with port 80."""
+    """A `references.Cluster`. Every Service whose name starts with `web` exists, with port 80.
+
+    Looking up a Service or Secret named `crash` raises an unexpected error.
+    """
 
     secrets: dict[str, TlsSecret] = field(default_factory=dict)
     """By namespace/name."""
@@ -24,6 +27,8 @@ class FakeCluster:
 
     def service(self, namespace: str, name: str) -> Service | None:
         """Return a Service."""
+        if name == "crash":
+            raise RuntimeError(name)
         port = {"name": "http", "port": 80, "protocol": "TCP"}
         specs: Json = {
             "external": {"type": "ExternalName", "ports": [port]},
@@ -34,6 +39,8 @@ class FakeCluster:
 
     def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
         """Return a Secret's certificate, or why there is none."""
+        if name == "crash":
+            raise RuntimeError(name)
         return self.secrets.get(f"{namespace}/{name}", f"Secret {namespace}/{name} not found")
 
     def namespace_labels(self, namespace: str) -> Mapping[str, str]:

@@ -19,9 +19,10 @@ from pybernetes.api.networking_v1 import Ingress
 from pybernetes.client.informer import Informers
 from pybernetes.cluster import status
 from pybernetes.cluster.ports import free_port
+from pybernetes.machinery.ingress_ports import LOCALHOST_PORTS
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
-from pybernetes.services.proxy.core.routes.addresses import LOCALHOST_PORTS, localhost_ports
+from pybernetes.services.proxy.core.routes.addresses import localhost_ports
 from pybernetes.services.proxy.core.routes.objects import GROUP
 from pybernetes.services.proxy.routes.certificates import self_signed
 from pybernetes.services.proxy.routes.lookups import Key, Lookups

@@ -12,6 +12,7 @@ from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import IPAddress
 from pybernetes.cluster.ports import free_port
 from pybernetes.machinery.errors import Forbidden, Invalid
+from pybernetes.machinery.ingress_ports import LOCALHOST_PORTS
 from pybernetes.machinery.published_ports import ANNOTATION
 from pybernetes.pytest import Cluster, Clusters, Pyb
 
@@ -155,7 +156,11 @@ def test_a_port_is_published_only_by_a_user_with_that_right(space: Pyb) -> None:
     for subresource in ("", "status"):
         with pytest.raises(Forbidden, match='needs the verb "publish" on services'):
             patch(space, published(f"{port}:{PORT}"), subresource, "jo")
+    on_localhost = {"metadata": {"annotations": {LOCALHOST_PORTS: "80=8080"}}}
+    with pytest.raises(Forbidden, match=f'{LOCALHOST_PORTS} needs the verb "publish"'):
+        patch(space, on_localhost, user="jo")
     grant("patch", "publish")
+    patch(space, on_localhost, user="jo")
     patch(space, published(f"{port}:{PORT}"), user="jo")
     assert listens("127.0.0.1", port)
     grant("patch")

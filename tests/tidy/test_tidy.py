@@ -31,6 +31,7 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/testing/simulated_store/run.py": "a failed run: it is told with its seed and story",
     "services/apiserver/housekeeping.py": "housekeeping: a damaged object must not stop the server",
     "services/controller/shell.py": "one key's sync",
+    "services/proxy/core/routes/references.py": "one Ingress, route or Gateway: it is closed",
     "services/proxy/gateway/dispatch.py": "one request: the error is logged and becomes a 500",
     "services/proxy/gateway/server.py": "one connection: it must not stop the proxy",
     "services/nodeagent/http/local_calls.py": "one call's handler: the error becomes its status",

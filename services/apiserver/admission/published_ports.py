@@ -4,6 +4,7 @@ The right to edit Services is not enough: it would let any namespace listen on t
 """
 
 from pybernetes.machinery import errors, published_ports
+from pybernetes.machinery.ingress_ports import LOCALHOST_PORTS
 from pybernetes.machinery.published_ports import ANNOTATION
 from pybernetes.machinery.resource import Resource
 
@@ -14,10 +15,11 @@ from ..core.rules import checks
 from .chain import Attributes
 
 VERB = "publish"
+_ANNOTATIONS = (ANNOTATION, LOCALHOST_PORTS)
 
 
 class PublishedPorts:
-    """Checks the annotation when it is added or changed."""
+    """Checks the annotations when they are added or changed."""
 
     name = "PublishedPorts"
 
@@ -33,14 +35,18 @@ class PublishedPorts:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden without the right, and Invalid for a value that cannot be served."""
-        text = trees.annotations_of(attributes.new).get(ANNOTATION)
-        if text is None or text == trees.annotations_of(attributes.old).get(ANNOTATION):
+        new, old = trees.annotations_of(attributes.new), trees.annotations_of(attributes.old)
+        changed = [key for key in _ANNOTATIONS if new.get(key) not in (None, old.get(key))]
+        if not changed:
             return
         resource, name, user = attributes.resource, attributes.shown_name, attributes.user
         access = Access(verb=VERB, resource="services", namespace=attributes.namespace, name=name)
         if user is not None and not (await self._authorizers.judge(user, access)).allowed:
-            why = f'the annotation {ANNOTATION} needs the verb "{VERB}" on services'
+            why = f'the annotation {changed[0]} needs the verb "{VERB}" on services'
             raise errors.forbidden(resource, name, why)
+        if ANNOTATION not in changed:
+            return
+        text = new[ANNOTATION]
         ports = {each.get("port") for each in trees.items(attributes.new, "spec.ports")}
         try:
             for each in published_ports.parse(text):
@@ -51,5 +57,6 @@ class PublishedPorts:
             raise errors.invalid(resource, name, [cause]) from error
 
     def basis(self, attributes: Attributes) -> str | None:
-        """With the annotation, every write is checked."""
-        return None if ANNOTATION in trees.annotations_of(attributes.new) else ""
+        """With one of the annotations, every write is checked."""
+        annotations = trees.annotations_of(attributes.new)
+        return None if any(key in annotations for key in _ANNOTATIONS) else ""

@@ -41,6 +41,8 @@ def parse_secret(secret: Secret) -> TlsSecret | str:
     except (
         ssl.SSLError,
         ValueError,
+        TypeError,  # an empty TLSFeature extension
+        KeyError,  # an unknown TLS feature
         x509.InvalidVersion,
         x509.DuplicateExtension,
         x509.UnsupportedGeneralNameType,

@@ -187,7 +187,7 @@ system:public-info-viewer
   get /healthz,/livez,/readyz,/version,/version/
 system:pybernetes-gateway
   list,watch core namespaces,secrets
-  create,patch,delete core services
+  create,patch,delete,publish core services
   read apiextensions.k8s.io customresourcedefinitions
   list,watch networking.k8s.io ingressclasses,ingresses
   create networking.k8s.io ingressclasses

@@ -41,6 +41,7 @@ def changed_target(change: PathChange | None, match: Match, path: str, query: st
         groups = path_groups(match, path) if match.path_type == "regex" else None
         padded = (*(groups or ()), *[None] * 9)
         value = _GROUP.sub(lambda found: padded[int(found[1]) - 1] or "", value)
+        paths.check_length(value)
         paths.lenient_reading(value.partition("?")[0])  # a group may begin or end within a segment
     if "?" in value and query:
         query = "&" + query[1:]

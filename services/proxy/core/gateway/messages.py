@@ -6,6 +6,7 @@ attributes, so a backend cannot disagree with the gateway about where a message 
 
 from collections.abc import Iterable
 from http import HTTPStatus
+from itertools import product
 from typing import Final, NamedTuple
 
 Fields = list[tuple[bytes, bytes]]
@@ -20,8 +21,11 @@ _FORWARDING: Final = (
 )
 NOT_FORWARDED: Final = HOP_BY_HOP.union(
     (b"host", b"expect", b"proxy-authorization"),
-    _FORWARDING.split(),
-    _FORWARDING.replace(b"-", b"_").split(),  # CGI and WSGI read both spellings as one
+    (  # CGI and WSGI read "-" and "_" as the same
+        name.replace(b"-", b"%b") % separators
+        for name in _FORWARDING.split()
+        for separators in product((b"-", b"_"), repeat=name.count(b"-"))
+    ),
 )
 """Request headers that the gateway consumes, or does not trust a client with."""
 

@@ -8,6 +8,8 @@ from urllib.parse import quote, unquote_to_bytes
 from .messages import HttpError
 
 RULE_PATHS_MAX: Final = 16_384
+PATH_BYTES_MAX: Final = 8_192
+"""Also the longest header or query value that a regular expression is run on."""
 
 _UNESCAPED: Final = "/!$&'()*+,;=:@"
 """Allowed in a path, besides letters, digits and `-._~`."""
@@ -19,6 +21,12 @@ _MALFORMED: Final = re.compile(r"%(?![0-9A-Fa-f]{2})|%00")
 _ESCAPE_OR_RAW: Final = re.compile(r"%[0-9A-Fa-f]{2}|[^!-~]")
 _UNRESERVED: Final = re.compile(r"[\w.~-]", re.ASCII)
 _PARAMETERS: Final = re.compile(rb";[^/]*")
+
+
+def check_length(path: str) -> None:
+    """Raise HttpError for a path that is too long."""
+    if len(path) > PATH_BYTES_MAX:
+        raise HttpError(414, "the path is too long")
 
 
 def normalize(path: str) -> str:

@@ -1,10 +1,13 @@
 """Finds the rule for a request, and the certificate or backends for a TLS connection."""
 
 import re
+from collections.abc import Iterator
 from typing import Final
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, quote, unquote, unquote_to_bytes
+from weakref import WeakValueDictionary
 
 from pybernetes.machinery import regexps
+from pybernetes.machinery.cached import cached_property
 
 from . import paths
 from .hosts import HostTable, parse_authority
@@ -15,6 +18,35 @@ _ABSOLUTE_FORM: Final = re.compile(rb"https?://([^/?#]+)/?(.*)", re.IGNORECASE |
 _NOT_IN_TARGET: Final = re.compile(rb"[\x00-\x20\x7f#]")
 
 
+class _Regex:
+    """A regular expression that is anchored at the start, and compiled on first use."""
+
+    def __init__(self, pattern: str) -> None:
+        self._pattern = pattern
+
+    @cached_property
+    def compiled(self) -> regexps.Regexp:
+        return regexps.compile(f"^(?:{self._pattern})")
+
+
+_IN_USE: Final = WeakValueDictionary[str, _Regex]()
+"""Routers keep their expressions alive, so none is evicted, or compiled again after a change."""
+
+
+def _regex(pattern: str) -> _Regex:
+    return _IN_USE.get(pattern) or _IN_USE.setdefault(pattern, _Regex(pattern))
+
+
+def _value_regex(condition: ValueMatch) -> _Regex:
+    return _regex(f"(?:{condition.value})$")
+
+
+def _regexes(match: Match) -> Iterator[_Regex]:
+    if match.path_type == "regex":
+        yield _regex(match.path)
+    yield from (_value_regex(each) for each in (*match.headers, *match.query) if each.is_regex)
+
+
 class _Listener:
     """A listener, indexed by host name."""
 
@@ -23,6 +55,8 @@ class _Listener:
         self.passthrough = HostTable(listener.passthrough)
         self.certificates = HostTable(listener.certificates)
         self.first_certificate = listener.certificates[0][1] if listener.certificates else None
+        matches = (rule.match for host in listener.hosts for rule in host.rules)
+        self._regexes = [each for match in matches for each in _regexes(match)]
 
     def rule_for(self, host: str, path: str, query: str, request: Request) -> Rule | None:
         for virtual in self.hosts.matches(host):
@@ -30,7 +64,7 @@ class _Listener:
                 continue
             for rule in virtual.rules:
                 match = rule.match
-                if _has_path(match, path) and (
+                if (_has_path(match, path) or (rule.status and _has_alias(match, path))) and (
                     not (match.method or match.headers or match.query)
                     or _has_others(match, query, request)
                 ):
@@ -67,10 +101,12 @@ class Router:
         if not target.startswith(b"/"):
             request.authority, target = _split_absolute(request)
         path, mark, query = target.decode("latin-1").partition("?")
+        paths.check_length(path)
         lenient = None
         if not paths.is_plain(path):
             _check_characters(target)
             path = paths.normalize(path)
+            paths.check_length(path)
             lenient = paths.lenient_reading(path)
         elif query:
             _check_characters(target)
@@ -106,7 +142,7 @@ def _split_absolute(request: Request) -> tuple[bytes, bytes]:
 
 def path_groups(match: Match, path: str) -> tuple[str | None, ...] | None:
     """Return the groups of a regex path, or None if it does not match."""
-    found = regexps.compile(f"^(?:{match.path})").search(path)
+    found = _regex(match.path).compiled.search(path)
     return None if found is None else tuple(found.groups())
 
 
@@ -121,21 +157,36 @@ def _has_path(match: Match, path: str) -> bool:
     return path.startswith(prefix) and path[len(prefix) : len(prefix) + 1] in ("", "/")
 
 
+def _has_alias(match: Match, path: str) -> bool:
+    """Return whether a path matches if `%3A` and `:` are the same, as for most backends."""
+    if match.path_type == "regex":
+        escaped = quote(unquote_to_bytes(path)) if "%" in match.path else path
+        return escaped != path and path_groups(match, escaped) is not None
+    wanted, path = unquote(paths.rule_path(match.path), "latin-1"), unquote(path, "latin-1")
+    if match.path_type == "exact":
+        return path == wanted
+    return (path + "/").startswith(wanted.rstrip("/") + "/")
+
+
 def _has_others(match: Match, query: str, request: Request) -> bool:
     if match.method and match.method.encode() != request.method:
         return False
     for condition in match.headers:
         name = condition.name.lower().encode()
         value = request.authority if name == b"host" else value_of(request.headers, name)
-        if value is None or not _has_value(condition, value.decode(errors="replace")):
+        if value is None or not _has_value(condition, value.decode(errors="replace"), 431):
             return False
     if not match.query:
         return True
     first = dict(reversed(parse_qsl(query, keep_blank_values=True)))
-    return all(each.name in first and _has_value(each, first[each.name]) for each in match.query)
+    return all(
+        each.name in first and _has_value(each, first[each.name], 414) for each in match.query
+    )
 
 
-def _has_value(condition: ValueMatch, value: str) -> bool:
+def _has_value(condition: ValueMatch, value: str, too_long_status: int) -> bool:
     if condition.is_regex:
-        return regexps.compile(f"^(?:{condition.value})$").search(value) is not None
+        if len(value) > paths.PATH_BYTES_MAX:
+            raise HttpError(too_long_status, "a header or query parameter is too long")
+        return _value_regex(condition).compiled.search(value) is not None
     return value == condition.value

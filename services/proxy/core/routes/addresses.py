@@ -10,6 +10,7 @@ from typing import Final
 from pybernetes.api.core_v1 import Service
 from pybernetes.machinery import names
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.ingress_ports import LOCALHOST_PORTS
 from pybernetes.machinery.resource import Json
 
 from ..gateway.model import Port, Rule, ValueMatch, VirtualHost
@@ -18,8 +19,6 @@ from .objects import Infrastructure, Object
 PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
 CONTROLLER_NAME: Final = "pybernetes-gateway"
 """The value of that label, our field manager, and the source of our events."""
-LOCALHOST_PORTS: Final = "pybernetes.io/localhost-ports"
-"""On the Service: the port on 127.0.0.1 for each of its ports, such as `80=64080,443=64443`."""
 _GATEWAY_NAME_LABEL: Final = "gateway.networking.k8s.io/gateway-name"
 _SUFFIX: Final = "-pybernetes"
 _WELL_KNOWN_PORTS: Final = {"http": 80, "https": 443}

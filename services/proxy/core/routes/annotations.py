@@ -23,6 +23,8 @@ _PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
     "GRPCS": "h2",
 }
 _SIZE_SHIFTS: Final = {"": 0, "k": 10, "m": 20, "g": 30}
+_GROUP_REFERENCES_MAX: Final = 16
+_ALLOW_HTTP: Final = "kubernetes.io/ingress.allow-http"
 _REDIRECT_CODES: Final = ("301", "302", "303", "307", "308")
 
 
@@ -38,17 +40,18 @@ class Settings:
     app_root: str = ""
     ssl_redirect: bool = True
     force_ssl_redirect: bool = False
+    allow_http: bool = True
 
 
 def parse(owner: str, annotations: Mapping[str, str]) -> Settings:
     """Return the settings. Raises Invalid, which names the annotation."""
 
-    def read(name: str, convert: Callable[[str], V], default: V) -> V:
-        text = annotations.get(NGINX + name)
+    def read(name: str, convert: Callable[[str], V], default: V, prefix: str = NGINX) -> V:
+        text = annotations.get(prefix + name)
         try:
             return default if text is None else convert(text.strip())
         except Invalid as error:
-            raise Invalid(f'annotation "{NGINX}{name}": {error}', "InvalidAnnotation") from error
+            raise Invalid(f'annotation "{prefix}{name}": {error}', "InvalidAnnotation") from error
 
     redirect = None
     for name, code in (("permanent-redirect", 301), ("temporal-redirect", 302)):
@@ -73,6 +76,7 @@ def parse(owner: str, annotations: Mapping[str, str]) -> Settings:
         app_root=read("app-root", _app_root, ""),
         ssl_redirect=read("ssl-redirect", _boolean, True),
         force_ssl_redirect=read("force-ssl-redirect", _boolean, False),
+        allow_http=read(_ALLOW_HTTP, _boolean, True, prefix=""),
     )
 
 
@@ -116,6 +120,8 @@ def _location(text: str) -> str:
 def _rewrite_target(text: str) -> str:
     if re.search(r"\$(?![1-9])", text):
         raise Invalid(f"{text!r} may use $1 to $9, but no nginx variables")
+    if text.count("$") > _GROUP_REFERENCES_MAX:
+        raise Invalid(f"may refer to groups at most {_GROUP_REFERENCES_MAX} times")
     if not text.startswith(("/", "$")) or "#" in text:
         raise Invalid(f"{text!r} must be a path that starts with '/'")
     return checked_url(text)

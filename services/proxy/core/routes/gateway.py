@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
+from pybernetes.machinery import published_ports
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
@@ -11,7 +12,7 @@ from . import listeners as listening
 from .addresses import Published
 from .listeners import ListenerState
 from .objects import CONTROLLER, GROUP, GatewaySpec, Object
-from .references import Cluster, Invalid, Problem
+from .references import Cluster, Invalid, Problem, errors_as_invalid
 from .rules import Route
 from .specs import parse
 from .status import condition
@@ -73,6 +74,23 @@ def compile_gateway(
     gateway: Object, gateway_class: Object, routes: Iterable[Route], cluster: Cluster
 ) -> Compiled:
     """Compile a Gateway with the routes that name it as a parent."""
+    try:
+        with errors_as_invalid():
+            return _compile(gateway, gateway_class, routes, cluster)
+    except Invalid as error:
+        return Compiled(
+            generation=gateway.metadata.generation,
+            spec=GatewaySpec(),
+            refused=Problem("Invalid", str(error)),
+            listeners=(),
+            ports=(),
+            parents={},
+        )
+
+
+def _compile(
+    gateway: Object, gateway_class: Object, routes: Iterable[Route], cluster: Cluster
+) -> Compiled:
     meta = gateway.metadata
     try:
         spec = parse(gateway.spec, GatewaySpec)
@@ -112,6 +130,8 @@ def compile_gateway(
 def _unsupported(spec: GatewaySpec) -> Problem | None:
     if spec.infrastructure.parameters_ref is not None:
         return Problem("InvalidParameters", "infrastructure.parametersRef is not supported")
+    if published_ports.ANNOTATION in spec.infrastructure.annotations:  # it would use our right
+        return Problem("Invalid", f"the annotation {published_ports.ANNOTATION} is not supported")
     if any(each.value or each.type != "IPAddress" for each in spec.addresses):
         return Problem("UnsupportedAddress", "addresses are assigned, and cannot be chosen")
     if spec.allowed_listeners.namespaces.source != "None":

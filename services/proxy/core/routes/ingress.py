@@ -25,7 +25,18 @@ from ..gateway.model import (
 from . import annotations
 from .addresses import CONTROLLER_NAME
 from .annotations import Settings
-from .references import Age, Cluster, Invalid, Problem, age, checked_regex, covers, service_port
+from .references import (
+    REGEXES_MAX,
+    TOO_MANY_REGEXES,
+    Age,
+    Cluster,
+    Invalid,
+    Problem,
+    age,
+    checked_regex,
+    errors_as_invalid,
+    service_port,
+)
 from .rules import APP_PROTOCOLS
 
 OWNER: Final = "Ingress"
@@ -34,6 +45,8 @@ _IS_DEFAULT: Final = "ingressclass.kubernetes.io/is-default-class"
 _OLD_CLASS: Final = "kubernetes.io/ingress.class"
 _ACME_PATH: Final = "/.well-known/acme-challenge"
 _TO_HTTPS: Final = Redirect(status=308, scheme="https")
+_STEM: Final = re.compile(r"(?:[^\\.^$*+?()\[{|](?![*?{])){0,200}")
+"""The literal text that all matches of a regular expression without alternatives start with."""
 
 
 class Entry(NamedTuple):
@@ -110,21 +123,41 @@ def where(ingress: Ingress, urls: Collection[str]) -> str:
 
 def compile_ingress(ingress: Ingress, cluster: Cluster) -> Compiled:
     """Return the rules and certificates of one Ingress, and what is wrong with it."""
+    try:
+        with errors_as_invalid():
+            return _compile(ingress, cluster)
+    except Invalid as error:
+        settings, entries = _closed_settings(ingress), []
+        for rule in ingress.spec.rules:
+            for path in rule.http.paths if rule.http else ():
+                closed = replace(settings.template, match=_stem_match(path, settings))
+                entries.append(Entry(rule.host, _rank(path), closed, closed))
+        problem = Problem("InternalError", f"{error}; its paths get 503")
+        return Compiled(age(ingress.metadata), tuple(entries), (), (problem,))
+
+
+def _compile(ingress: Ingress, cluster: Cluster) -> Compiled:
     meta, spec = ingress.metadata, ingress.spec
     problems = [
         Problem("UnsupportedAnnotation", text)
         for text in ingress_annotations.warnings(meta.annotations)
     ]
     settings = _settings(ingress, problems)
-    tls_hosts = [host for tls in spec.tls for host in tls.hosts or _hosts(ingress)]
+    tls_hosts = {host for tls in spec.tls for host in tls.hosts}
+    if not all(tls.hosts for tls in spec.tls):
+        tls_hosts.update(_hosts(ingress))
     entries: list[Entry] = []
 
     def add(host: str, rank: tuple[int, int], rule: Rule, *, is_implied: bool = False) -> None:
-        has_tls = any(each == host or (each and covers(each, host)) for each in tls_hosts)
+        has_tls = host in tls_hosts or any(
+            "*" + host[at:] in tls_hosts for at, each in enumerate(host) if each == "."
+        )
         redirects = settings.force_ssl_redirect or (settings.ssl_redirect and has_tls)
         plain = rule
         if redirects and not rule.status and not rule.match.path.startswith(_ACME_PATH):
             plain = Rule(owner=rule.owner, match=rule.match, redirect=_TO_HTTPS)
+        elif not settings.allow_http:
+            plain = Rule(owner=rule.owner, match=rule.match, status=403)
         entries.append(Entry(host, rank, plain, rule, is_implied))
 
     def forwarding(backend: IngressBackend) -> Rule:
@@ -135,16 +168,20 @@ def compile_ingress(ingress: Ingress, cluster: Cluster) -> Compiled:
         to_root = Redirect(path=PathChange(kind="full", value=settings.app_root))
         root = Match(path="/", path_type="exact")
         add(host, (-1, 0), replace(settings.template, match=root, redirect=to_root))
+    regexes = 0
     for rule in spec.rules:
         for path in rule.http.paths if rule.http else ():
             try:
+                if _is_regex(path, settings) and (regexes := regexes + 1) > REGEXES_MAX:
+                    raise Invalid(TOO_MANY_REGEXES)
                 match, rewrite = _match(path, settings)
             except Invalid as error:
                 problems.append(Problem("InvalidPath", f"path {path.path!r}: {error}"))
-                continue
-            rank = (0 if match.path_type == "exact" else 1, -len(path.path.rstrip("/")))
+                if not settings.template.status:
+                    continue
+                match, rewrite = _stem_match(path, settings), None
             made = replace(forwarding(path.backend), match=match, rewrite_path=rewrite)
-            add(rule.host, rank, made)
+            add(rule.host, _rank(path), made)
     if spec.default_backend is not None:
         fallback = forwarding(spec.default_backend)
         for host in dict.fromkeys((*_hosts(ingress), "")):
@@ -165,24 +202,61 @@ def _settings(ingress: Ingress, problems: list[Problem]) -> Settings:
         settings = annotations.parse(owner, meta.annotations)
     except Invalid as error:
         problems.append(Problem(error.problem.reason, f"{error}; all requests get 503"))
-        use_regex = ingress_annotations.NGINX + "use-regex" in meta.annotations
-        settings = Settings(template=Rule(owner=owner, status=503), use_regex=use_regex)
+        settings = _closed_settings(ingress)
     unsupported = ingress_annotations.unsupported(meta.annotations)
     if any(map(ingress_annotations.restricts_access, unsupported)):
         return replace(settings, template=Rule(owner=owner, status=403))
     return settings
 
 
-def _match(path: HTTPIngressPath, settings: Settings) -> tuple[Match, PathChange | None]:
-    """As in ingress-nginx, a rewrite enables regular expressions, and they ignore case."""
-    text, target = path.path or "/", settings.rewrite_target
-    is_pattern = "$" in target or (target and re.search(r"[()\[*+?|$]", text))
+def _closed_settings(ingress: Ingress) -> Settings:
+    """Return settings that respond with 503, and read paths as the annotations ask."""
+    meta, nginx = ingress.metadata, ingress_annotations.NGINX
+    target = meta.annotations.get(nginx + "rewrite-target")
+    return Settings(
+        template=Rule(owner=f"Ingress {meta.namespace}/{meta.name}", status=503),
+        use_regex=nginx + "use-regex" in meta.annotations,
+        rewrite_target="" if target is None else "/$1" if "$" in target else "/",
+    )
+
+
+def _rank(path: HTTPIngressPath) -> tuple[int, int]:
+    return 0 if path.path_type == "Exact" else 1, -len(path.path.rstrip("/"))
+
+
+def _is_regex(path: HTTPIngressPath, settings: Settings) -> bool:
+    """As in ingress-nginx, a rewrite enables regular expressions."""
+    target = settings.rewrite_target
+    is_pattern = "$" in target or bool(target and re.search(r"[()\[*+?|$]", path.path))
+    return path.path_type != "Exact" and (settings.use_regex or is_pattern)
+
+
+def _literal_match(path: HTTPIngressPath) -> Match:
     if path.path_type == "Exact":
-        match = Match(path=text, path_type="exact")
-    elif settings.use_regex or is_pattern:
-        match = Match(path=f"(?i){checked_regex(text)}", path_type="regex")
+        return Match(path=path.path or "/", path_type="exact")
+    return Match(path=path.path.rstrip("/") or "/")
+
+
+def _stem_match(path: HTTPIngressPath, settings: Settings) -> Match:
+    """Return a match that includes all requests for a path, even if its regex is invalid."""
+    if not _is_regex(path, settings):
+        return _literal_match(path)
+    found, depth = _STEM.match(path.path), 0
+    stem = found[0] if found else ""
+    for token in re.findall(r"\\.|\[[^\]]{0,200}\]|[()|]", path.path):
+        depth += (token == "(") - (token == ")")
+        if token == "|" and depth <= 0:
+            stem = ""
+    return Match(path=f"(?i)(?:{re.escape(stem)})", path_type="regex")
+
+
+def _match(path: HTTPIngressPath, settings: Settings) -> tuple[Match, PathChange | None]:
+    """As in ingress-nginx, regular expressions ignore case."""
+    text, target = path.path or "/", settings.rewrite_target
+    if _is_regex(path, settings):
+        match = Match(path=checked_regex(f"(?i){text}"), path_type="regex")
     else:
-        match = Match(path=text.rstrip("/") or "/")
+        match = _literal_match(path)
     if target in ("", text):
         return match, None
     if match.path_type == "regex":
@@ -214,6 +288,7 @@ def _target(
 def _certificates(
     ingress: Ingress, cluster: Cluster, problems: list[Problem]
 ) -> Iterator[tuple[str, Certificate]]:
+    unnamed = _hosts(ingress)
     for tls in ingress.spec.tls:
         if not tls.secret_name:
             continue
@@ -221,7 +296,9 @@ def _certificates(
         if isinstance(secret, str):
             problems.append(Problem("InvalidSecret", f"{secret}; the default certificate is used"))
         else:
-            yield from ((host, secret.certificate) for host in tls.hosts or _hosts(ingress))
+            yield from ((host, secret.certificate) for host in tls.hosts or unnamed)
+            if not tls.hosts:
+                unnamed = []  # the first entry without hosts takes them all
 
 
 def merge(

@@ -1,7 +1,8 @@
 """Resolves references to Services and Secrets, and checks text that ends up in HTTP messages."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Final, NamedTuple, Protocol
 
 from pybernetes.api.core_v1 import Service, ServicePort
@@ -11,6 +12,12 @@ from pybernetes.machinery.dataclass import dataclass
 
 from ..gateway.model import Certificate
 from .objects import Object
+
+REGEX_BYTES_MAX: Final = 32 << 10
+"""RE2's max_mem for one expression."""
+REGEXES_MAX: Final = 256
+"""In one Ingress or route."""
+TOO_MANY_REGEXES: Final = f"an object may have at most {REGEXES_MAX} regular expressions"
 
 _VISIBLE_ASCII: Final = re.compile(r"[!-~]*")
 _HOST: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9.])?(:[0-9]{1,5})?")
@@ -31,6 +38,17 @@ class Invalid(Exception):
     def __init__(self, message: str, reason: str = "UnsupportedValue") -> None:
         super().__init__(message)
         self.problem = Problem(reason, message)
+
+
+@contextmanager
+def errors_as_invalid() -> Iterator[None]:
+    """Raise Invalid for an unexpected error, so that one object cannot stop the proxy."""
+    try:
+        yield
+    except Invalid:
+        raise
+    except Exception as error:
+        raise Invalid(f"internal error: {type(error).__name__}: {error}") from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,12 +99,14 @@ def service_port(cluster: Cluster, namespace: str, name: str, port: int | str) -
 
 
 def checked_regex(pattern: str) -> str:
-    """Return a regular expression. Raises Invalid unless RE2 accepts it."""
+    """Return a regular expression. Raises Invalid unless RE2 accepts it, and it is small."""
     try:
         regexps.compile(pattern)
         regexps.compile(f"^(?:{pattern})")  # as the gateway does; an open \\Q would swallow the ")"
     except regexps.RegexpError as error:
         raise Invalid(str(error)) from error
+    if not regexps.fits(f"^(?:{pattern})", REGEX_BYTES_MAX):
+        raise Invalid("the regular expression is too large; use smaller repeat counts, or + or *")
     return pattern
 
 

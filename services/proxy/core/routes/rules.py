@@ -36,6 +36,8 @@ from .objects import (
     Timeouts,
 )
 from .references import (
+    REGEXES_MAX,
+    TOO_MANY_REGEXES,
     Age,
     Cluster,
     Invalid,
@@ -43,6 +45,7 @@ from .references import (
     age,
     checked_host,
     checked_path,
+    errors_as_invalid,
     service_port,
 )
 from .specs import parse, require_grant
@@ -102,7 +105,8 @@ def compile_route(route: Object, cluster: Cluster) -> Route:
         kind=route.kind, age=age(meta), generation=meta.generation, parents=tuple(_parents(route))
     )
     try:
-        spec = parse(route.spec, RouteSpec)
+        with errors_as_invalid():
+            spec = parse(route.spec, RouteSpec)
     except Invalid as error:
         return replace(made, invalid=(f"spec: {error}",))
     compiler = _RuleCompiler(route, cluster)
@@ -111,9 +115,9 @@ def compile_route(route: Object, cluster: Cluster) -> Route:
     for index, tree in enumerate(spec.rules):
         matches: list[tuple[Rank, Match]] = []
         try:
-            for each in parse(tree.get("matches") or [{}], list[Json]):
-                matches.append((grpc_match if route.kind == "GRPCRoute" else http_match)(each))
-            rule = compiler.compile(parse(tree, RuleSpec), [match for _, match in matches])
+            with errors_as_invalid():
+                compiler.add_matches(tree, matches)
+                rule = compiler.compile(parse(tree, RuleSpec), [match for _, match in matches])
         except Invalid as error:
             invalid.append(f"spec.rules[{index}]: {error}")
             rule = Rule(owner=compiler.owner, status=500)
@@ -146,6 +150,28 @@ class _RuleCompiler:
         self._route = route
         self._cluster = cluster
         self._is_grpc = route.kind == "GRPCRoute"
+        self._regexes = 0
+
+    def add_matches(self, rule: Json, matches: list[tuple[Rank, Match]]) -> None:
+        """Append all valid matches of a rule. Then raises Invalid if there is another."""
+        errors: list[Invalid] = []
+        for tree in parse(rule.get("matches") or [{}], list[object]):
+            try:
+                with errors_as_invalid():
+                    matches.append(self._match(tree))
+            except Invalid as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
+
+    def _match(self, tree: object) -> tuple[Rank, Match]:
+        rank, match = (grpc_match if self._is_grpc else http_match)(tree)
+        values = (*match.headers, *match.query)
+        count = (match.path_type == "regex") + sum(each.is_regex for each in values)
+        if self._regexes + count > REGEXES_MAX:
+            raise Invalid(TOO_MANY_REGEXES)
+        self._regexes += count
+        return rank, match
 
     def compile(self, spec: RuleSpec, matches: list[Match]) -> Rule:
         """Return a rule without its match. Raises Invalid."""

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
+from pybernetes.machinery import regexps
 from pybernetes.services.proxy.core.gateway import filters
-from pybernetes.services.proxy.core.gateway.messages import HttpError, Origin, Request
+from pybernetes.services.proxy.core.gateway.messages import HttpError, Origin, Request, trailers_of
 from pybernetes.services.proxy.core.gateway.model import (
     HeaderChanges,
     Listener,
@@ -159,3 +160,39 @@ def test_targets_are_picked_by_weight() -> None:
     assert [round(counts[each] / 500) for each in targets] == [0, 1, 3]
     assert counts[targets[0]] == 0
     assert filters.pick_target(targets[:1], rng) is filters.pick_target([], rng) is None
+
+
+@pytest.mark.parametrize("kind", ["exact", "prefix", "regex"])
+def test_a_closed_path_with_an_escape_is_closed_without_it(kind: Any) -> None:
+    table = rules(closed=Match(path="/a%3Ab", path_type=kind), open=Match())
+    assert {owner(table, each) for each in ("/a:b", "/a%3ab", "/a:b;x")} == {"closed"}
+    assert owner(table, "/a:c") == "open"
+
+
+def test_paths_and_the_values_for_regular_expressions_are_limited() -> None:
+    regex, full = (ValueMatch(name="a", value="x*", is_regex=True),), "x" * 8_192
+    table = rules(header=Match(headers=regex), query=Match(query=regex), open=Match())
+    assert owner(table, f"/{full[1:]}?b={full}x") == "open"
+    assert owner(table, f"/{full}") == owner(table, "/" + "é" * 2_000) == 414
+    assert (owner(table, a=full), owner(table, a=full + "x")) == ("header", 431)
+    assert (owner(table, f"/?a={full}"), owner(table, f"/?a={full}x")) == ("query", 414)
+    change, match = (
+        PathChange(kind="template", value="/$1$1"),
+        Match(path="/(.*)", path_type="regex"),
+    )
+    with pytest.raises(HttpError, match="too long"):
+        filters.changed_target(change, match, "/" + full[:5_000], "")
+
+
+def test_routers_keep_their_compiled_regular_expressions() -> None:
+    match = Match(path="/kept", path_type="regex")
+    old = rules(kept=match)
+    assert owner(old, "/kept") == "kept"
+    before = regexps._compile.cache_info()
+    assert owner(old, "/kept") == owner(rules(kept=match), "/kept") == "kept"
+    assert regexps._compile.cache_info() == before
+
+
+def test_forwarding_headers_are_dropped_with_any_separators() -> None:
+    names = (b"X-Forwarded_For", b"X_Real-IP", b"x_forwarded_host", b"X-Real-IP", b"X_Other")
+    assert trailers_of((name, b"1") for name in names) == [(b"X_Other", b"1")]

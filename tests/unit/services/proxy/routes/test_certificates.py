@@ -4,6 +4,10 @@ import base64
 from datetime import UTC, datetime
 from pathlib import Path
 
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+
 from pybernetes.api.core_v1 import Secret
 from pybernetes.services.proxy.core.routes.references import TlsSecret
 from pybernetes.services.proxy.routes.certificates import (
@@ -35,3 +39,13 @@ def test_the_default_certificate_is_kept_private_and_replaced_when_damaged(tmp_p
     assert (tmp_path / DEFAULT_FILE).stat().st_mode & 0o077 == 0
     (tmp_path / DEFAULT_FILE).write_bytes(first.chain)
     assert default_certificate(tmp_path, NOW) != first
+
+
+@pytest.mark.parametrize("der", ["3000", "3003020163"])
+def test_a_certificate_with_a_malformed_tls_feature_is_refused(der: str) -> None:
+    pem, name = self_signed(NOW).key, x509.Name.from_rfc4514_string("CN=shop")
+    key = serialization.load_pem_private_key(pem, None)
+    feature = x509.UnrecognizedExtension(x509.ExtensionOID.TLS_FEATURE, bytes.fromhex(der))
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, NOW, NOW)
+    leaf = builder.add_extension(feature, critical=False).sign(key, hashes.SHA256())
+    assert "no usable certificate" in parsed(leaf.public_bytes(serialization.Encoding.PEM), pem)

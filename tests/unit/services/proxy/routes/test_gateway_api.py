@@ -12,7 +12,7 @@ from pybernetes.services.proxy.core.gateway.model import Certificate, HeaderChan
 from pybernetes.services.proxy.core.routes import gateway, status
 from pybernetes.services.proxy.core.routes.addresses import Published, service_name
 from pybernetes.services.proxy.core.routes.objects import CONTROLLER, GROUP, Object
-from pybernetes.services.proxy.core.routes.references import TlsSecret
+from pybernetes.services.proxy.core.routes.references import REGEXES_MAX, TlsSecret
 from pybernetes.services.proxy.core.routes.rules import compile_route
 from pybernetes.testing.routes import FakeCluster, gateway_object
 
@@ -289,3 +289,38 @@ def test_every_gateway_name_gives_a_distinct_valid_service_name() -> None:
     found = {service_name(each) for each in ("a-b", "a.b", "1a", "a" * 253, "a" * 252)}
     assert len(found) == 5
     assert not any(map(names.dns1035_label, found))
+
+
+LARGE = {"name": "a", "type": "RegularExpression", "value": ".*a.{1000}b"}
+
+
+@pytest.mark.parametrize(
+    "bad",
+    [
+        {"path": {"type": "RegularExpression", "value": "/(?!a)"}},
+        {"path": {"type": "RegularExpression", "value": LARGE["value"]}},
+        {"headers": [LARGE]},
+        {"queryParams": [LARGE]},
+        {"headers": [LARGE | {"name": f"h{x}", "value": "a"} for x in range(REGEXES_MAX + 1)]},
+        "text",
+    ],
+)
+def test_the_valid_matches_of_a_rule_with_an_invalid_one_get_500(bad: object) -> None:
+    admin = {"matches": [bad, {"path": {"value": "/admin"}}], **TO_WEB}
+    found = rules(compiled(route("a", TO_WEB, admin)))
+    assert [(each.match.path, each.status) for each in found] == [("/admin", 500), ("/", 0)]
+
+
+def test_an_unexpected_error_closes_only_its_rule_or_gateway() -> None:
+    result = compiled(route("a", {"backendRefs": [{"name": "crash", "port": 80}]}, TO_WEB))
+    assert [each.status for each in rules(result)] == [500, 0]
+    assert "RuntimeError" in of_route(result)["conditions"][-1]["message"]
+    result = compiled(listeners=[HTTPS | {"tls": {"certificateRefs": [{"name": "crash"}]}}])
+    accepted = of_gateway(result)["conditions"][0]
+    assert (result.ports, accepted["status"]) == ((), "False")
+    assert "RuntimeError" in accepted["message"]
+
+
+def test_a_gateway_cannot_have_the_proxy_set_the_publish_annotation() -> None:
+    result = compiled(infrastructure={"annotations": {"pybernetes.io/publish": "9000:80"}})
+    assert (reasons(of_gateway(result))["Accepted"], result.ports) == (("False", "Invalid"), ())

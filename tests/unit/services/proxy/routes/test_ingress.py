@@ -6,6 +6,7 @@ import pytest
 from pybernetes.api.networking_v1 import Ingress, IngressClass
 from pybernetes.machinery import ingress_annotations, ingress_ports
 from pybernetes.machinery.resource import Json
+from pybernetes.services.proxy.core.gateway.messages import Request
 from pybernetes.services.proxy.core.gateway.model import (
     Certificate,
     Match,
@@ -16,6 +17,7 @@ from pybernetes.services.proxy.core.gateway.model import (
     ServicePortRef,
     Target,
 )
+from pybernetes.services.proxy.core.gateway.routing import Router
 from pybernetes.services.proxy.core.routes import addresses
 from pybernetes.services.proxy.core.routes.ingress import (
     Compiled,
@@ -24,7 +26,7 @@ from pybernetes.services.proxy.core.routes.ingress import (
     merge,
     missing_class,
 )
-from pybernetes.services.proxy.core.routes.references import TlsSecret
+from pybernetes.services.proxy.core.routes.references import REGEXES_MAX, TlsSecret
 from pybernetes.testing.routes import FakeCluster, ingress, ingress_path
 
 DEFAULT, OLD, NEW = (Certificate(chain=each, key=b"") for each in (b"default", b"old", b"new"))
@@ -153,6 +155,7 @@ def test_redirect_annotations() -> None:
         {"temporal-redirect": "https://b/\r\nSet-Cookie: a=b"},
         {"permanent-redirect": "https://b$request_uri"},
         {"rewrite-target": "/a HTTP/1.1"},
+        {"rewrite-target": "/" + "$1" * 17},
         {"app-root": "//elsewhere.example"},
         {"proxy-body-size": "8 MB"},
         {"backend-protocol": "FCGI"},
@@ -177,6 +180,13 @@ def test_an_invalid_annotation_is_named_and_nothing_is_forwarded(nginx: Json) ->
         ("ingress.kubernetes.io/auth-type", 403),
         ("traefik.ingress.kubernetes.io/router.middlewares", 403),
         ("haproxy.org/allow-list", 403),
+        ("haproxy.org/client-ca", 403),
+        ("haproxy-ingress.github.io/config-backend", 403),
+        ("haproxy-ingress.github.io/waf", 403),
+        ("konghq.com/methods", 403),
+        ("konghq.com/headers.x-team", 403),
+        ("traefik.ingress.kubernetes.io/router.entrypoints", 403),
+        ("nginx.ingress.kubernetes.io/cors-allow-methods", 0),
         ("nginx.ingress.kubernetes.io/proxy-buffer-size", 0),
     ],
 )
@@ -255,3 +265,58 @@ def test_the_ingress_flag_refuses_anything_but_a_mode_or_two_ports(text: str) ->
     assert ingress_ports.parse("8080,8443") == {80: 8080, 443: 8443}
     with pytest.raises(ValueError, match="must be auto, off, or"):
         ingress_ports.parse(text)
+
+
+def statuses(made: Compiled, *targets: str) -> list[int]:
+    """Return the fixed status for each path, beside an older Ingress that serves `/`."""
+    (http, _), _ = merge([made, compiled(ingress("open", "a"))], DEFAULT)
+    requests = (Request(b"GET", each.encode(), b"a", [], None) for each in targets)
+    return [Router(http).route(each, None)[0].status for each in requests]
+
+
+@pytest.mark.parametrize(
+    ("path", "nginx", "expected"),
+    [
+        ("/admin/(?!public|x)", {"use-regex": "true"}, [403, 403, 0]),
+        ("/admins?/(?!public)", {"use-regex": "true"}, [403, 403, 0]),
+        ("/x(?!y)|/admin", {"use-regex": "true"}, [403, 403, 403]),
+        ("/admin/.{1000}", {"use-regex": "true"}, [403, 403, 0]),
+        ("/admin(/|$)(.*)", {"rewrite-target": "/$2", "proxy-body-size": "x"}, [403, 403, 0]),
+        ("/admin/.*", {"rewrite-target": "x"}, [403, 403, 0]),
+    ],
+)
+def test_a_closed_regex_path_stays_closed(path: str, nginx: Json, expected: list[int]) -> None:
+    tree = ingress("z", "a", ingress_path(path), nginx=nginx | {"auth-type": "basic"})
+    assert statuses(compiled(tree, day=2), "/admin/a", "/ADMIN/a", "/shop") == expected
+
+
+def test_an_unexpected_error_closes_only_its_ingress() -> None:
+    made = compiled(ingress("z", "a", ingress_path("/admin", "crash")), day=2)
+    assert statuses(made, "/admin/a", "/shop") == [503, 0]
+    assert [(x.reason, "RuntimeError" in x.message) for x in made.problems] == [
+        ("InternalError", True)
+    ]
+
+
+def test_the_size_and_number_of_regex_paths_are_limited() -> None:
+    texts = ["/.*a.{1000}.{1000}b", "/[^/]{1,100}", *["/a"] * (REGEXES_MAX - 1)]
+    made = compiled(ingress("z", "a", *map(ingress_path, texts), nginx={"use-regex": "true"}))
+    large, many = made.problems
+    assert ("too large" in large.message, "at most 256" in many.message) == (True, True)
+    assert len(made.entries) == REGEXES_MAX - 1
+
+
+@pytest.mark.parametrize(("value", "expected"), [("false", (403, 0)), ("true", (0, 0))])
+def test_allow_http(value: str, expected: tuple[int, int]) -> None:
+    tree = ingress("shop", "a")
+    tree["metadata"]["annotations"]["kubernetes.io/ingress.allow-http"] = value
+    (entry,) = compiled(tree).entries
+    assert (entry.over_http.status, entry.over_https.status) == expected
+
+
+@pytest.mark.parametrize(("host", "expected"), [("a", {"": DEFAULT, "a": OLD}), ("", {"": OLD})])
+def test_the_first_tls_entry_without_hosts_covers_the_rules(host: str, expected: Json) -> None:
+    made = compiled(ingress("shop", host, tls=[{"secretName": "old"}, {"secretName": "new"}]))
+    (_, https), _ = merge([made], DEFAULT)
+    assert made.certificates == ((host, OLD),)
+    assert dict(https.listeners[0].certificates) == expected
