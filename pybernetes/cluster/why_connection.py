@@ -21,7 +21,7 @@ from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
 from pybernetes.services.proxy.core.compiler import SERVICE_NAME_LABEL
 from pybernetes.services.proxy.core.endpoints import Endpoints
 from pybernetes.services.proxy.core.nodes import Nodes
-from pybernetes.services.proxy.core.policy import explanation, model
+from pybernetes.services.proxy.core.policy import explanation, model, quota
 from pybernetes.services.proxy.core.policy.explanation import End, Finding
 from pybernetes.services.proxy.core.policy.model import Endpoint, Member, Policy
 from pybernetes.services.proxy.core.table import TCP
@@ -206,10 +206,9 @@ class _Inquiry:
                 found = await self._client.get(Namespace, namespace)
                 self._labels[namespace] = found.metadata.labels
             with suppress(Forbidden):
-                self._policies[namespace] = [
-                    model.parse((namespace, each.metadata.name), each.spec)
-                    for each in (await self._client.list(NetworkPolicy, namespace)).items
-                ]
+                listed = (await self._client.list(NetworkPolicy, namespace)).items
+                specs = {(namespace, each.metadata.name): each.spec for each in listed}
+                self._policies[namespace] = [*quota.parse_namespace(specs)]
         labels = self._labels[namespace]
         endpoint = member.endpoint(labels or {explanation.NAME_LABEL: namespace})
         policies = self._policies[namespace] if member.uid else ()

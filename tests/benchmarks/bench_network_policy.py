@@ -18,6 +18,8 @@ from network_lab import Lab, Sample, compare, cpu_s, is_listening, lab, until, w
 
 from pybernetes.testing.network_policies import app
 
+PODS_PER_NAMESPACE = 500
+"""Their policies are within the limits of a namespace."""
 POLICIES = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
 PODS = "/api/v1/namespaces/default/pods"
 POLICY_COUNT, FEW, MANY, CHANGES = 1_000, 50, 5_000, 40
@@ -45,8 +47,11 @@ def spec(pods: Any, peer: Any, port: int) -> dict[str, Any]:
     return {"podSelector": pods, "ingress": ingress, "egress": egress}
 
 
-def add_policy(running: Lab, name: str, pods: Any, peer: Any, port: int) -> None:
-    running.request("POST", POLICIES, {"metadata": {"name": name}, "spec": spec(pods, peer, port)})
+def add_policy(
+    running: Lab, name: str, pods: Any, peer: Any, port: int, namespace: str = "default"
+) -> None:
+    body = {"metadata": {"name": name}, "spec": spec(pods, peer, port)}
+    running.request("POST", POLICIES.replace("default", namespace), body)
 
 
 def connections(running: Lab, rounds: int, seconds: int) -> None:
@@ -88,7 +93,7 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
 
 
 def changes(running: Lab, rounds: int, seconds: int) -> None:
-    """Each pod has its own policy, and one more policy lets all of them reach each other."""
+    """Each pod has its own policy, and one more policy lets all of a namespace reach each other."""
 
     def cost_ms(change: Callable[[int], object]) -> float:
         costs = []
@@ -112,17 +117,24 @@ def changes(running: Lab, rounds: int, seconds: int) -> None:
             "PATCH", f"{PODS}/p20", {"metadata": {"labels": {"app": f"p{21 - turn % 2}"}}}
         )
 
-    add_policy(running, "shared", {}, {"podSelector": {}}, 443)
     network = running.spec.pod_cidr.rsplit(".", 2)[0]
     print("the proxy's CPU for one change")
     for first, total in ((0, FEW), (FEW, MANY)):
         for i in range(first, total):
+            namespace = f"n{i // PODS_PER_NAMESPACE}" if i >= PODS_PER_NAMESPACE else "default"
+            pods = PODS.replace("default", namespace)
+            if i % PODS_PER_NAMESPACE == 0:
+                if i:
+                    running.request("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
+                    settle(running)
+                add_policy(running, "shared", {}, {"podSelector": {}}, 443, namespace)
             pod_spec = {"schedulerName": "none", "containers": [{"name": "main", "image": "idle"}]}
             metadata = {"name": f"p{i}", "labels": {"app": f"p{i}"}}
-            running.request("POST", PODS, {"metadata": metadata, "spec": pod_spec})
+            running.request("POST", pods, {"metadata": metadata, "spec": pod_spec})
             status = {"podIP": f"{network}.{100 + i // 250}.{2 + i % 250}"}
-            running.request("PATCH", f"{PODS}/p{i}/status", {"status": status})
-            add_policy(running, f"n{i}", app(f"p{i}"), {"podSelector": app(f"p{i + 1}")}, 80)
+            running.request("PATCH", f"{pods}/p{i}/status", {"status": status})
+            peer = {"podSelector": app(f"p{i + 1}")}
+            add_policy(running, f"n{i}", app(f"p{i}"), peer, 80, namespace)
         settle(running)
         policy_ms, pod_ms = cost_ms(change_policy), cost_ms(change_pod)
         print(

@@ -133,6 +133,7 @@ def change(rng, state):
     ports = [port for protocol, port in PORTS if protocol == front.protocol]
     backends = [Backend(*each) for each in product([*ADDRESSES, OUTSIDE[0]], ports)]
     state.put_route(front, tuple(rng.sample(backends, rng.randint(1, 5))))
+    state.compile_fronts()
 
 
 async def compare(wire, seed):
@@ -162,6 +163,7 @@ async def compare(wire, seed):
     state.apply(Update(*([(key, None) for key, _ in each] for each in whole)))
     for front in FRONTS:
         state.put_route(front, ())
+    state.compile_fronts()
     assert state.compiler.elements.counts == {}
 
 
@@ -185,9 +187,23 @@ def test_a_pod_reaches_the_gateway_only_if_its_egress_policy_names_it(wire):
     policies = [given.policy(it, given.app(it), egress=[{"to": [peers[it]]}]) for it in APPS]
     pods = [given.pod(*each) for each in zip(APPS, ADDRESSES, strict=False)]
     state.apply(Update(policies, pods=pods, gateways=[(("default", "gateway"), (GATEWAY,))]))
+    state.compile_fronts()
     asyncio.run(KernelTable(Nftables(), given.PODS).write(state.compiler))
     found = [wire.passes(each, GATEWAY.address, "TCP", GATEWAY.port) for each in ADDRESSES[:3]]
     assert found == [True, True, False]
+
+
+def test_a_service_with_too_many_backends_is_left_to_the_proxy(wire):
+    state = given.state()
+    closed = given.policy("closed", {}, egress=[])
+    state.apply(Update([closed], pods=[given.pod("a", ADDRESSES[0])]))
+    table, found = KernelTable(Nftables(), given.PODS), []
+    for size in (128, 129, 128):
+        state.put_route(FRONTS[0], tuple(Backend(OUTSIDE[0], 1 + each) for each in range(size)))
+        state.compile_fronts()
+        asyncio.run(table.write(state.compiler))
+        found.append(wire.passes(ADDRESSES[0], FRONTS[0].address, "TCP", FRONTS[0].port))
+    assert found == [False, True, False]
 
 
 class SmallBuffer(socket.socket):

@@ -1,7 +1,8 @@
 """Follows policies, pods, namespaces, nodes and routes, and keeps the kernel's table current."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping
+import time
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -30,8 +31,8 @@ from .saved import SavedPolicies
 RETRY_S: Final = 1.0
 CATCH_UP_S: Final = 2.0
 """For the caches to reach the API server's revision. Routes wait that long while it is down."""
-OBJECTS_PER_STEP: Final = 100
-"""Between two steps, the event loop serves connections."""
+WORK_S: Final = 0.01
+"""After this much work, the event loop serves connections before the next object is applied."""
 
 V = TypeVar("V")
 
@@ -92,9 +93,10 @@ class Enforcer:
         self._pods = _Followed(informers.of(Pod), member, poke)
         self._nodes = _Followed(informers.of(Node, label_selector=MACHINES), node_addresses, poke)
         self._gateways = _Followed(informers.of(Service), gateway_fronts, poke)
-        self._fronts: set[Front] = set(listeners.routes)
-        listeners.on_change = self._fronts_changed
         self._restore()
+        self._gateways.informer.add_handler(self._service_changed)
+        listeners.on_change = self._fronts_changed
+        self._fronts_changed(listeners.routes)
 
     def left(self) -> Iterator[str]:
         """Say whether a change is not in force yet."""
@@ -132,8 +134,16 @@ class Enforcer:
                 self._network.allows = self._state.allows
 
     def _fronts_changed(self, fronts: Iterable[Front]) -> None:
-        self._fronts.update(fronts)
+        """The listeners are open already, so `allows` cannot wait for the next write."""
+        for front in fronts:
+            route = self._listeners.routes.get(front)
+            self._state.put_route(front, () if route is None else route.backends)
         self._changed.set()
+
+    def _service_changed(self, old: Service | None, new: Service | None) -> None:
+        """Likewise for the gateway's listeners."""
+        if new is not None and (fronts := gateway_fronts(new)) is not None:
+            self._state.put_gateway(key_of(new), fronts)
 
     async def _wait_synced(self, routes_synced: asyncio.Event) -> None:
         for each in (self._policies, self._namespaces, self._pods):
@@ -162,9 +172,13 @@ class Enforcer:
             return False
         policies, namespaces = self._policies.take(), self._namespaces.take()
         update = Update(policies, namespaces, pods, self._nodes.take(), self._gateways.take())
-        for part in update.parts(OBJECTS_PER_STEP):
-            self._report(state.apply(part))
-            await asyncio.sleep(0)
+        pause_at = time.monotonic() + WORK_S
+        for key, error in state.steps(update):
+            if error:
+                self._report(key, error)
+            if time.monotonic() >= pause_at:
+                await asyncio.sleep(0)
+                pause_at = time.monotonic() + WORK_S
         self._network.allows = state.allows if state.policies else None
         if self._saved is not None and (any(update) or not self._is_synced):
             self._saved.save(state, update)
@@ -183,18 +197,15 @@ class Enforcer:
             return False
         return True
 
-    def _report(self, errors: Mapping[Key, str]) -> None:
-        for key, error in errors.items():
-            log.error("NetworkPolicy is too large", policy="/".join(key), error=error)
-            if (policy := self._policies.informer.get(*key)) is not None:
-                self._events.event(policy, "Warning", "PolicyTooLarge", error)
+    def _report(self, key: Key, error: str) -> None:
+        log.error("NetworkPolicy is too large", policy="/".join(key), error=error)
+        if (policy := self._policies.informer.get(*key)) is not None:
+            self._events.event(policy, "Warning", "PolicyTooLarge", error)
 
     async def _write(self) -> bool:
         """Bring the kernel up to date; return False if that has to be tried again."""
-        compiler, fronts, self._fronts = self._state.compiler, self._fronts, set()
-        for front in fronts:
-            route = self._listeners.routes.get(front)
-            self._state.put_route(front, () if route is None else route.backends)
+        self._state.compile_fronts()
+        compiler = self._state.compiler
         try:
             if not self._is_synced and self._table.exists():
                 self._is_written.set()

@@ -2,29 +2,50 @@
 
 A change costs only as much as the elements that it affects. To that end, the rules of all policies
 with the same `podSelector` are merged into one *group* per direction, and elements name the group
-instead of its pods. Pods that give different numbers to a named ingress port get separate groups.
+instead of its pods. Each named ingress port has a further group, whatever numbers the pods give it.
 """
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import field
 from itertools import chain, count
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.labels import EVERYTHING, Selector
 
 from ..table import Backend, Front
 from . import elements
-from .elements import ALL_PORTS, FIRST_GROUP, NODES, Element, Elements, PortKey, Shape
-from .index import Index
-from .model import EGRESS, INGRESS, Endpoint, NamedPort, Policy, Prefix, Rule, covers, packed
-
-T = TypeVar("T")
+from .elements import (
+    ALL_PORTS,
+    BACKENDS_MAX,
+    BY_NAME,
+    EMPTY_GROUP,
+    FIRST_GROUP,
+    NODES,
+    Element,
+    Elements,
+    PortKey,
+    Shape,
+)
+from .index import Index, add
+from .model import (
+    EGRESS,
+    INGRESS,
+    UNNAMED,
+    Endpoint,
+    Policy,
+    PortName,
+    Prefix,
+    Rule,
+    covers,
+    packed,
+    port_names,
+)
 
 
 class Layout(NamedTuple):
-    """What the chains must provide for. It only grows, so the chains rarely change."""
+    """What the chains must provide for. Counts are rounded up, so the chains rarely change."""
 
     shapes: frozenset[Shape]
     groups_per_pod: int
@@ -36,9 +57,8 @@ class _Selection:
     """The policies of one direction that have the same `podSelector`."""
 
     policies: dict[str, Policy] = field(default_factory=dict)
-    port_names: Counter[str] = field(default_factory=Counter)
-    """Those that the ingress rules use."""
-    groups: dict[tuple[NamedPort, ...], "_Group"] = field(default_factory=dict)
+    port_names: Counter[PortName] = field(default_factory=Counter)
+    groups: dict[PortName, "_Group"] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -46,8 +66,17 @@ class _Group:
     id: int
     direction: str
     selection: _Selection
-    ports: tuple[NamedPort, ...]
+    port_name: PortName
     pods: int = 0
+
+
+class _Membership(NamedTuple):
+    """Of one pod, in one direction."""
+
+    groups: list[_Group]
+    elements: list[Element]
+    steps: int
+    """The length of its list in the kernel."""
 
 
 class _Grant(NamedTuple):
@@ -78,16 +107,18 @@ class Compiler:
         self._index = Index()
         self._selections: dict[str, dict[Selector, _Selection]] = {INGRESS: {}, EGRESS: {}}
         self._grants: dict[Selector, Counter[_Grant]] = {}
-        self._groups: dict[tuple[str, str], list[_Group]] = {}
+        self._memberships: dict[tuple[str, str], _Membership] = {}
         """By direction and address."""
         self._ids = count(FIRST_GROUP)
-        self._groups_per_pod = self._backends_per_front = 1
+        self._steps: Counter[int] = Counter()
+        """How many memberships have each number of steps."""
+        self._backends_per_front = 1
 
     @property
     def layout(self) -> Layout:
         """What the chains need for the current elements."""
         shapes = frozenset(self.elements.shapes)
-        return Layout(shapes, self._groups_per_pod, self._backends_per_front)
+        return Layout(shapes, _rounded(max(self._steps, default=1)), self._backends_per_front)
 
     def pod(self, address: str) -> Endpoint | None:
         """Return the pod that has an address."""
@@ -95,8 +126,9 @@ class Compiler:
 
     def selecting(self, pod: Endpoint) -> Iterable[Policy]:
         """Return the policies that select a pod."""
-        groups = (self._groups.get((each, pod.address), ()) for each in (INGRESS, EGRESS))
-        found = (group.selection.policies.items() for group in chain(*groups))
+        own = (self._memberships.get((each, pod.address)) for each in (INGRESS, EGRESS))
+        groups = (group for each in own if each is not None for group in each.groups)
+        found = (it.selection.policies.items() for it in groups if it.port_name == UNNAMED)
         return dict(chain(*found)).values()
 
     def count_node(self, address: str, step: int) -> None:
@@ -109,8 +141,8 @@ class Compiler:
         if backends:
             self.backends[front] = backends
             self.elements.count(elements.backends_of(front, backends), 1)
-            rounded = 1 << (len(backends) - 1).bit_length()
-            self._backends_per_front = max(self._backends_per_front, rounded)
+            if len(backends) <= BACKENDS_MAX:
+                self._backends_per_front = max(self._backends_per_front, _rounded(len(backends)))
 
     def put_pod(self, address: str, pod: Endpoint | None) -> None:
         """Set or remove the pod that has an address."""
@@ -159,19 +191,20 @@ class Compiler:
             selection.policies[policy.name] = policy
         else:
             del selection.policies[policy.name]
+        for name in port_names(policy, direction):
+            add(selection.port_names, name, step)
         for rule in policy.rules[direction]:
-            for port in rule.ports:
-                if port.name and direction == INGRESS:
-                    _add(selection.port_names, port.name, step)
             for group in selection.groups.values():
                 self._count_rule(group, rule, step)
 
-    def _grouping(self, direction: str, selector: Selector) -> frozenset[str] | None:
+    def _grouping(self, direction: str, selector: Selector) -> frozenset[PortName] | None:
         """Return all that decides in which groups a selector puts its pods."""
         found = self._selections[direction].get(selector)
         return frozenset(found.port_names) if found is not None and found.policies else None
 
-    def _reselect(self, direction: str, selector: Selector, before: frozenset[str] | None) -> None:
+    def _reselect(
+        self, direction: str, selector: Selector, before: frozenset[PortName] | None
+    ) -> None:
         after = self._grouping(direction, selector)
         if after != before:
             for address in self._index.members[selector]:
@@ -182,26 +215,37 @@ class Compiler:
 
     def _regroup(self, direction: str, address: str) -> None:
         """Put a pod into its groups. It joins before it leaves, so unchanged groups survive."""
-        old, pod = self._groups.pop((direction, address), None), self.pod(address)
+        old, pod = self._memberships.pop((direction, address), None), self.pod(address)
         if pod is not None and pod.uid:
-            found = [self._selections[direction].get(it) for it in self._index.matching[address]]
-            new = [self._join(direction, it, pod) for it in found if it is not None and it.policies]
-            new.sort(key=lambda group: group.id)
-            self._groups[direction, address] = new
-            self._groups_per_pod = max(self._groups_per_pod, len(new))
-            self.elements.count(elements.groups_of(direction, address, [it.id for it in new]), 1)
+            new = self._memberships[direction, address] = self._join_all(direction, pod)
+            add(self._steps, new.steps, 1)
+            self.elements.count(new.elements, 1)
         if old is not None:
-            self.elements.count(elements.groups_of(direction, address, [it.id for it in old]), -1)
-            for group in old:
+            add(self._steps, old.steps, -1)
+            self.elements.count(old.elements, -1)
+            for group in old.groups:
                 group.pods -= 1
                 if not group.pods:
-                    del group.selection.groups[group.ports]
+                    del group.selection.groups[group.port_name]
                     self._count_group(group, -1)
 
-    def _join(self, direction: str, selection: _Selection, pod: Endpoint) -> _Group:
-        ports = tuple(each for each in pod.ports if each.name in selection.port_names)
-        if (group := selection.groups.get(ports)) is None:
-            group = selection.groups[ports] = _Group(next(self._ids), direction, selection, ports)
+    def _join_all(self, direction: str, pod: Endpoint) -> _Membership:
+        """Groups without rules share one step, so refused policies do not lengthen the chains."""
+        groups, named = list[_Group](), list[Element]()
+        for selector in [*self._index.matching[pod.address]]:  # joining can add selectors
+            if (selection := self._selections[direction].get(selector)) and selection.policies:
+                groups.append(self._join(direction, selection, UNNAMED))
+                for port in pod.ports:
+                    if (name := (port.name, port.protocol)) in selection.port_names:
+                        groups.append(self._join(direction, selection, name))
+                        named.append(elements.named_port(pod.address, groups[-1].id, port))
+        ids = sorted({each.id for each in groups if each.selection.port_names})
+        listed = elements.groups_of(direction, pod.address, ids or [EMPTY_GROUP] if groups else [])
+        return _Membership(groups, [*listed, *named], len(ids) or 1)
+
+    def _join(self, direction: str, selection: _Selection, name: PortName) -> _Group:
+        if (group := selection.groups.get(name)) is None:
+            group = selection.groups[name] = _Group(next(self._ids), direction, selection, name)
             self._count_group(group, 1)
         group.pods += 1
         return group
@@ -213,12 +257,16 @@ class Compiler:
 
     def _count_rule(self, group: _Group, rule: Rule, step: int) -> None:
         names = frozenset((each.name, each.protocol) for each in rule.ports if each.name)
-        ports = [key for each in rule.ports if not each.name for key in elements.port_keys(each)]
+        if group.port_name == UNNAMED:
+            numbered = (each for each in rule.ports if not each.name)
+            ports = [key for each in numbered for key in elements.port_keys(each)]
+        elif group.port_name in names:
+            ports = [(BY_NAME, b"")]
+        else:
+            return
         if not rule.ports:
             ports = [ALL_PORTS]
         if group.direction == INGRESS:
-            own = (each for each in group.ports if (each.name, each.protocol) in names)
-            ports += (elements.port_key(each.protocol, each.number) for each in own)
             names = frozenset()
         for network in rule.networks:
             self.elements.count(elements.grants(group.direction, group.id, network, ports), step)
@@ -232,7 +280,7 @@ class Compiler:
         self._index.add_selector(peers)
         grants = self._grants.setdefault(peers, Counter())
         was_granted = grant in grants
-        _add(grants, grant, step)
+        add(grants, grant, step)
         if was_granted != (grant in grants):
             for address in self._index.members[peers]:
                 self.elements.count(grant.to(self._index.pods[address]), step)
@@ -246,7 +294,5 @@ class Compiler:
             self._index.remove_selector(selector)
 
 
-def _add(counts: Counter[T], key: T, step: int) -> None:
-    counts[key] += step
-    if not counts[key]:
-        del counts[key]
+def _rounded(number: int) -> int:
+    return 1 << (number - 1).bit_length()

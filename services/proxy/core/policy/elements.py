@@ -7,12 +7,15 @@ from typing import Final, NamedTuple
 from pybernetes.machinery import policy_table
 
 from ..table import Backend, Front
-from .model import ADDRESS_BITS, PORT_BITS, Endpoint, Ports, Prefix, packed, prefixes
+from .model import ADDRESS_BITS, PORT_BITS, Endpoint, NamedPort, Ports, Prefix, packed, prefixes
 
 NODES, SELF, FRONTS = "nodes", "self", "fronts"
 NEXT_ADDRESS, NEXT_PORT = "next_backend_address", "next_backend_port"
-ALLOWED, START, FIRST_GROUP = 0, 1, 2
+LARGE_FRONTS, NAMED_PORTS = "large_fronts", "named_ports"
+ALLOWED, START, EMPTY_GROUP, FIRST_GROUP = 0, 1, 2, 3
 """Values of the cursor that walks a pod's groups."""
+BACKENDS_MAX: Final = 128
+"""Each takes a rule. Only the proxy checks the clients of a front that has more."""
 PROTOCOL_NUMBERS: Final = {"TCP": 6, "UDP": 17, "SCTP": 132}
 
 
@@ -22,10 +25,12 @@ class Shape(NamedTuple):
     direction: str
     address_bits: int
     port_bits: int
-    """ANY_PROTOCOL: the key has neither protocol nor port."""
+    """If negative, the key has neither protocol nor port."""
 
 
 ANY_PROTOCOL: Final = -1
+BY_NAME: Final = -2
+"""The set NAMED_PORTS has the port, for each pod of the group."""
 
 Element = tuple[Shape | str, bytes, bytes]
 """Its set, its key, and in a map its value. Each field of a key is padded to 4 bytes."""
@@ -98,6 +103,12 @@ def groups_of(direction: str, address: str, groups: list[int]) -> Iterator[Eleme
         yield direction, packed(address) + cursor(this), cursor(following)
 
 
+def named_port(address: str, group: int, port: NamedPort) -> Element:
+    """Return the element that applies a group's grants to one port of a pod."""
+    key = packed(address) + cursor(group) + _protocol(port.protocol) + _port(port.number)
+    return NAMED_PORTS, key, b""
+
+
 def known_pod(pod: Endpoint) -> Iterator[Element]:
     """Yield the elements that every pod has."""
     address = packed(pod.address)
@@ -108,6 +119,9 @@ def known_pod(pod: Endpoint) -> Iterator[Element]:
 def backends_of(front: Front, backends: tuple[Backend, ...]) -> Iterator[Element]:
     """Yield the linked list of a front's backends, which must be distinct."""
     key = packed(front.address) + _protocol(front.protocol) + _port(front.port)
+    if len(backends) > BACKENDS_MAX:
+        yield LARGE_FRONTS, key, b""
+        return
     if backends:
         yield FRONTS, key, b""
     previous = bytes(8)

@@ -1,5 +1,6 @@
 """Tracks which selectors match which pods, without comparing each with each."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TypeVar
 
@@ -68,6 +69,13 @@ class Index:
                 discard(self._selectors_at, term, selector)
         for address in self.members.pop(selector):
             self.matching[address].remove(selector)
+
+
+def add(counts: Counter[K], key: K, step: int) -> None:
+    """Change a count, and remove its key at zero."""
+    counts[key] += step
+    if not counts[key]:
+        del counts[key]
 
 
 def discard(groups: dict[K, set[V]], key: K, value: V) -> None:

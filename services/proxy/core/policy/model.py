@@ -7,6 +7,7 @@ A namespace's name and labels are treated as further labels of its pods. Every c
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from ipaddress import IPv4Network, ip_network
+from itertools import islice
 from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Node, Pod, Service
@@ -40,6 +41,10 @@ _GATEWAY_NAME: Final = "pybernetes-gateway"
 
 Key = tuple[str, str]
 """Namespace and name."""
+
+PortName = tuple[str, str]
+"""Name and protocol."""
+UNNAMED: Final[PortName] = ("", "")
 
 
 class Prefix(NamedTuple):
@@ -160,21 +165,42 @@ class Policy:
     """For each direction in which it isolates its pods."""
     error: str = ""
     """Why its rules were dropped."""
+    entries: int = 0
+    """Peers times ports."""
 
 
-def parse(key: Key, spec: NetworkPolicySpec) -> Policy:
-    """Return the policy of a valid spec. One that is too large isolates, but allows nothing."""
-    namespace, rules = key[0], {}
-    if "Ingress" in spec.policy_types:
-        rules[INGRESS] = tuple(_rule(namespace, each.from_, each.ports) for each in spec.ingress)
-    if "Egress" in spec.policy_types:
-        rules[EGRESS] = tuple(_rule(namespace, each.to, each.ports) for each in spec.egress)
+class _TooLarge(Exception):
+    """A policy has more than ENTRIES_MAX entries."""
+
+
+def parse(key: Key, spec: NetworkPolicySpec, error: str = "") -> Policy:
+    """Return the policy of a valid spec. If too large or given an error, it only isolates."""
+    namespace, name, entries = key[0], "/".join(key), 0
     pods = _selector(namespace, NetworkPolicyPeer(pod_selector=spec.pod_selector))
-    entries = sum(_entries(rule) for each in rules.values() for rule in each)
-    if entries <= ENTRIES_MAX:
-        return Policy("/".join(key), pods, rules)
-    error = f"it allows nothing: peers times ports is {entries}, and the limit is {ENTRIES_MAX}"
-    return Policy("/".join(key), pods, dict.fromkeys(rules, ()), error)
+    listed = {
+        INGRESS: ((each.from_, each.ports) for each in spec.ingress),
+        EGRESS: ((each.to, each.ports) for each in spec.egress),
+    }
+    rules = {each: list[Rule]() for each in listed if each.title() in spec.policy_types}
+    if error:
+        return Policy(name, pods, dict.fromkeys(rules, ()), error)
+    try:
+        for direction, parsed in rules.items():
+            for peers, ports in listed[direction]:
+                rule, size = _rule(namespace, peers, ports, ENTRIES_MAX - entries)
+                parsed.append(rule)
+                entries += size
+    except _TooLarge:
+        error = f"it allows nothing: it has too many peers times ports; the limit is {ENTRIES_MAX}"
+        return parse(key, spec, error)
+    return Policy(name, pods, {each: tuple(rules[each]) for each in rules}, entries=entries)
+
+
+def port_names(policy: Policy, direction: str) -> set[PortName]:
+    """Return the named ports that the selected pods resolve, and UNNAMED if there are rules."""
+    rules = policy.rules[direction]
+    ports = (each for rule in rules for each in rule.ports if direction == INGRESS)
+    return {UNNAMED, *((it.name, it.protocol) for it in ports if it.name)} if rules else set()
 
 
 def prefixes(first: int, last: int, bits: int) -> Iterator[Prefix]:
@@ -198,20 +224,24 @@ def covers(networks: Iterable[Prefix], address: str) -> bool:
     return any((number ^ value) >> ADDRESS_BITS - length == 0 for value, length in networks)
 
 
-def _entries(rule: Rule) -> int:
-    peers = len(rule.networks) + ENTRIES_PER_SELECTOR * len(rule.selectors)
-    ports = sum(len([*prefixes(each.first, each.last, PORT_BITS)]) for each in rule.ports)
-    return peers * max(ports, 1)
-
-
 def _rule(
-    namespace: str, peers: tuple[NetworkPolicyPeer, ...], ports: tuple[NetworkPolicyPort, ...]
-) -> Rule:
+    namespace: str,
+    peers: tuple[NetworkPolicyPeer, ...],
+    listed_ports: tuple[NetworkPolicyPort, ...],
+    budget: int,
+) -> tuple[Rule, int]:
+    """Return a rule and its entries. Raises _TooLarge as soon as they exceed the budget."""
+    ports = tuple(map(_ports, listed_ports))
+    expanded = (it for each in ports for it in prefixes(each.first, each.last, PORT_BITS))
+    port_count = sum(1 for _ in islice(expanded, budget + 1)) or 1
     selectors = tuple(_selector(namespace, each) for each in peers if each.ip_block is None)
     blocks = (each.ip_block for each in peers if each.ip_block is not None)
-    networks = tuple(network for block in blocks for network in _networks(block))
-    everywhere = (Prefix(0, 0),)
-    return Rule(selectors, networks if peers else everywhere, tuple(map(_ports, ports)), not peers)
+    found = (network for block in blocks for network in _networks(block))
+    networks = tuple(islice(found, budget // port_count + 1)) if peers else (Prefix(0, 0),)
+    entries = port_count * max(len(networks) + ENTRIES_PER_SELECTOR * len(selectors), 1)
+    if entries > budget:
+        raise _TooLarge
+    return Rule(selectors, networks, ports, not peers), entries
 
 
 def _selector(namespace: str, peer: NetworkPolicyPeer) -> Selector:

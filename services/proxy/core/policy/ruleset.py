@@ -8,7 +8,7 @@ sets the cursor to ALLOWED. An address of the pod network that has no list is cl
 The proxy would complete any handshake, so a packet to one of its ports passes only if the client
 may reach one of the backends. These are a linked list too; the packet's mark and the connection's
 mark hold the backend that is being checked. The chain runs before those that usually set marks,
-and resets all three values.
+and resets all three values. A port with too many backends is left to the proxy.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -23,7 +23,10 @@ from .compiler import Layout
 from .elements import (
     ALLOWED,
     ANY_PROTOCOL,
+    BY_NAME,
     FRONTS,
+    LARGE_FRONTS,
+    NAMED_PORTS,
     NEXT_ADDRESS,
     NEXT_PORT,
     NODES,
@@ -58,6 +61,8 @@ _SETS: Final[Mapping[str, tuple[tuple[int, ...], int | None]]] = {
     PODS: ((_ADDRESS, _MARK), None),
     SELF: ((_ADDRESS, _ADDRESS), None),
     FRONTS: (_FRONT, None),
+    LARGE_FRONTS: (_FRONT, None),
+    NAMED_PORTS: ((_ADDRESS, _CURSOR, _PROTOCOL, _PORT), None),
     NEXT_ADDRESS: ((*_FRONT, _ADDRESS, _MARK), _ADDRESS),
     NEXT_PORT: ((*_FRONT, _ADDRESS, _MARK), _MARK),
     EGRESS: ((_ADDRESS, _CURSOR), _CURSOR),
@@ -144,7 +149,7 @@ def _definitions(table: str, pods: IPv4Network, layout: Layout) -> Iterator[nft.
     """Yield the sets and chains; sets that exist are kept, and chains are rewritten."""
     sets = dict(_SETS)
     for shape in sorted(layout.shapes):
-        ports = () if shape.port_bits == ANY_PROTOCOL else (_PROTOCOL, _PORT)
+        ports = () if shape.port_bits < 0 else (_PROTOCOL, _PORT)
         sets[_name(shape)] = ((_CURSOR, _ADDRESS, *ports), None)
     for number, (name, (key, value)) in enumerate(sets.items()):
         key_type = reduce(lambda whole, each: whole << _TYPE_BITS | each, key)
@@ -171,6 +176,7 @@ def _chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
     chains = {
         "connection": [
             _in(FRONTS, *front) + _go(GOTO, "service"),
+            _in(LARGE_FRONTS, *front) + accept,
             _go(JUMP, "direct_egress"),
             _IS_DENIED + drop,
             _go(GOTO, "to"),
@@ -196,7 +202,7 @@ def _chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
             name = f"{kind}_{direction}"
             shapes = sorted(each for each in layout.shapes if each.direction == direction)
             chains[name] = _walk(direction, pod, pods, f"{name}_grants", layout.groups_per_pod)
-            chains[f"{name}_grants"] = [_grant(each, peer, port) for each in shapes]
+            chains[f"{name}_grants"] = [_grant(each, pod, peer, port) for each in shapes]
     return chains
 
 
@@ -214,17 +220,18 @@ def _walk(direction: str, pod: _Field, pods: IPv4Network, grants: str, steps: in
     ]
 
 
-def _grant(shape: Shape, peer: _Field, port: _Field) -> bytes:
+def _grant(shape: Shape, pod: _Field, peer: _Field, port: _Field) -> bytes:
     fields = [_POSITION, peer.prefix(shape.address_bits, ADDRESS_BITS)]
-    if shape.port_bits != ANY_PROTOCOL:
+    if shape.port_bits >= 0:
         fields += [_L4PROTO, port.prefix(shape.port_bits, PORT_BITS)]
-    return _in(_name(shape), *fields) + _POSITION.set(ALLOWED) + nft.verdict(RETURN)
+    named = _in(NAMED_PORTS, pod, _POSITION, _L4PROTO, port) if shape.port_bits == BY_NAME else b""
+    return named + _in(_name(shape), *fields) + _POSITION.set(ALLOWED) + nft.verdict(RETURN)
 
 
 def _name(name: Shape | str) -> str:
     if isinstance(name, str):
         return name
-    ports = "any" if name.port_bits == ANY_PROTOCOL else name.port_bits
+    ports = {ANY_PROTOCOL: "any", BY_NAME: "named"}.get(name.port_bits, name.port_bits)
     return f"{name.direction}_{name.address_bits}_{ports}"
 
 

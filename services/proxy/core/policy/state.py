@@ -6,11 +6,12 @@ from typing import Final, NamedTuple
 
 from pybernetes.api.networking_v1 import NetworkPolicySpec
 
-from ..table import Backend, Front
+from ..table import UDP, Backend, Front
 from . import verdicts
 from .compiler import Compiler
 from .index import discard
 from .model import EGRESS, GATEWAY, Endpoint, Key, Member, Prefix, cluster_dns, covers, parse
+from .quota import Quota
 
 DECISIONS_MAX: Final = 16_384
 """Cached results of `allows`."""
@@ -24,13 +25,6 @@ class Update(NamedTuple):
     pods: Sequence[tuple[Key, Member | None]] = ()
     nodes: Sequence[tuple[Key, tuple[str, ...] | None]] = ()
     gateways: Sequence[tuple[Key, tuple[Front, ...] | None]] = ()
-
-    def parts(self, size: int) -> Iterator["Update"]:
-        """Yield the same in smaller updates, pods last."""
-        for name in ("nodes", "gateways", "namespaces", "policies", "pods"):
-            whole = getattr(self, name)
-            for first in range(0, len(whole), size):
-                yield Update(**{name: whole[first : first + size]})
 
 
 class State:
@@ -47,6 +41,8 @@ class State:
         self.nodes: dict[Key, tuple[str, ...]] = {}
         self.gateways: dict[Key, tuple[Front, ...]] = {}
         self._routes: dict[Front, tuple[Backend, ...]] = {}
+        self._stale_fronts: set[Front] = set()
+        self._quotas: dict[str, Quota] = {}
         self._gateways_at: dict[Front, set[Key]] = {}
         self._pod_network = [Prefix(int(pod_network.network_address), pod_network.prefixlen)]
         self._is_local = is_local
@@ -68,17 +64,13 @@ class State:
 
     def apply(self, update: Update) -> dict[Key, str]:
         """Return the changed policies whose rules are not in force, and why."""
-        self._decisions.clear()
-        for key, addresses in update.nodes:
-            self._put_node(key, addresses)
-        for key, fronts in update.gateways:
-            self._put_gateway(key, fronts)
-        for key, labels in update.namespaces:
-            self._put_namespace(key, labels)
-        errors = {key: self._put_policy(key, spec) for key, spec in update.policies}
-        for key, pod in update.pods:
-            self._put_pod(key, pod)
-        return {key: error for key, error in errors.items() if error}
+        return {key: error for key, error in self.steps(update) if error}
+
+    def steps(self, update: Update) -> Iterator[tuple[Key, str]]:
+        """Apply one object at a time, pods last. Yields its key, and a refused policy's error."""
+        for step in self._steps(update):
+            self._decisions.clear()
+            yield step
 
     def is_new(self, key: Key, pod: Member | None) -> bool:
         """Return whether applying this pod would open an address for it."""
@@ -88,12 +80,33 @@ class State:
         return old is None or (old.uid, old.address) != (pod.uid, pod.address)
 
     def put_route(self, front: Front, backends: tuple[Backend, ...]) -> None:
-        """Set the distinct backends of a Service port or host port; none removes it."""
+        """Set the distinct backends of a Service port or host port; none removes it.
+
+        `allows` obeys at once. The compiler is not touched before `compile_fronts`.
+        """
         self._decisions.clear()
         self._routes.pop(front, None)
         if backends:
             self._routes[front] = backends
-        self._compile_front(front)
+        self._stale_fronts.add(front)
+
+    def put_gateway(self, key: Key, fronts: tuple[Front, ...] | None) -> None:
+        """Set where the gateway listens for a Service. Takes effect like `put_route`."""
+        self._decisions.clear()
+        old = self.gateways.pop(key, ())
+        for front in old:
+            discard(self._gateways_at, front, key)
+        if fronts is not None:
+            self.gateways[key] = fronts
+            for front in fronts:
+                self._gateways_at.setdefault(front, set()).add(key)
+        self._stale_fronts.update(old, fronts or ())
+
+    def compile_fronts(self) -> None:
+        """Pass the changed routes and gateways to the compiler."""
+        fronts, self._stale_fronts = self._stale_fronts, set()
+        for front in fronts:
+            self.compiler.put_front(front, self._backends(front))
 
     def allows(self, client_ip: str, backend: Backend, protocol: str, via_gateway: bool) -> bool:
         """Return whether the proxy may connect a client to a backend."""
@@ -104,16 +117,44 @@ class State:
             found = self._decisions[key] = self._decide(*key)
         return found
 
-    def _put_policy(self, key: Key, spec: NetworkPolicySpec | None) -> str:
-        if spec == self.policies.get(key):
-            return ""
-        if spec is None:
-            del self.policies[key]
-            self.compiler.put_policy("/".join(key), None)
-            return ""
-        self.policies[key], policy = spec, parse(key, spec)
-        self.compiler.put_policy(policy.name, policy)
-        return policy.error
+    def _steps(self, update: Update) -> Iterator[tuple[Key, str]]:
+        for key, addresses in update.nodes:
+            self._put_node(key, addresses)
+            yield key, ""
+        for key, fronts in update.gateways:
+            self.put_gateway(key, fronts)
+        for key, labels in update.namespaces:
+            self._put_namespace(key, labels)
+            yield key, ""
+        yield from self._put_policies(update.policies)
+        for key, pod in update.pods:
+            self._put_pod(key, pod)
+            yield key, ""
+
+    def _put_policies(
+        self, specs: Sequence[tuple[Key, NetworkPolicySpec | None]]
+    ) -> Iterator[tuple[Key, str]]:
+        """Measure all, and then compile those that fit. Deleted ones isolate until the end."""
+        changed = set[Key]()
+        for key, spec in specs:
+            if spec != self.policies.get(key):
+                changed.add(key)
+                self.policies.pop(key, None)
+                if spec is not None:
+                    self.policies[key] = spec
+                quota = self._quotas.setdefault(key[0], Quota())
+                quota.put(key, None if spec is None else parse(key, spec))
+                yield key, ""
+        for namespace in {key[0] for key in changed}:
+            changed |= self._quotas[namespace].decide()
+            if not self._quotas[namespace].sizes:
+                del self._quotas[namespace]
+        for key in sorted(changed, key=lambda each: (each not in self.policies, each)):
+            policy = None
+            if key in self.policies:
+                policy = parse(key, self.policies[key], self._quotas[key[0]].refused.get(key, ""))
+            self.compiler.put_policy("/".join(key), policy)
+            yield key, "" if policy is None else policy.error
 
     def _put_namespace(self, key: Key, labels: Mapping[str, str] | None) -> None:
         """Pods of a namespace that is not known count as unknown themselves."""
@@ -151,23 +192,12 @@ class State:
                 self._nodes_at.setdefault(address, set()).add(key)
                 self.compiler.count_node(address, 1)
 
-    def _put_gateway(self, key: Key, fronts: tuple[Front, ...] | None) -> None:
-        old = self.gateways.pop(key, ())
-        for front in old:
-            discard(self._gateways_at, front, key)
-        if fronts is not None:
-            self.gateways[key] = fronts
-            for front in fronts:
-                self._gateways_at.setdefault(front, set()).add(key)
-        for front in (*old, *(fronts or ())):
-            self._compile_front(front)
-
-    def _compile_front(self, front: Front) -> None:
+    def _backends(self, front: Front) -> tuple[Backend, ...]:
         """An egress rule may name the gateway by its label or by its address."""
         backends = self._routes.get(front, ())
         if not backends and front in self._gateways_at:
             backends = (Backend(GATEWAY.address, front.port), Backend(front.address, front.port))
-        self.compiler.put_front(front, backends)
+        return backends
 
     def _decide(self, client_ip: str, backend: Backend, protocol: str, via_gateway: bool) -> bool:
         client = self._endpoint(client_ip)
@@ -175,11 +205,11 @@ class State:
             return False
         if not via_gateway and client.labels is None and self._is_local(client_ip):
             return True
+        if protocol == UDP and Front(*backend, UDP) in self._routes:
+            return False  # the flow would follow that route to later backends, unchecked
         gateway = self.compiler.pod(GATEWAY.address) if via_gateway else None
-        return all(
-            self._reaches(client, each, protocol, gateway)
-            for each in self._behind(backend, protocol)
-        )
+        ends = self._behind(backend, protocol)  # none in a cycle of Services
+        return bool(ends) and all(self._reaches(client, each, protocol, gateway) for each in ends)
 
     def _behind(self, backend: Backend, protocol: str) -> set[Backend]:
         """Return where a connection may end if the backend is one of the proxy's own ports.
@@ -189,7 +219,7 @@ class State:
         ends, seen, pending = set[Backend](), {backend}, [backend]
         while pending:
             last = pending.pop()
-            further = self.compiler.backends.get(Front(*last, protocol), ())
+            further = self._backends(Front(*last, protocol))
             if not further:
                 ends.add(last)
             pending += (each for each in further if each not in seen)

@@ -2,6 +2,7 @@ from dataclasses import replace
 
 import pytest
 
+from pybernetes.services.proxy.core.policy import model, quota
 from pybernetes.services.proxy.core.policy.model import NamedPort
 from pybernetes.services.proxy.core.policy.state import State, Update
 from pybernetes.services.proxy.core.table import Backend, Front
@@ -127,6 +128,80 @@ def test_a_policy_over_the_size_limit_isolates_and_allows_nothing():
     (error,) = state.apply(Update([sized(51)])).values()
     assert "the limit is 250000" in error
     assert clients(state) == [NODE]
+
+
+@pytest.mark.parametrize("front", [Front("10.96.0.21", 80), Front(NODE, 30080), Front(OUTSIDE, 80)])
+def test_a_route_counts_before_it_is_compiled(front):
+    state = cluster(policy("db", app("db"), ingress=[]))
+    for backend, is_allowed in ((DB, False), (OTHER, True), (DB, False)):
+        state.put_route(front, (Backend(backend, 5432),))
+        assert state.allows(WEB, Backend(front.address, front.port), "TCP", False) == is_allowed
+    assert state.compiler.backends == {}
+
+
+def test_a_udp_flow_may_not_lead_to_another_service():
+    state = cluster(policy("db", app("db"), ingress=[]))
+    state.put_route(Front("10.96.0.21", 53, "UDP"), (Backend(OTHER, 53),))
+    assert clients(state, 53, "UDP", "10.96.0.21") == [NODE]
+
+
+def test_a_cycle_of_services_is_denied():
+    state = cluster(policy("closed", {}, egress=[]))
+    state.put_route(Front("10.96.0.20", 80), (Backend("10.96.0.21", 80),))
+    state.put_route(Front("10.96.0.21", 80), (Backend("10.96.0.20", 80),))
+    assert clients(state, 80, server="10.96.0.21") == [NODE]
+
+
+def test_the_numbers_of_a_named_port_do_not_multiply_a_policy():
+    blocks = [{"ipBlock": {"cidr": f"192.0.2.{each}/32"}} for each in range(10)]
+    ports = [{"port": each} for each in ("web", 1, 2)]
+    pods = [
+        pod(f"p{i}", f"10.244.2.{i}", "default", NamedPort("web", "TCP", 80 + i)) for i in range(9)
+    ]
+    state = given.state()
+    state.apply(
+        Update([policy("named", {}, ingress=[{"from": blocks, "ports": ports}])], pods=pods)
+    )
+    counts = state.compiler.elements.counts
+    assert sum(not isinstance(name, str) for name, _, _ in counts) == len(blocks) * len(ports)
+
+
+def test_a_policy_is_expanded_only_up_to_the_limit():
+    block = {"cidr": "10.0.0.0/8", "except": [f"10.{each}.0.1/32" for each in range(10)]}
+    unreached = {"cidr": "would raise ValueError"}
+    peers = [{"ipBlock": block}, {"ipBlock": unreached}]
+    rule = {"from": peers, "ports": [{"port": 1 + each} for each in range(1000)]}
+    assert "the limit is 250000" in model.parse(*policy("large", {}, ingress=[rule])).error
+
+
+def test_a_namespace_over_its_limit_keeps_the_same_policies_in_any_order_and_recovers():
+    def large(name, port):
+        rule = {"from": [{"podSelector": app("web")}] * 50, "ports": [{"port": port}] * 50}
+        return policy(name, app("db"), ingress=[rule])
+
+    policies = [large("a", 1), large("b", 2), large("c", 3)]
+    for order in (policies, policies[::-1]):
+        state = cluster()
+        errors = [state.apply(Update([each])) for each in order]
+        assert [[*each] for each in errors] == [[], [], [("default", "c")]]
+        assert [WEB in clients(state, port) for port in (1, 2, 3)] == [True, True, False]
+        assert state.apply(Update([(("default", "a"), None)])) == {}
+        assert [WEB in clients(state, port) for port in (1, 2, 3)] == [False, True, True]
+    explained = quota.parse_namespace(dict(policies))
+    assert ["limit of 500000" in each.error for each in explained] == [False, False, True]
+
+
+def test_the_chains_are_bounded_and_shrink(monkeypatch):
+    monkeypatch.setattr(quota, "NAMESPACE_GROUPS_MAX", 4)
+    selectors = [{"matchExpressions": [{"key": it, "operator": "DoesNotExist"}]} for it in "abcdef"]
+    policies = [policy(f"p{i}", each, ingress=[{}]) for i, each in enumerate(selectors)]
+    state = cluster()
+    assert [name for _, name in state.apply(Update(policies))] == ["p4", "p5"]
+    state.put_route(Front(NODE, 30080), tuple(Backend(DB, 1 + each) for each in range(129)))
+    state.compile_fronts()
+    assert state.compiler.layout[1:] == (4, 1)
+    state.apply(Update([(key, None) for key, _ in policies[1:]]))
+    assert state.compiler.layout[1:] == (1, 1)
 
 
 def test_neither_a_change_nor_a_packet_costs_more_among_many_policies():

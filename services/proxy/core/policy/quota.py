@@ -1,0 +1,77 @@
+"""Limits the policies of one namespace, so that it cannot exhaust the proxy or the kernel.
+
+Which policies are refused depends only on those that exist, and not on the order of their arrival.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple
+
+from pybernetes.api.networking_v1 import NetworkPolicySpec
+from pybernetes.machinery.labels import Selector
+
+from .index import add
+from .model import Key, Policy, PortName, parse, port_names
+
+NAMESPACE_ENTRIES_MAX: Final = 500_000
+NAMESPACE_GROUPS_MAX: Final = 1_000
+"""The kernel's chains need two rules for each group that one pod is in."""
+
+
+class _Size(NamedTuple):
+    entries: int
+    groups: frozenset[tuple[Selector, PortName]]
+
+
+class Quota:
+    """The sizes of one namespace's policies."""
+
+    def __init__(self) -> None:
+        self.sizes: dict[Key, _Size] = {}
+        self.refused: dict[Key, str] = {}
+        """With the reason, as of the last call of `decide`."""
+        self._entries = 0
+        self._groups: Counter[tuple[Selector, PortName]] = Counter()
+
+    def put(self, key: Key, policy: Policy | None) -> None:
+        """Set or remove a policy."""
+        if key in self.sizes:
+            self._count(self.sizes.pop(key), -1)
+        if policy is not None:
+            names = (name for each in policy.rules for name in port_names(policy, each))
+            groups = frozenset((policy.pods, name) for name in names)
+            self.sizes[key] = _Size(policy.entries, groups)
+            self._count(self.sizes[key], 1)
+
+    def decide(self) -> set[Key]:
+        """Admit the smallest policies first; return those whose refusal has changed."""
+        before, self.refused = self.refused, {}
+        if self._entries > NAMESPACE_ENTRIES_MAX or len(self._groups) > NAMESPACE_GROUPS_MAX:
+            entries, groups = 0, set[tuple[Selector, PortName]]()
+            for key, size in sorted(self.sizes.items(), key=lambda it: (it[1].entries, it[0])):
+                if entries + size.entries > NAMESPACE_ENTRIES_MAX:
+                    self.refused[key] = _exceeded(NAMESPACE_ENTRIES_MAX, "peers times ports")
+                elif len(groups) + len(size.groups - groups) > NAMESPACE_GROUPS_MAX:
+                    self.refused[key] = _exceeded(NAMESPACE_GROUPS_MAX, "distinct podSelectors")
+                else:
+                    entries += size.entries
+                    groups |= size.groups
+        return {key for key, _ in before.items() ^ self.refused.items()}
+
+    def _count(self, size: _Size, step: int) -> None:
+        self._entries += step * size.entries
+        for group in size.groups:
+            add(self._groups, group, step)
+
+
+def parse_namespace(specs: Mapping[Key, NetworkPolicySpec]) -> Iterable[Policy]:
+    """Return all policies of a namespace as they are enforced."""
+    quota = Quota()
+    for key, spec in specs.items():
+        quota.put(key, parse(key, spec))
+    quota.decide()
+    return (parse(key, spec, quota.refused.get(key, "")) for key, spec in specs.items())
+
+
+def _exceeded(limit: int, what: str) -> str:
+    return f"it allows nothing: the policies of its namespace exceed the limit of {limit} {what}"
