@@ -145,7 +145,7 @@ class State:
                 quota = self._quotas.setdefault(key[0], Quota())
                 quota.put(key, None if spec is None else parse(key, spec))
                 yield key, ""
-        for namespace in {key[0] for key in changed}:
+        for namespace in sorted({key[0] for key in changed}):
             changed |= self._quotas[namespace].decide()
             if not self._quotas[namespace].sizes:
                 del self._quotas[namespace]
