@@ -40,6 +40,15 @@ class Place(NamedTuple):
     create: Create = host_socket
 
 
+class _Excluded(frozenset[Backend]):
+    """The backends that were tried; those that are not allowed also count as members."""
+
+    allows: Callable[[Backend], bool]
+
+    def __contains__(self, backend: object) -> bool:
+        return super().__contains__(backend) or not self.allows(cast("Backend", backend))
+
+
 class Network:
     """How the proxy reaches backends. Here, every socket is in its own network namespace."""
 
@@ -65,11 +74,12 @@ class Network:
     ) -> Backend | None:
         """Return the chooser's choice among the backends that the client may reach."""
         backend = chooser.pick(client_ip, now_s, tried)
-        if self.allows is not None:
-            while backend and not self.allows(client_ip, backend, protocol, via_gateway):
-                tried = {*tried, backend}
-                backend = chooser.pick(client_ip, now_s, tried)
-        return backend
+        allows = self.allows
+        if backend is None or allows is None or allows(client_ip, backend, protocol, via_gateway):
+            return backend
+        excluded = _Excluded({*tried, backend})
+        excluded.allows = lambda each: allows(client_ip, each, protocol, via_gateway)
+        return chooser.pick(client_ip, now_s, excluded)
 
     def socket_to(self, backend_ip: str, client_ip: str, kind: int) -> socket.socket:
         """Return a non-blocking socket to reach a backend for a client. Raises OSError."""
