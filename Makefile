@@ -86,6 +86,10 @@ unit: setup  ## run the tidy, unit and property tests
 integration: setup  ## run the integration tests, which start real processes
 	$(BIN)/pytest -q tests/integration
 
+.PHONY: browser
+browser: clients  ## open the guestbook through its Ingress in headless Chromium
+	$(BIN)/pytest -q tests/integration/guestbook_in_chromium.py
+
 chaos: RUNTIME = process
 chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio)
 	$(BIN)/python -m pybernetes.testing.chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %)

@@ -105,7 +105,7 @@ REQUIREMENTS = {
     "prometheus": Requirement("prometheus"),
     "setpriv": Requirement("util-linux"),
     "victoria-metrics": Requirement("victoria-metrics"),
-    "chromium": Requirement("chromium", required_in_ci=False),  # too large to install there
+    "chromium": Requirement("chromium"),
     # Debian does not package these, so a CI machine may have no way to get them.
     "actionlint": Requirement(advice="install actionlint", required_in_ci=False),
     "coredns": Requirement(advice="install coredns", required_in_ci=False),

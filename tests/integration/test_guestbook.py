@@ -125,20 +125,6 @@ def test_pods_find_services_by_name(guestbook: LocalCluster) -> None:
 
 
 @on_one_runtime
-@pytest.mark.needs("chromium")
-def test_a_browser_opens_it_through_the_ingress_over_https(
-    guestbook: LocalCluster, tmp_path: Path
-) -> None:
-    only_localhost = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE *.localhost"
-    page = run(
-        *("chromium", "--headless", "--no-sandbox", "--no-proxy-server", only_localhost),
-        *("--ignore-certificate-errors", f"--user-data-dir={tmp_path}", "--dump-dom"),
-        f"https://guestbook.localhost:{ingress_ports(guestbook)[443]}/",
-    )
-    assert "<h1>The Pybernetes guestbook</h1>" in page
-
-
-@on_one_runtime
 def test_pods_spread_over_both_nodes(guestbook: LocalCluster) -> None:
     assert {pod["spec"]["nodeName"] for pod in pods(guestbook)} == {"node-1", "node-2"}
 

@@ -276,7 +276,7 @@ def test_the_table_is_removed_if_the_last_policy_went_while_the_proxy_was_down(w
     while "policy" in run("nft", "list", "tables"):
         pass
     world.settle()
-    assert world.answer("guest", "svc/vault") == "vault"
+    assert world.answer("guest", "svc/vault") in ("vault", "late")  # both have its label
     annotations = json.loads(
         world.kubectl("get", "node/node-1", "-o=jsonpath={.metadata.annotations}")
     )

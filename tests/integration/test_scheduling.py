@@ -126,8 +126,8 @@ def test_only_who_may_list_pods_and_nodes_is_told(cluster: Cluster) -> None:
             return str(refused.value.details())
 
     assert asyncio.run(ask("controller")) == 'pods "none" not found'
-    told = 'User "system:kube-proxy" cannot list resource "pods" in the whole cluster'
-    assert asyncio.run(ask("proxy")) == told
+    told = 'User "system:node:node-1" cannot list resource "pods" in the whole cluster'
+    assert asyncio.run(ask("node-1")) == told
 
 
 def test_replica_sets_of_higher_priority_get_their_pods_first(pyb: Pyb) -> None:

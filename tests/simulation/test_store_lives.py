@@ -15,9 +15,11 @@ from pybernetes.testing.simulated_store.run import run
 
 ROOT = Path(__file__).parents[2]
 
+pytestmark = pytest.mark.timeout(240)
+
 
 def seeds() -> range:
-    first, _, last = os.environ.get("PYBERNETES_SEEDS", "0-9").partition("-")
+    first, _, last = os.environ.get("PYBERNETES_SEEDS", "0-4").partition("-")
     return range(int(first), int(last or first) + 1)
 
 

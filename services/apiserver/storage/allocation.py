@@ -99,7 +99,7 @@ class Allocation:
         if causes := list(service_rules.validate_families(new, old, family)):
             raise errors.invalid(resource, trees.name_of(new), causes)
         if services.needs_cluster_ip(new):
-            new["spec"].setdefault("ipFamilies", [family])
+            new.setdefault("spec", {}).setdefault("ipFamilies", [family])
         self._settle_address(new, held, resource, claims)
         self._settle_ports(new, held, resource, claims)
         self._settle_health_port(new, held, resource, claims)
