@@ -76,9 +76,13 @@ lint: setup  ## check formatting, lint, types, imports and generated code
 	$(BIN)/lint-imports
 	bash tools/genproto.sh --check
 
-test: setup  ## run all tests, including integration tests (LANES=5 workers)
+test: setup  ## run the tests, including integration tests (LANES=5 workers)
 	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
-	$(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder
+	$(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder -m 'not long'
+
+.PHONY: test-long
+test-long: setup  ## interrupt the node agent at every step, on Docker and CRI; needs root
+	$(BIN)/pytest -q -m long
 
 unit: setup  ## run the tidy, unit and property tests
 	$(BIN)/pytest -q tests/tidy tests/unit tests/property

@@ -48,7 +48,11 @@ OWN = {
 }
 
 
-@pytest.fixture(params=["process", pytest.param("docker", marks=pytest.mark.docker), "cri"])
+DOCKER = pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.long])
+CRI = pytest.param("cri", marks=pytest.mark.long)
+
+
+@pytest.fixture(params=["process", DOCKER, CRI])
 def node(request: Any, tmp_path: Path) -> Config:
     require_runtime(request.param)
     made = one_node.config(tmp_path, NETWORK, request.param)
