@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from .client_addresses import ClientAddresses
-from .core.table import LOOPBACK, TCP, Backend, Front
+from .core.table import TCP, Backend, Front
 from .nftables import Nftables
 from .sides import Chooser
 
@@ -127,7 +127,7 @@ def listening_socket(address: str, port: int, create: Create = host_socket) -> s
 def accept(listener: socket.socket) -> tuple[socket.socket, str]:
     """Return a non-blocking connection and its client's IP. Raises OSError.
 
-    It has only the methods of the C base class, which saves a tenth of a short connection's cost.
+    It has only the methods of the C base class, which is cheaper to create and close.
     """
     descriptor, address = listener._accept()  # type: ignore[attr-defined]
     sock = socket.SocketType(socket.AF_INET, socket.SOCK_STREAM, 0, descriptor)
@@ -171,9 +171,9 @@ def is_here(address: str) -> bool:
     return True
 
 
-def backend_socket(network: Network, address: str, client_ip: str = LOOPBACK) -> socket.socket:
+def backend_socket(network: Network, address: str) -> socket.socket:
     """Return a non-blocking TCP socket to connect with."""
-    sock = network.socket_to(address, client_ip, socket.SOCK_STREAM)
+    sock = network.socket_for(address, socket.SOCK_STREAM)
     set_stream_options(sock)
     return sock
 
