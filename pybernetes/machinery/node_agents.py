@@ -1,7 +1,12 @@
-"""Finds the address of a node's agent (its kubelet endpoint)."""
+"""Node annotations that say where a node and its agent (the kubelet endpoint) are."""
 
 from typing import Final
 
 ADDRESS: Final = "pybernetes.io/agent"
-"""Of a node whose agent serves others, too: its `host:port`; a node's own agent listens where the
-node's status says."""
+"""The agent's `host:port`, if the Node's status does not give it: the agent serves several nodes,
+or a cloud controller manager owns the addresses."""
+
+NODE_IP: Final = "pybernetes.io/node-ip"
+MACHINE_IP: Final = "pybernetes.io/machine-ip"
+"""The gateway of the node's pods, and its machine's address. They are the InternalIP and the
+ExternalIP, unless a cloud controller manager owns those: only then are these annotations set."""

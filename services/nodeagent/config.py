@@ -22,6 +22,9 @@ class Config:
     register_with_taints: tuple[str, ...] = option(
         (), "taints to register the Node with, as key=value:effect"
     )
+    cloud_provider: str = option(
+        "", "external: a cloud controller manager initializes the Node and sets its addresses"
+    )
     provider_id: str = option("", "spec.providerID of the Node")
     node_status_max_images: int = option(
         50, "maximum number of images in the Node's status; -1 means all", minimum=-1
@@ -90,6 +93,11 @@ class Config:
         if self.shutdown_on_sigterm not in ("auto", "always", "never"):
             value = self.shutdown_on_sigterm
             raise ValueError(f'--shutdown-on-sigterm: Unsupported value: "{value}"')
+        if self.cloud_provider not in ("", "external"):
+            raise ValueError(
+                f'--cloud-provider: Unsupported value: "{self.cloud_provider}":'
+                ' supported values: "external"'
+            )
         for flag, text, parse in (
             ("--node-ip", self.node_ip, IPv4Address),
             ("--external-ip", self.external_ip, IPv4Address),

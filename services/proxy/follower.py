@@ -20,7 +20,7 @@ from pybernetes.machinery.node_labels import SIMULATED, ZONE
 from . import snapshot
 from .core.compiler import SERVICE_NAME_LABEL, Compiler, Key
 from .core.host_ports import NodeClaims
-from .core.machines import address_of, external_ip
+from .core.machines import external_ip, node_ip
 from .core.nodes import NodeInfo
 from .core.table import LOOPBACK, Refusal
 from .core.zone import Zone
@@ -222,7 +222,7 @@ def _observe_nodes(nodes: list[Node]) -> Observed:
 
 def _info(node: Node) -> NodeInfo:
     return NodeInfo(
-        address_of(node, "InternalIP"),
+        node_ip(node),
         node.spec.pod_cidr,
         node.metadata.labels.get(ZONE, ""),
         external_ip(node),
@@ -232,7 +232,7 @@ def _info(node: Node) -> NodeInfo:
 
 def node_addresses(nodes: Iterable[Node]) -> dict[str, str]:
     """Return the InternalIP (IPv4) of each node that has one."""
-    return {node.metadata.name: ip for node in nodes if (ip := address_of(node, "InternalIP"))}
+    return {node.metadata.name: ip for node in nodes if (ip := node_ip(node))}
 
 
 def machine(nodes: Iterable[Node]) -> tuple[str, ...]:

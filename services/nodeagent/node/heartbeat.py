@@ -28,7 +28,7 @@ from pybernetes.transport import activation
 from ..config import Config
 from ..core.node import report
 from ..core.node.conditions import conditions, events
-from ..core.node.registration import Registration, labels, taints
+from ..core.node.registration import CloudNode, Registration, labels, taints
 from ..core.node.report import Machine
 from ..core.node.settings import Settings
 from ..runtime.protocol import ContainerRuntime
@@ -105,6 +105,8 @@ class Heartbeat:
         self._images = _Images()
         self.itself = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
         """Whom events are about; kubectl looks for a node's under its name in place of a uid."""
+        self._port = int(config.listen.rpartition(":")[2])
+        cloud = CloudNode(node_ip=config.node_ip, machine_ip=config.external_ip, port=self._port)
         self._registration = Registration(
             name=config.node_name,
             architecture=platform.machine(),
@@ -116,6 +118,7 @@ class Heartbeat:
                 local_volumes.ROOT: str(root_of(config.data_dir)),
                 "volumes.kubernetes.io/controller-managed-attach-detach": "true",
             },
+            cloud=cloud if config.cloud_provider else None,
         )
 
     async def run(self) -> None:
@@ -190,9 +193,11 @@ class Heartbeat:
             node_name=config.node_name,
             node_ip=config.node_ip,
             external_ip=config.external_ip,
-            port=int(config.listen.rpartition(":")[2]),
+            port=self._port,
             runtime_version=f"{runtime.name}://{runtime.version}",
         )
+        if config.cloud_provider:
+            del said["addresses"]
         volumes = await asyncio.to_thread(in_use, config.data_dir)
         return said | {
             "images": await self._listed_images(),

@@ -8,6 +8,7 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
 
 from pybernetes.api.core_v1 import Node
+from pybernetes.machinery import node_agents
 from pybernetes.machinery.dataclass import dataclass
 
 Routes = Mapping[IPv4Network, IPv4Address]
@@ -24,7 +25,21 @@ class Changes:
 
 def external_ip(node: Node) -> str:
     """Return the address of a node's machine; empty: there is but one machine."""
-    return address_of(node, "ExternalIP")
+    return _address(node, node_agents.MACHINE_IP, "ExternalIP")
+
+
+def node_ip(node: Node) -> str:
+    """Return the gateway of a node's pods, on which its agent and its node ports listen."""
+    return _address(node, node_agents.NODE_IP, "InternalIP")
+
+
+def _address(node: Node, annotation: str, kind: str) -> str:
+    annotations = node.metadata.annotations
+    if node_agents.NODE_IP not in annotations:
+        return address_of(node, kind)
+    with suppress(ValueError):
+        return str(IPv4Address(annotations.get(annotation, "")))
+    return ""
 
 
 def address_of(node: Node, kind: str) -> str:

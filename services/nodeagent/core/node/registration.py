@@ -8,13 +8,36 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from pybernetes.api.core_v1 import Node
-from pybernetes.machinery import names, node_labels
+from pybernetes.machinery import names, node_agents, node_labels
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64"}
 """Go's names of what the kernel calls otherwise."""
 EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+UNINITIALIZED: Final = "node.cloudprovider.kubernetes.io/uninitialized"
+PROVIDED_NODE_IP: Final = "alpha.kubernetes.io/provided-node-ip"
+CLOUD_ANNOTATIONS: Final = (node_agents.NODE_IP, node_agents.MACHINE_IP, node_agents.ADDRESS)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CloudNode:
+    """The addresses of a node whose `status.addresses` belong to a cloud controller manager."""
+
+    node_ip: str
+    machine_ip: str
+    """Empty if the cluster has one machine."""
+    port: int
+
+    def annotations(self) -> dict[str, str]:
+        """Return the addresses for the proxies, the API server and the cloud controller manager."""
+        values = {
+            node_agents.NODE_IP: self.node_ip,
+            node_agents.MACHINE_IP: self.machine_ip,
+            node_agents.ADDRESS: f"{self.node_ip}:{self.port}",
+            PROVIDED_NODE_IP: self.machine_ip,
+        }
+        return {key: value for key, value in values.items() if value}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,12 +53,14 @@ class Registration:
     taints: tuple[Json, ...] = ()
     """The same."""
     annotations: Mapping[str, str]
+    cloud: CloudNode | None = None
+    """Set with --cloud-provider=external."""
 
     def tree(self) -> Json:
         """Return the Node to create."""
         taints = {"taints": list(self.taints)} if self.taints else {}
         provider = {"providerID": self.provider_id} if self.provider_id else {}
-        return {
+        tree: Json = {
             "metadata": {
                 "name": self.name,
                 "labels": {**self._defaults(), **self.labels},
@@ -43,6 +68,18 @@ class Registration:
             },
             "spec": {"podCIDR": self.pod_cidr, "podCIDRs": [self.pod_cidr], **provider, **taints},
         }
+        if self.cloud is not None:
+            tree["metadata"]["annotations"] |= self.cloud.annotations()
+            tree["spec"]["taints"] = [
+                *(each for each in self.taints if each["key"] != UNINITIALIZED),
+                {"key": UNINITIALIZED, "value": "true", "effect": "NoSchedule"},
+            ]
+            addresses = [
+                {"type": "InternalIP", "address": self.cloud.machine_ip or self.cloud.node_ip},
+                {"type": "Hostname", "address": self.name},
+            ]
+            tree["status"] = {"addresses": addresses}  # never written again
+        return tree
 
     def correction(self, node: Node, more: Mapping[str, str | None]) -> Json:
         """Return what an existing Node lacks of what is always so, as a patch; empty: nothing.
@@ -50,16 +87,19 @@ class Registration:
         `more` are annotations that change; None: there is to be none.
         """
         given = {key: value for key, value in self.labels.items() if key in node_labels.OWN}
+        cloud = dict.fromkeys(CLOUD_ANNOTATIONS) | (self.cloud.annotations() if self.cloud else {})
         wanted: Mapping[str, tuple[Mapping[str, str | None], Mapping[str, str]]] = {
             "labels": ({**self._defaults(), **given}, node.metadata.labels),
-            "annotations": ({**self.annotations, **more}, node.metadata.annotations),
+            "annotations": ({**self.annotations, **cloud, **more}, node.metadata.annotations),
         }
         missing = {
             name: {key: value for key, value in ours.items() if there.get(key) != value}
             for name, (ours, there) in wanted.items()
         }
         patch = {name: values for name, values in missing.items() if values}
-        return {"metadata": patch} if patch else {}
+        lacks_provider = self.provider_id and not node.spec.provider_id
+        spec = {"spec": {"providerID": self.provider_id}} if lacks_provider else {}
+        return ({"metadata": patch} if patch else {}) | spec
 
     def _defaults(self) -> dict[str, str]:
         arch = go_architecture(self.architecture)

@@ -192,6 +192,8 @@ def needs_report(
         ):
             return True
     ours = msgspec.convert(wanted, NodeStatus)
+    if "addresses" in wanted and node.status.addresses != ours.addresses:
+        return True
     return _comparable(node.status) != _comparable(ours)
 
 
@@ -207,7 +209,6 @@ def _comparable(said: NodeStatus) -> tuple[object, ...]:
     return (
         _amounts(said.capacity),
         _amounts(said.allocatable),
-        said.addresses,
         said.daemon_endpoints,
         said.node_info,
         said.images,

@@ -21,7 +21,7 @@ from pybernetes.machinery import labels
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.labels import Requirement, Selector
 
-from ..machines import address_of
+from ..machines import external_ip, node_ip
 from ..table import TCP, UDP, Front
 
 INGRESS, EGRESS = "ingress", "egress"
@@ -122,7 +122,7 @@ def member(pod: Pod) -> Member | None:
 
 def node_addresses(node: Node) -> tuple[str, ...]:
     """Return the addresses from which a node and its proxy connect to pods."""
-    return tuple(filter(None, (address_of(node, each) for each in ("InternalIP", "ExternalIP"))))
+    return tuple(filter(None, (node_ip(node), external_ip(node))))
 
 
 def gateway_fronts(service: Service) -> tuple[Front, ...] | None:
