@@ -5,12 +5,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from typing import cast
-from urllib.parse import quote
 
 import grpc
 
 from pybernetes.transport.key_pairs import KeyPair
-from pybernetes.transport.limits import CLIENT_LIMITS
+from pybernetes.transport.limits import CLIENT_LIMITS, FAILOVER_LIMITS, Limits
+from pybernetes.transport.targets import Targets, is_list
 
 from .rpc_pair import Pair, chosen_pair
 from .rpc_server import MESSAGE_BYTES_MAX
@@ -29,7 +29,10 @@ def dial(
     pair: Pair | None = None,
     keepalive: bool = True,
 ) -> grpc.aio.Channel:
-    """Return a channel to `host:port`, or to the first that answers of several, comma-separated.
+    """Return a channel to `host:port`, or to the first that responds of several.
+
+    Several are comma-separated, or in a file, `file:PATH`: one on each line, preferred first. The
+    file is read at each connection; while it is missing or damaged, the last list is used.
 
     `server_name` is what the server's certificate must say instead of the host. A certificate that
     is replaced on disk is used for new calls within a second. The caller closes the channel.
@@ -38,9 +41,11 @@ def dial(
     connection that is pinged more than once in five minutes. Unix sockets, where CSI, DRA, CRI and
     KMS plugins listen, are never pinged.
     """
-    keepalive = keepalive and not target.startswith("unix:")
+    limits = FAILOVER_LIMITS if is_list(target) else CLIENT_LIMITS
+    if not keepalive or target.startswith("unix:"):
+        limits = replace(limits, keepalive_s=None)
     if (pair or chosen_pair()) is Pair.GRPCIO:
-        return _dial_grpcio(target, tls, server_name, keepalive)
+        return _dial_grpcio(target, tls, server_name, limits)
     from pybernetes.transport.channel import Channel
 
     ours = Channel(
@@ -49,7 +54,7 @@ def dial(
         server_name=server_name,
         receive_max=MESSAGE_BYTES_MAX,
         send_max=MESSAGE_BYTES_MAX,
-        limits=CLIENT_LIMITS if keepalive else replace(CLIENT_LIMITS, keepalive_s=None),
+        limits=limits,
     )
     return cast("grpc.aio.Channel", ours)
 
@@ -58,6 +63,12 @@ def renew(channel: grpc.aio.Channel) -> None:
     """Let calls from now on make a new connection; on grpc.aio they do within a second."""
     if (connector := getattr(channel, "connector", None)) is not None:
         connector.renew()
+
+
+def fail_over(channel: grpc.aio.Channel) -> None:
+    """Send new calls to another of the channel's servers, if there is one that responds."""
+    if (method := getattr(channel, "fail_over", None)) is not None:
+        method()
 
 
 def _newest(tls: TlsFiles) -> Callable[[], ssl.SSLContext]:
@@ -73,8 +84,15 @@ def _newest(tls: TlsFiles) -> Callable[[], ssl.SSLContext]:
 
 
 def _dial_grpcio(
-    target: str, tls: TlsFiles | None, server_name: str | None, keepalive: bool
+    target: str, tls: TlsFiles | None, server_name: str | None, limits: Limits
 ) -> grpc.aio.Channel:
+    if is_list(target):
+        from .grpcio_failover import FailoverChannel
+
+        several = FailoverChannel(
+            Targets(target), lambda address: _dial_grpcio(address, tls, server_name, limits)
+        )
+        return cast("grpc.aio.Channel", several)
     options: list[tuple[str, str | int]] = [
         ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
         ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
@@ -84,17 +102,14 @@ def _dial_grpcio(
         ("grpc.enable_http_proxy", 0),
         ("grpc.use_local_subchannel_pool", 1),
     ]
-    if keepalive and CLIENT_LIMITS.keepalive_s is not None:
+    if limits.keepalive_s is not None:
         options += [
-            ("grpc.keepalive_time_ms", round(CLIENT_LIMITS.keepalive_s * 1_000)),
-            ("grpc.keepalive_timeout_ms", round(CLIENT_LIMITS.keepalive_timeout_s * 1_000)),
+            ("grpc.keepalive_time_ms", round(limits.keepalive_s * 1_000)),
+            ("grpc.keepalive_timeout_ms", round(limits.keepalive_timeout_s * 1_000)),
+            ("grpc.http2.ping_timeout_ms", round(limits.keepalive_timeout_s * 1_000)),
             ("grpc.keepalive_permit_without_calls", 1),
             ("grpc.http2.max_pings_without_data", 0),
         ]
-    if "," in target:
-        if server_name is None:
-            server_name = target.split(",", 1)[0].rpartition(":")[0].strip("[]")
-        target = "ipv4:" + quote(target, safe=",:.[]")
     if server_name is not None:
         options.append(("grpc.ssl_target_name_override", server_name))
     if tls is None:

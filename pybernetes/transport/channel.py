@@ -21,6 +21,7 @@ from .stream_calls import (
     UnaryStreamCall,
     UnaryUnaryCall,
 )
+from .targets import Targets
 
 CLOSED = "Channel is closed."
 USER_AGENT = b"pybernetes-h2"
@@ -41,7 +42,7 @@ class Channel:
         send_max: int = (1 << 31) - 1,
         limits: Limits = CLIENT_LIMITS,
     ) -> None:
-        """Build a channel to `host:port`, `unix:path`, or several, comma-separated.
+        """Build a channel to `host:port`, `unix:path`, or several: see `Targets`.
 
         `server_name` is what the certificate must say, and what requests name, instead of the
         host. `tls` may be a function, which returns the current context. `receive_max` and
@@ -54,7 +55,7 @@ class Channel:
         self.send_max = send_max
         self.scheme = b"http" if tls is None else b"https"
         secure = (lambda: tls) if isinstance(tls, ssl.SSLContext) else tls
-        self.connector = Connector(target.split(","), secure, server_name, limits)
+        self.connector = Connector(Targets(target), secure, server_name, limits)
         self._tasks: set[asyncio.Task[None]] = set()
 
     # --- what generated code calls ---
@@ -139,6 +140,10 @@ class Channel:
                 await self.connector.state_changed()
         finally:
             self.connector.forget(waiter)
+
+    def fail_over(self) -> None:
+        """Send new calls to another server, if one responds."""
+        self.connector.fail_over()
 
     def run(self, main: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
         """Run a call's sender until it ends or the channel is closed."""

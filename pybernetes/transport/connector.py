@@ -1,15 +1,17 @@
 """Connects on demand to the first of several targets that responds, and reconnects."""
 
 import asyncio
+import socket
 import ssl
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 import grpc
 
 from .http2_client import ClientConnection
 from .limits import CLIENT_LIMITS, CONNECT_TIMEOUT_S, Limits
+from .targets import STAGGER_S, Targets
 
 BACKOFF_MIN_S: Final = 0.1
 BACKOFF_MAX_S: Final = 1.0
@@ -41,7 +43,7 @@ class Connector:
 
     def __init__(
         self,
-        targets: Sequence[str],
+        targets: Targets,
         tls: Callable[[], ssl.SSLContext] | None,
         server_name: str | None,
         limits: Limits = CLIENT_LIMITS,
@@ -51,7 +53,7 @@ class Connector:
         Servers reject requests on a connection whose client certificate has expired.
         """
         self._limits = limits
-        self._targets = list(targets)
+        self._targets = targets
         self._tls = tls
         self._context: ssl.SSLContext | None = None
         """Of the newest connection."""
@@ -109,6 +111,12 @@ class Connector:
         if connection is not None:
             self._leaving(connection)
             connection.leave()
+
+    def fail_over(self) -> None:
+        """Send new calls to another server, if one responds."""
+        if self._connection is not None:
+            self._targets.failed(self._connections[self._connection])
+            self.renew()
 
     def _close_superseded(self) -> None:
         """Close connections from before the previous certificate, which long watches keep open."""
@@ -190,15 +198,40 @@ class Connector:
             task.result()
 
     async def _first_that_answers(self, loop: asyncio.AbstractEventLoop) -> ClientConnection | None:
-        for target in list(self._targets):
-            try:
-                async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                    return await self._open(loop, target)
-            except TimeoutError:
-                reason = "no response"
-            except (OSError, ssl.SSLError, ConnectionError) as error:
-                reason = error.strerror or str(error) or type(error).__name__
-            self._error = f"failed to connect to all addresses; last error: {target}: {reason}"
+        """Try the targets in order; one that is slow to respond does not hold up the next."""
+        targets = self._targets.in_order()
+        self._error = self._targets.problem
+        if len(targets) == 1:
+            return await self._attempt(loop, targets[0])
+        attempts: list[asyncio.Task[ClientConnection | None]] = []
+        first: ClientConnection | None = None
+        try:
+            while first is None and (targets or not all(each.done() for each in attempts)):
+                if targets:
+                    attempts.append(loop.create_task(self._attempt(loop, targets.pop(0))))
+                await asyncio.wait(
+                    [each for each in attempts if not each.done()],
+                    timeout=STAGGER_S if targets else None,
+                    return_when=asyncio.FIRST_COMPLETED,
+                )
+                first = next(filter(None, (it.result() for it in attempts if it.done())), None)
+        finally:
+            for attempt in attempts:
+                if not attempt.cancel() and (other := attempt.result()) and other is not first:
+                    other.close()
+        return first if first is not None and first.is_usable else None
+
+    async def _attempt(
+        self, loop: asyncio.AbstractEventLoop, target: str
+    ) -> ClientConnection | None:
+        try:
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                return await self._open(loop, target)
+        except TimeoutError:
+            reason = "no response"
+        except OSError as error:  # of which ssl.SSLError and ConnectionError are two
+            reason = error.strerror or str(error) or type(error).__name__
+        self._error = f"failed to connect to all addresses; last error: {target}: {reason}"
         return None
 
     async def _open(self, loop: asyncio.AbstractEventLoop, target: str) -> ClientConnection:
@@ -237,12 +270,20 @@ class Connector:
                 ssl=self._context,
                 server_hostname=(self._server_name or host) if self._tls else None,
             )
+            if self._limits.unacknowledged_s is not None:
+                transport.get_extra_info("socket").setsockopt(
+                    socket.IPPROTO_TCP,
+                    socket.TCP_USER_TIMEOUT,
+                    round(self._limits.unacknowledged_s * 1_000),
+                )
         self._connections[connection] = target
         try:
             await ready
-        finally:
-            if not connection.is_usable:
-                transport.abort()
+        except BaseException:
+            transport.abort()
+            raise
+        if not connection.is_usable:
+            transport.abort()
         return connection
 
     # --- what connections say ---
@@ -261,14 +302,13 @@ class Connector:
             self._enter(State.IDLE)
 
     def _lost(self, connection: ClientConnection) -> None:
-        """Forget a connection; the target it led to is tried last from now on."""
+        """Forget a connection; the target it led to is tried last for a while."""
         target = self._connections.pop(connection, None)
         if connection is self._connection:
             self._connection = None
             self._enter(State.IDLE)
-            if target in self._targets:
-                self._targets.remove(target)
-                self._targets.append(target)
+            if target is not None:
+                self._targets.failed(target)
         elif self._state is State.SHUTDOWN:
             self._enter(State.SHUTDOWN)
 

@@ -76,6 +76,9 @@ HEADER_BLOCK_BYTES_MAX: Final = 1 << 20
 GOAWAY = struct.Struct(">HBBBLLL")
 KEEPALIVE: Final = b"keepaliv"
 
+LATE_S: Final = 0.25
+"""A keepalive timer that fires this much too late says nothing about the peer."""
+
 
 class Http2Connection(asyncio.Protocol):
     """What the server's and the client's end have in common; they say what an event means."""
@@ -108,6 +111,7 @@ class Http2Connection(asyncio.Protocol):
         self._controls = 0.0
         self._controls_at = 0.0
         self._stalled_s = 0.0
+        self._due_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
     # --- what the two ends say ---
@@ -304,8 +308,10 @@ class Http2Connection(asyncio.Protocol):
                 self.abort()
                 return
         elif self._asked:
-            self.abort()
-            return
+            if self.loop.time() < self._due_at + LATE_S:
+                self.abort()
+                return
+            wait_s = LATE_S  # we were busy or frozen ourselves: the response may be unread
         elif limits.keepalive_s is not None:
             self._asked = True
             self.say(partial(self.engine.ping, KEEPALIVE))
@@ -313,4 +319,5 @@ class Http2Connection(asyncio.Protocol):
             wait_s = limits.keepalive_timeout_s
         self.ticked()
         if self.is_open:
+            self._due_at = self.loop.time() + wait_s
             self._timer = self.loop.call_later(wait_s, self._tick)

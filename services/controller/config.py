@@ -5,6 +5,7 @@ from pathlib import Path
 
 from pybernetes.component.config import checking, option
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport import targets
 
 from .core.accounts import ACCOUNTS
 
@@ -14,7 +15,9 @@ class Config:
     """The built-in controllers (kube-controller-manager)."""
 
     listen: str = option("127.0.0.1:10257", "address for /metrics and /healthz (HTTPS) and gRPC")
-    apiserver: str = option("127.0.0.1:6444", "API server gRPC address, host:port")
+    apiserver: str = option(
+        "127.0.0.1:6444", "API server gRPC address: host:port, several with commas, or file:PATH"
+    )
     leader_elect: bool = option(True, "use leader election, so that only one replica is active")
     identity: str = option(
         "", "holder identity in the leader election Lease; if empty, host name and --listen"
@@ -76,6 +79,8 @@ class Config:
 
     def __post_init__(self) -> None:
         """Refuse numbers that make no sense, and loops that nobody knows: ValueError."""
+        with checking("--apiserver", self.apiserver):
+            targets.check(self.apiserver)
         for chosen in self.controllers:
             if chosen != "*" and _bare(chosen.removeprefix("-")) not in ACCOUNTS:
                 known = ", ".join(f"{name}-controller" for name in ACCOUNTS)

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from pybernetes.component.config import checking, option
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport import targets
 
 from .core.images import sources
 from .core.node import registration
@@ -37,7 +38,9 @@ class Config:
     resolv_conf: Path = option(
         Path("/etc/resolv.conf"), "resolv.conf for pods with dnsPolicy Default"
     )
-    apiserver: str = option("127.0.0.1:6444", "API server gRPC address, host:port")
+    apiserver: str = option(
+        "127.0.0.1:6444", "API server gRPC address: host:port, several with commas, or file:PATH"
+    )
     listen: str = option("127.0.0.1:10250", "address of the kubelet API (HTTPS and gRPC)")
     data_dir: Path = option(Path("nodeagent-data"), "directory for pod state; created if missing")
     runtime: str = option(
@@ -90,6 +93,8 @@ class Config:
 
     def __post_init__(self) -> None:
         """Refuse what a node cannot be: ValueError."""
+        with checking("--apiserver", self.apiserver):
+            targets.check(self.apiserver)
         if self.shutdown_on_sigterm not in ("auto", "always", "never"):
             value = self.shutdown_on_sigterm
             raise ValueError(f'--shutdown-on-sigterm: Unsupported value: "{value}"')

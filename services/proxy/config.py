@@ -8,6 +8,7 @@ from pathlib import Path
 from pybernetes.component.config import ConfigError, checking, option, overlaid
 from pybernetes.machinery import ingress_ports
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport import targets
 
 from .core.service_routes import Networks
 from .core.table import PROTOCOLS, Front
@@ -20,7 +21,9 @@ class Config:
     """The Service proxy (kube-proxy) and cluster DNS."""
 
     listen: str = option("127.0.0.1:10256", "address for /metrics and /healthz (HTTPS) and gRPC")
-    apiserver: str = option("127.0.0.1:6444", "API server gRPC address, host:port")
+    apiserver: str = option(
+        "127.0.0.1:6444", "API server gRPC address: host:port, several with commas, or file:PATH"
+    )
     kubeconfig: Path | None = option(
         None,
         "kubeconfig of a joined node; provides the API server, credentials and network settings",
@@ -69,6 +72,8 @@ class Config:
 
     def __post_init__(self) -> None:
         """Refuse addresses that are none: ValueError."""
+        with checking("--apiserver", self.apiserver):
+            targets.check(self.apiserver)
         with checking("--service-cidr", self.service_cidr):
             ipaddress.IPv4Network(self.service_cidr)
         with checking("--cluster-cidr", self.cluster_cidr):
@@ -102,8 +107,9 @@ def cluster_networks(config: Config) -> Networks:
 def reserved_fronts(config: Config) -> list[Front]:
     """Return where cluster DNS and the API server listen."""
     fronts = [Front(config.dns_address, config.dns_port, each) for each in PROTOCOLS]
-    with suppress(ValueError):  # it may be a host name
-        fronts.append(_front(config.apiserver))
+    for address in targets.Targets(config.apiserver).in_order():
+        with suppress(ValueError):  # it may be a host name
+            fronts.append(_front(address))
     return [*fronts, *map(_front, config.reserved_addresses)]
 
 

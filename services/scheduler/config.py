@@ -2,8 +2,9 @@
 
 from pathlib import Path
 
-from pybernetes.component.config import option
+from pybernetes.component.config import checking, option
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport import targets
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -11,7 +12,9 @@ class Config:
     """The scheduler (kube-scheduler): assigns pods to nodes."""
 
     listen: str = option("127.0.0.1:10259", "address for /metrics and /healthz (HTTPS) and gRPC")
-    apiserver: str = option("127.0.0.1:6444", "API server gRPC address, host:port")
+    apiserver: str = option(
+        "127.0.0.1:6444", "API server gRPC address: host:port, several with commas, or file:PATH"
+    )
     scheduler_name: str = option("default-scheduler", "schedule pods with this spec.schedulerName")
     config: Path | None = option(None, "KubeSchedulerConfiguration file")
     binds_max: int = option(64, "maximum number of concurrent bindings")
@@ -28,5 +31,7 @@ class Config:
 
     def __post_init__(self) -> None:
         """Refuse limits that make no sense: ValueError."""
+        with checking("--apiserver", self.apiserver):
+            targets.check(self.apiserver)
         if self.binds_max < 1:
             raise ValueError(f"--binds-max: Invalid value: {self.binds_max}: must be 1 or more")

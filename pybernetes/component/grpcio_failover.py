@@ -1,0 +1,156 @@
+"""A grpc.aio channel to one of several servers.
+
+A plain channel takes a list of addresses too, but a fixed one, and checks every server's
+certificate against the same name. This one has a plain channel for each server that it tries.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Generator
+from contextlib import suppress
+from functools import partial
+from typing import Any, Self
+
+import grpc
+
+from pybernetes.transport.targets import STAGGER_S, Targets
+
+from .grpcio_channel import KINDS
+
+State = grpc.ChannelConnectivity
+
+POLL_S = 0.01
+"""Between two looks at channels that are connecting; a wait for their state cannot be cancelled."""
+
+FAIL_AFTER_S = 3.0
+"""How long a call without `wait_for_ready` waits for a server."""
+
+
+class FailoverChannel:
+    """Sends calls to the first server that responds, until its connection is lost."""
+
+    def __init__(self, targets: Targets, open_channel: Callable[[str], grpc.aio.Channel]) -> None:
+        self._targets = targets
+        self._open = open_channel
+        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._address: str | None = None
+        self._choosing = asyncio.Lock()
+        self._starting: set[asyncio.Task[Any]] = set()
+
+    def __getattr__(self, name: str) -> Any:
+        """Return what generated stubs call."""
+        if name not in KINDS:
+            raise AttributeError(name)
+        return lambda *method, **codecs: partial(self._call, name, method, codecs)
+
+    async def __aenter__(self) -> Self:
+        """Use the channel for a block."""
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        """Close it."""
+        await self.close()
+
+    async def close(self, grace: float | None = None) -> None:
+        """Close all channels; calls in flight have `grace` seconds to finish."""
+        for task in self._starting:
+            task.cancel()
+        if self._starting:
+            await asyncio.wait(self._starting)
+        for channel in self._channels.values():
+            await channel.close(grace)
+
+    async def channel_ready(self) -> None:
+        """Wait until there is a connection."""
+        await self._choose()
+
+    def fail_over(self) -> None:
+        """Send new calls to another server, if one responds."""
+        if self._address is not None:
+            self._targets.failed(self._address)
+            self._address = None
+
+    def _ready(self) -> grpc.aio.Channel | None:
+        if self._address is not None:
+            channel = self._channels[self._address]
+            if channel.get_state() is State.READY:
+                return channel
+            self.fail_over()
+        return None
+
+    async def _choose(self) -> grpc.aio.Channel:
+        async with self._choosing:
+            loop = asyncio.get_running_loop()
+            while (channel := self._ready()) is None:
+                addresses, began = self._targets.in_order(), loop.time()
+                while self._address is None and loop.time() < began + STAGGER_S * (
+                    len(addresses) + 1
+                ):
+                    self._address = self._first_ready(addresses, loop.time() - began)
+                    if self._address is None:
+                        await asyncio.sleep(POLL_S)
+            return channel
+
+    def _first_ready(self, addresses: list[str], waited_s: float) -> str | None:
+        for address in addresses:
+            if address not in self._channels:
+                self._channels[address] = self._open(address)
+            state = self._channels[address].get_state(try_to_connect=True)
+            if state is State.READY:
+                return address
+            if state is not State.TRANSIENT_FAILURE and (waited_s := waited_s - STAGGER_S) < 0:
+                break
+        return None
+
+    def _call(self, kind: str, method: Any, codecs: Any, *request: Any, **options: Any) -> Any:
+        waits = options.pop("wait_for_ready", None)  # not on one server, which may never return
+        if (channel := self._ready()) is not None:
+            return getattr(channel, kind)(*method, **codecs)(*request, **options)
+        loop = asyncio.get_running_loop()
+        timeout_s, began = options.get("timeout"), loop.time()
+
+        async def start() -> Any:
+            limits_s = [
+                each for each in (timeout_s, None if waits else FAIL_AFTER_S) if each is not None
+            ]
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(limits_s, default=None)):
+                    chosen = await self._choose()
+                if timeout_s is not None:
+                    options["timeout"] = timeout_s - (loop.time() - began)
+                return getattr(chosen, kind)(*method, **codecs)(*request, **options)
+            code = grpc.StatusCode.DEADLINE_EXCEEDED if waits else grpc.StatusCode.UNAVAILABLE
+            details = f"failed to connect to all addresses {self._targets.problem}".rstrip()
+            raise grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)
+
+        task = loop.create_task(start())
+        self._starting.add(task)
+        task.add_done_callback(self._starting.discard)
+        return _WaitingCall(task)
+
+
+class _WaitingCall:
+    """A call that begins once a server is chosen."""
+
+    def __init__(self, starting: "asyncio.Task[Any]") -> None:
+        self._starting = starting
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        call = yield from self._starting.__await__()
+        return (yield from call.__await__())
+
+    async def __aiter__(self) -> AsyncIterator[Any]:
+        async for response in await self._starting:
+            yield response
+
+    def __getattr__(self, name: str) -> Any:
+        async def method(*arguments: Any) -> Any:
+            return await getattr(await self._starting, name)(*arguments)
+
+        return method
+
+    def cancel(self) -> bool:
+        if not self._starting.done():
+            return self._starting.cancel()
+        if self._starting.cancelled() or self._starting.exception() is not None:
+            return False
+        return bool(self._starting.result().cancel())

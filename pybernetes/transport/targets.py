@@ -1,0 +1,82 @@
+"""The servers that a channel may connect to, and the order in which it tries them."""
+
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from .log import get_logger
+
+log = get_logger("rpc")
+
+FILE: Final = "file:"
+
+STAGGER_S: Final = 0.25
+"""How long a server may take to respond before the next one is tried too (RFC 8305)."""
+
+AVOIDED_S: Final = 30.0
+"""How long a server that failed is tried after the others."""
+
+PORT_MAX: Final = 65_535
+
+
+def is_list(target: str) -> bool:
+    """Return whether a target may name several servers."""
+    return target.startswith(FILE) or ("," in target and not target.startswith("unix:"))
+
+
+def check(target: str) -> None:
+    """Raise ValueError unless this is `host:port`, a list of them, `file:PATH` or `unix:PATH`."""
+    if target in (FILE, "unix:"):
+        raise ValueError("the path is missing")
+    if not target.startswith((FILE, "unix:")):
+        _checked(target.split(","))
+
+
+def _checked(addresses: list[str]) -> list[str]:
+    if not addresses:
+        raise ValueError("no address")
+    for address in addresses:
+        host, _, port = address.rpartition(":")
+        is_port = port.isascii() and port.isdigit() and 0 < int(port) <= PORT_MAX
+        if not is_port or host.split() != [host] or not host.isprintable():
+            raise ValueError(f"{address!r} is not host:port")
+    return addresses
+
+
+class Targets:
+    """One address, a comma-separated list, or `file:PATH` with one address on each line."""
+
+    def __init__(self, target: str) -> None:
+        self._file = Path(target.removeprefix(FILE)) if target.startswith(FILE) else None
+        self._addresses = [] if self._file else target.split(",") if is_list(target) else [target]
+        self._failed_at: dict[str, float] = {}
+        self.problem = ""
+        """Why the file could not be used when it was last read."""
+        with suppress(OSError, ValueError):  # reported at the first connection
+            self._read()
+
+    def in_order(self) -> list[str]:
+        """Return the addresses, preferred first and recently failed last.
+
+        Reads the file again; if it is missing or damaged, the last list stays in use.
+        """
+        try:
+            self._read()
+            self.problem = ""
+        except (OSError, ValueError) as error:
+            problem = f"{self._file}: {getattr(error, 'strerror', None) or error}"
+            if problem != self.problem:
+                log.warning("cannot read the list of servers", error=problem)
+            self.problem = problem
+        since = time.monotonic() - AVOIDED_S
+        self._failed_at = {each: at for each, at in self._failed_at.items() if at > since}
+        return sorted(self._addresses, key=lambda each: self._failed_at.get(each, since))
+
+    def failed(self, address: str) -> None:
+        """Try this address last for a while."""
+        self._failed_at[address] = time.monotonic()
+
+    def _read(self) -> None:
+        if self._file is not None:
+            self._addresses = _checked(list(dict.fromkeys(self._file.read_text().split())))

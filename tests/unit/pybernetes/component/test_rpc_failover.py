@@ -1,0 +1,93 @@
+"""Channels to several servers, on both transports."""
+
+import socket
+
+import grpc
+import pytest
+
+from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.component.rpc_channel import dial, fail_over
+from pybernetes.component.rpc_pair import Pair
+from pybernetes.component.rpc_server import RpcServer
+from pybernetes.rpc.objects import v1_pb2, v1_pb2_grpc
+from pybernetes.transport import targets
+
+
+class Named(v1_pb2_grpc.ObjectsServicer):
+    def __init__(self, name):
+        self.name = name.encode()
+
+    async def Get(self, request, context):
+        return v1_pb2.ObjectReply(object=self.name)
+
+
+async def serve(host, tls=None):
+    server = RpcServer(f"{host}:0", tls, pair=Pair.H2)
+    v1_pb2_grpc.add_ObjectsServicer_to_server(Named(host), server.server)
+    return server, f"{host}:{await server.start()}"
+
+
+async def responder(channel):
+    stub = v1_pb2_grpc.ObjectsStub(channel)
+    try:
+        reply = await stub.Get(v1_pb2.GetRequest(), timeout=30, wait_for_ready=True)
+    except grpc.aio.AioRpcError:  # it was sent before the client saw its connection close
+        reply = await stub.Get(v1_pb2.GetRequest(), timeout=30, wait_for_ready=True)
+    return reply.object.decode()
+
+
+@pytest.mark.parametrize("pair", Pair)
+async def test_a_file_is_read_at_each_connection_and_each_server_has_its_own_name(tmp_path, pair):
+    ca = make_ca(tmp_path)
+    hosts = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
+    served = [await serve(each, issue(ca, f"s{each}", (), (each,), tmp_path)) for each in hosts]
+    (first, one), (second, two), (third, three) = served
+    file = tmp_path / "api-servers"
+    file.write_text(f"{one}\n")
+    async with dial(f"file:{file}", issue(ca, "client", (), (), tmp_path), pair=pair) as channel:
+        assert await responder(channel) == hosts[0]
+        file.write_text(f"{one}\n{two}\n{three}\n")
+        await first.drain(0)
+        chosen = await responder(channel)
+        assert chosen in hosts[1:]
+        file.write_text("127.0.0.1\n")
+        await (second if chosen == hosts[1] else third).drain(0)
+        assert {chosen, await responder(channel)} == set(hosts[1:])
+    await second.drain(0)
+    await third.drain(0)
+
+
+@pytest.mark.parametrize("pair", Pair)
+async def test_a_silent_server_is_skipped_and_the_only_live_one_is_kept(pair):
+    server, address = await serve("127.0.0.2")
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        target = f"127.0.0.1:{silent.getsockname()[1]},{address}"
+        async with dial(target, None, pair=pair) as channel:
+            assert await responder(channel) == "127.0.0.2"
+            fail_over(channel)
+            assert await responder(channel) == "127.0.0.2"
+    await server.drain(0)
+
+
+async def test_a_missing_file_is_named_and_used_once_it_exists(tmp_path):
+    file = tmp_path / "api-servers"
+    server, address = await serve("127.0.0.1")
+    async with dial(f"file:{file}", None, pair=Pair.H2) as channel:
+        with pytest.raises(grpc.aio.AioRpcError, match="api-servers: No such file"):
+            await v1_pb2_grpc.ObjectsStub(channel).Get(v1_pb2.GetRequest(), timeout=30)
+        file.write_text(address)
+        assert await responder(channel) == "127.0.0.1"
+    await server.drain(0)
+
+
+def test_servers_that_failed_are_tried_last_and_the_latest_failure_last_of_all():
+    servers = targets.Targets("a:1,b:1,c:1")
+    servers.failed("b:1")
+    servers.failed("a:1")
+    assert servers.in_order() == ["c:1", "b:1", "a:1"]
+
+
+@pytest.mark.parametrize("target", ["", "file:", "a", "a:1,", "a:0", "a:65536", ":1", "a:1, b:1"])
+def test_a_malformed_target_is_refused(target):
+    with pytest.raises(ValueError, match=r"host:port|path is missing"):
+        targets.check(target)
