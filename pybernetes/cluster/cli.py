@@ -4,31 +4,20 @@ import argparse
 import os
 import shlex
 import sys
-import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import orjson
 
 import pybernetes
-from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 from pybernetes.machinery.errors import ApiError
 
-from . import control, forks, leftovers, places, plan, renewal, rootless, status
-from .spec import CONTAINERD, ClusterError, ClusterSpec, load
+from . import control, forks, leftovers, places, plan, renewal, status, up_command
+from .commands import Commands, data_dir, existing, running
+from .spec import ClusterError, load
 from .table import table
-from .up import bring_up, prepare, purge, stop, supervise
-
-UP_TIMEOUT_S = 120
-UP_TIMEOUT_MAX_S = 10**9
-SHAPE = (
-    *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
-    *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
-    *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
-    *("load_balancer", "load_balancer_cidr", "ingress"),
-)
+from .up import prepare, purge, stop, supervise
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -57,7 +46,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         print(f"pybernetes: {forks.TOO_MANY}", file=sys.stderr)
         return 1
     except OSError as error:  # a full disk, another user's directory
-        where = error.filename or (_directory(arguments) if "data_dir" in arguments else "")
+        where = error.filename or (data_dir(arguments) if "data_dir" in arguments else "")
         print(f"pybernetes: {where}: {error.strerror or error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
@@ -86,26 +75,9 @@ def build_parser() -> argparse.ArgumentParser:
         prog="pybernetes", description="Run Kubernetes clusters on this machine."
     )
     parser.add_argument("--version", action=_Version)
-    commands = parser.add_subparsers(required=True, metavar="COMMAND")
-
-    def command(name: str, run: Callable[[argparse.Namespace], int], help: str) -> Any:
-        sub = commands.add_parser(name, help=help, description=help)
-        sub.set_defaults(command=run)
-        return sub
-
-    def of_one(name: str, run: Callable[[argparse.Namespace], int], help: str) -> Any:
-        sub = command(name, run, help)
-        which = sub.add_mutually_exclusive_group()
-        which.add_argument("--name", help='cluster name (default "default")')
-        which.add_argument(
-            "--data-dir",
-            metavar="DIR",
-            help="cluster data directory (default $PYBERNETES_DATA_DIR or ~/.pybernetes)",
-        )
-        return sub
-
-    up = of_one("up", _up, "Create or start a cluster and wait until it is ready.")
-    _add_shape(up)
+    commands = Commands(parser)
+    command, of_one = commands.add, commands.add_for_cluster
+    up_command.add_commands(commands)
     down = of_one("down", _down, "Stop a cluster and its pods. Its data is kept.")
     down.add_argument("--purge", action="store_true", help="also delete the data directory")
     loading = of_one("load", _load, "Load local images into the nodes, without a registry.")
@@ -139,14 +111,6 @@ def build_parser() -> argparse.ArgumentParser:
     return parser
 
 
-class _CommaSeparated(argparse.Action):
-    """Joins the values of a repeated flag."""
-
-    def __call__(self, parser: object, given: object, value: object, flag: object = None) -> None:
-        earlier = getattr(given, self.dest)
-        setattr(given, self.dest, f"{earlier},{value}" if earlier else value)
-
-
 def _add_why(why: argparse.ArgumentParser) -> None:
     add = why.add_argument
     add("pod", metavar="pod/NAME", help="the pod to explain")
@@ -166,76 +130,6 @@ def _add_why(why: argparse.ArgumentParser) -> None:
     )
 
 
-def _add_shape(up: argparse.ArgumentParser) -> None:
-    """Add the flags of `up`."""
-
-    def flag(name: str, metavar: str, help: str, type: Callable[[str], Any] = str) -> None:
-        up.add_argument(name, metavar=metavar, help=help, type=type)
-
-    flag("--stores", "N", "number of store (etcd) members: 1, 3 or 5 (default 1)", int)
-    flag("--nodes", "N", "number of nodes; can change while the cluster runs (default 1)", int)
-    flag("--simulated-nodes", "N", "number of simulated nodes, which run no containers", int)
-    flag("--simulated-config", "FILE", "YAML settings for simulated nodes and pods", _whole_path)
-    flag("--runtime", "NAME", "container runtime: auto, process, docker or cri (default auto)")
-    flag("--cri-socket", "URL", f"CRI endpoint for --runtime cri (default {CONTAINERD})")
-    flag(
-        "--images",
-        "MODE",
-        "whether the process runtime uses images: always, never (run the host's programs), or"
-        " auto (if the image is loaded or the host lacks the command; default)",
-    )
-    flag("--api-address", "IP", "API server address; set it so other hosts can join the cluster")
-    flag("--api-port", "PORT", "API server port (default 6443, or a free port)", int)
-    flag("--pod-cidr", "CIDR", "pod IP range, a /16 (default: a free range)")
-    flag("--service-cidr", "CIDR", "Service cluster IP range, a /16 (default: a free range)")
-    up.add_argument(
-        "--no-masquerade",
-        metavar="CIDR",
-        action=_CommaSeparated,
-        help="network that sees pod IPs instead of this machine's address, and must route them"
-        " back; repeatable; '' unsets it",
-    )
-    up.add_argument(
-        "--load-balancer",
-        action=argparse.BooleanOptionalAction,
-        help="give Services of type LoadBalancer an address (default: on)",
-    )
-    flag(
-        "--ingress",
-        "MODE",
-        "built-in Ingress and Gateway API controller: auto (on 127.0.0.1 at ports 80 and 443, or"
-        " free ones; default), two other ports such as 8080,8443, or off",
-    )
-    flag(
-        "--load-balancer-cidr",
-        "CIDR",
-        "range of those addresses, such as one that the LAN routes to this machine; '' unsets it"
-        " (default: the last /20 of the Service range)",
-    )
-    flag(
-        "--rootless-network",
-        "MODE",
-        "network of pods without root: host (shared with this machine; default) or isolated (one"
-        " for each pod, with cluster DNS, as root clusters always have)",
-    )
-    flag("--scheduler-config", "FILE", "KubeSchedulerConfiguration; '' unsets it", _whole_path)
-    flag(
-        "--certificate-lifetime",
-        "DURATION",
-        "certificate validity, such as 24h or 5m; renewal is automatic (default 8760h)",
-    )
-    flag("--transport", "NAME", "gRPC implementation: h2 (built in, faster; default) or grpcio")
-    flag("--context", "NAME", "kubeconfig context name (default pybernetes, or pybernetes-NAME)")
-    up.add_argument(
-        "--timeout",
-        type=_seconds,
-        default=UP_TIMEOUT_S,
-        metavar="SECONDS",
-        help=f"how long to wait until the cluster is ready (default {UP_TIMEOUT_S})",
-    )
-    flag("--owner", "PID", "stop the cluster when this process exits", int)
-
-
 def _add_chaos(chaos: argparse.ArgumentParser) -> None:
     chaos.add_argument("--seed", type=int, help="seed of the fault schedule (default: random)")
     chaos.add_argument("--seconds", type=float, default=60, help="duration (default 60)")
@@ -248,72 +142,11 @@ def _add_chaos(chaos: argparse.ArgumentParser) -> None:
     chaos.add_argument("--url", default="", help="application URL to poll; failed GETs are counted")
 
 
-def _seconds(text: str) -> float:
-    with suppress(ValueError):
-        if float(text) >= 0:
-            return min(float(text), UP_TIMEOUT_MAX_S)
-    raise argparse.ArgumentTypeError(f"must be a number of seconds, 0 or more: {text!r}")
-
-
-def _whole_path(text: str) -> str:
-    """Return where a file is, whoever looks from where; empty for none."""
-    return text and str(places.resolve(text))
-
-
-def _directory(arguments: argparse.Namespace) -> Path:
-    if arguments.data_dir is not None:
-        return places.resolve(arguments.data_dir)
-    return places.directory_of(arguments.name or places.DEFAULT)
-
-
-def _existing(arguments: argparse.Namespace) -> ClusterSpec:
-    directory = _directory(arguments)
-    spec = load(directory)
-    if spec is None:
-        raise ClusterError(f"there is no cluster in {directory}; create one with `pybernetes up`")
-    if spec.transport != Pair.H2:  # our own calls too: ngh2 may not be installed
-        os.environ.setdefault(VARIABLE, spec.transport)
-    try:
-        chosen_pair()
-    except ValueError as error:
-        raise ClusterError(str(error)) from error
-    return spec
-
-
-def _running(arguments: argparse.Namespace) -> ClusterSpec:
-    spec = _existing(arguments)
-    if leftovers.locked_by(spec.run) is None and not leftovers.living(spec.run):
-        raise ClusterError(f"{spec.data_dir}: this cluster is down; start it with `pybernetes up`")
-    return spec
-
-
-def _up(arguments: argparse.Namespace) -> int:
-    started_s = time.monotonic()
-    given = {name: getattr(arguments, name) for name in SHAPE}
-    given = {name: value for name, value in given.items() if value is not None}
-    name = "" if arguments.name == places.DEFAULT else arguments.name or ""
-    directory = _directory(arguments)
-    try:
-        spec = bring_up(directory, name, given, arguments.timeout, arguments.owner)
-    except KeyboardInterrupt:
-        saved = load(directory)
-        if saved is not None and leftovers.locked_by(saved.run) is not None:
-            print(
-                "\nThe cluster is still starting; stop it with `pybernetes down`.", file=sys.stderr
-            )
-        raise
-    if note := rootless.note(spec):
-        print(note)
-    print(f"The cluster is up ({time.monotonic() - started_s:.2f} s). Use it with:\n")
-    print(f"  export KUBECONFIG={shlex.quote(str(spec.kubeconfig))}\n  kubectl get nodes\n")
-    return 0
-
-
 def _down(arguments: argparse.Namespace) -> int:
-    if load(directory := _directory(arguments)) is None:
+    if load(directory := data_dir(arguments)) is None:
         print(f"There is no cluster in {directory}; nothing to stop.")
         return 0
-    spec = _existing(arguments)
+    spec = existing(arguments)
     stop(spec, leftovers.locked_by(spec.run))
     if arguments.purge:
         purge(spec.data_dir)
@@ -324,7 +157,7 @@ def _down(arguments: argparse.Namespace) -> int:
 def _load(arguments: argparse.Namespace) -> int:
     from .loading import load_image
 
-    spec = _existing(arguments)
+    spec = existing(arguments)
     for source in arguments.sources:
         for name in load_image(spec, source, arguments.tag):
             print(f"Loaded {name}")
@@ -336,7 +169,7 @@ def _images(arguments: argparse.Namespace) -> int:
 
     rows = [
         (name, each.image.id[7:19], f"{each.image.size_bytes / 1e6:.1f} MB")
-        for each in images_of(_existing(arguments))
+        for each in images_of(existing(arguments))
         for name in [name for name in each.names if "@" not in name] or each.names or ("-",)
     ]
     print(*table(("NAME", "ID", "SIZE"), sorted(rows)), sep="\n")
@@ -344,7 +177,7 @@ def _images(arguments: argparse.Namespace) -> int:
 
 
 def _status(arguments: argparse.Namespace) -> int:
-    spec = _existing(arguments)
+    spec = existing(arguments)
     found = status.observe(spec)
     if found is None:
         print("The cluster is down.")
@@ -373,7 +206,7 @@ def _chaos(arguments: argparse.Namespace) -> int:
     seed = int.from_bytes(os.urandom(2)) if arguments.seed is None else arguments.seed
     kinds = arguments.faults.split(",")
     targets = arguments.targets.split(",") if arguments.targets else []
-    return run(_running(arguments), seed, arguments.seconds, kinds, targets, arguments.url)
+    return run(running(arguments), seed, arguments.seconds, kinds, targets, arguments.url)
 
 
 def _kind(arguments: argparse.Namespace) -> int:
@@ -391,11 +224,11 @@ def _why(arguments: argparse.Namespace) -> int:
 
         if arguments.to_namespace or arguments.port or arguments.kubeconfig:
             raise ClusterError("--to-namespace, --port and --kubeconfig need --to")
-        print(explain(_running(arguments), arguments.namespace, name, arguments.node))
+        print(explain(running(arguments), arguments.namespace, name, arguments.node))
         return 0
     from . import why_connection
 
-    spec, target = _running(arguments), (arguments.to, arguments.to_namespace, arguments.port)
+    spec, target = running(arguments), (arguments.to, arguments.to_namespace, arguments.port)
     question = why_connection.Question(arguments.namespace, name, *target)
     print(why_connection.explain(spec, arguments.kubeconfig or spec.kubeconfig, question))
     return 0
@@ -428,7 +261,7 @@ def _list(arguments: argparse.Namespace) -> int:
 def _kubeconfig(arguments: argparse.Namespace) -> int:
     from .kubeconfig import render
 
-    print(render(_existing(arguments)), end="")
+    print(render(existing(arguments)), end="")
     return 0
 
 
@@ -439,7 +272,7 @@ def _token(arguments: argparse.Namespace) -> int:
 
     from .joining import invite
 
-    spec = _running(arguments)
+    spec = running(arguments)
     try:
         invitation = asyncio.run(invite(spec))
     except ApiError as error:
@@ -452,7 +285,7 @@ def _token(arguments: argparse.Namespace) -> int:
 
 def _env(arguments: argparse.Namespace) -> int:
     """Print what kubectl, client libraries, controller-runtime's envtest and gRPC clients read."""
-    spec = _existing(arguments)
+    spec = existing(arguments)
     variables = {"KUBECONFIG": str(spec.kubeconfig), "USE_EXISTING_CLUSTER": "true"}
     for name, value in plan.grpc_access(spec).items():
         variables[f"PYBERNETES_GRPC_{name.upper()}"] = value
@@ -470,7 +303,7 @@ def _protos(arguments: argparse.Namespace) -> int:
 
 
 def _supervise(arguments: argparse.Namespace) -> int:
-    saved = _existing(arguments)
+    saved = existing(arguments)
     if leftovers.locked_by(saved.run) is not None:
         raise ClusterError(f"{saved.data_dir}: this cluster is already running")
     spec, held = prepare(saved, saved, {})

@@ -28,6 +28,7 @@ LOAD_BALANCER_BITS = 4
 """By default, load balancers use the last sixteenth of the Service network."""
 LOOPBACK = "127.0.0.1"
 CONTEXT = "pybernetes"
+EXTERNAL_ETCD = "external-etcd"
 CLUSTERS = "clusters"
 """Directory below the home directory's own cluster, where those with names live."""
 
@@ -55,6 +56,7 @@ class ClusterSpec:
 
     data_dir: Path
     stores: int = 1
+    """Store members on this machine: none on a worker, or with an external etcd."""
     nodes: int = 1
     simulated_nodes: int | None = None
     """Nodes without machines, beside the others and those that the file says; None: none, nor
@@ -100,6 +102,27 @@ class ClusterSpec:
     """Empty: a part of the Service network."""
     ingress: str = "auto"
     """The proxy's flag of the same name."""
+    machine: str = ""
+    """In a multi-machine cluster, the name of this machine and of its first Node."""
+    worker: bool = False
+    """Whether this machine runs no control plane. It has no CA keys."""
+    first_subnet: int = 1
+    """Which /24 of the pod network its first node has."""
+    epoch: int = 0
+    """Rises with each restore and each recovery from quorum loss."""
+    store_member: str = ""
+    """Name of this machine's store member; empty: store-1."""
+    store_peers: str = ""
+    """The members that it joined, as name=host:port,...; empty if it started the store."""
+    etcd_servers: str = ""
+    """Comma-separated URLs of an external etcd, which replaces the store."""
+    tls_sans: str = ""
+    """Comma-separated extra names and addresses in the API server's certificate."""
+    cloud_provider: str = ""
+    """`external` if a cloud controller manager initializes the nodes."""
+    provider_id: str = ""
+    environment: dict[str, str] = field(default_factory=dict)
+    """PYBERNETES_* variables that configure services, and are kept also after `down`."""
 
     @property
     def load_balancer_range(self) -> str:
@@ -156,13 +179,15 @@ class ClusterSpec:
 
     def node_name(self, number: int) -> str:
         """Return the name of the Node object of node `number`, whose process is node-NUMBER."""
+        if self.machine and number == 1:
+            return self.machine
         is_kind = number <= len(self.kind_nodes)
         return str(self.kind_nodes[number - 1]["name"]) if is_kind else f"node-{number}"
 
     def node_cidr(self, number: int) -> str:
         """Return the pod addresses of node `number`, which counts from 1."""
         first = ipaddress.ip_network(self.pod_cidr).network_address
-        return f"{first + number * 256}/24"
+        return f"{first + (self.first_subnet + number - 1) * 256}/24"
 
     def node_ip(self, number: int) -> str:
         """Return the InternalIP of node `number`: the gateway of its pods."""
@@ -172,6 +197,16 @@ class ClusterSpec:
     def pki(self) -> Path:
         """Directory of certificates and keys."""
         return self.data_dir / "pki"
+
+    @property
+    def etcd_pki(self) -> Path:
+        """Directory of ca.crt, client.crt and client.key for an external etcd with TLS."""
+        return self.pki / EXTERNAL_ETCD
+
+    @property
+    def api_servers_file(self) -> Path:
+        """The API servers of a multi-machine cluster: a host:port per line, the preferred first."""
+        return self.data_dir / "api-servers"
 
     @property
     def logs(self) -> Path:
@@ -196,7 +231,7 @@ class ClusterSpec:
 
 def validate(spec: ClusterSpec) -> None:
     """Raise ClusterError for a shape that cannot be."""
-    if spec.stores not in STORES_ALLOWED:
+    if spec.stores not in STORES_ALLOWED and not (spec.worker or spec.etcd_servers):
         raise ClusterError(f"--stores: Invalid value: {spec.stores}: must be 1, 3 or 5")
     least = 0 if spec.has_simulated else 1
     if not least <= spec.nodes <= NODES_MAX:

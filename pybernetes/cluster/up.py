@@ -136,7 +136,8 @@ def prepare(
     Returns it with what reserves its networks and its port. The environment gets the settings of
     a cluster that was not taken down. Raises ClusterError.
     """
-    os.environ.update({**launch.read(spec).settings, **launch.settings_of(os.environ)})
+    kept = {**spec.environment, **launch.read(spec).settings}
+    os.environ.update({**kept, **launch.settings_of(os.environ)})
     spec = _with_transport(spec, given)
     is_new = saved is None or not spec.pki.exists()
     if not is_new:
@@ -145,9 +146,9 @@ def prepare(
     listening = _take_over(spec)
     if saved is None:
         others = [each.spec for each in places.find() if each.spec is not None]
-        kept = [cidr for other in others for cidr in (other.pod_cidr, other.service_cidr)]
+        taken = [cidr for other in others for cidr in (other.pod_cidr, other.service_cidr)]
         fixed = given.keys() & networks.FLAGS.keys()
-        spec, held = networks.choose(spec, fixed, kept, places.networks_last_used())
+        spec, held = networks.choose(spec, fixed, taken, places.networks_last_used())
     else:
         held = [networks.reserve(name, getattr(spec, name)) for name in networks.FLAGS]
     claimed = ports.claim(spec.api_port, spec.api_address)

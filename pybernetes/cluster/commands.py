@@ -1,0 +1,113 @@
+"""What the subcommands of `pybernetes` share: registration, flag types, choosing the cluster.
+
+Every command's parser is built for every run, so commands import their implementation on demand.
+"""
+
+import argparse
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
+
+from . import leftovers, places
+from .spec import ClusterError, ClusterSpec, load
+
+UP_TIMEOUT_S = 120
+UP_TIMEOUT_MAX_S = 10**9
+
+Run = Callable[[argparse.Namespace], int]
+"""Runs a command, and returns the exit code. Raises ClusterError."""
+
+
+class Commands:
+    """The subcommands of a parser."""
+
+    def __init__(self, parser: argparse.ArgumentParser, *, required: bool = True) -> None:
+        self._parsers = parser.add_subparsers(required=required, metavar="COMMAND")
+
+    def add(self, name: str, run: Run, help: str) -> argparse.ArgumentParser:
+        """Add a command; return its parser."""
+        parser = self._parsers.add_parser(name, help=help, description=help)
+        parser.set_defaults(command=run)
+        return parser
+
+    def add_for_cluster(
+        self, name: str, run: Run, help: str, *, is_nested: bool = False
+    ) -> argparse.ArgumentParser:
+        """Add a command with --name and --data-dir. `is_nested`: its parent has them too."""
+        parser = self.add(name, run, help)
+        default = argparse.SUPPRESS if is_nested else None
+        which = parser.add_mutually_exclusive_group()
+        which.add_argument("--name", default=default, help='cluster name (default "default")')
+        which.add_argument(
+            "--data-dir",
+            default=default,
+            metavar="DIR",
+            help="cluster data directory (default $PYBERNETES_DATA_DIR or ~/.pybernetes)",
+        )
+        return parser
+
+
+class CommaSeparated(argparse.Action):
+    """Joins the values of a repeated flag."""
+
+    def __call__(self, parser: object, given: object, value: object, flag: object = None) -> None:
+        """Append the value."""
+        earlier = getattr(given, self.dest)
+        setattr(given, self.dest, f"{earlier},{value}" if earlier else value)
+
+
+def add_timeout(parser: argparse.ArgumentParser) -> None:
+    """Add the flag --timeout of a command that starts a cluster."""
+    parser.add_argument(
+        "--timeout",
+        type=seconds,
+        default=UP_TIMEOUT_S,
+        metavar="SECONDS",
+        help=f"how long to wait until the cluster is ready (default {UP_TIMEOUT_S})",
+    )
+
+
+def seconds(text: str) -> float:
+    """Parse a flag that is a number of seconds."""
+    with suppress(ValueError):
+        if float(text) >= 0:
+            return min(float(text), UP_TIMEOUT_MAX_S)
+    raise argparse.ArgumentTypeError(f"must be a number of seconds, 0 or more: {text!r}")
+
+
+def absolute_path(text: str) -> str:
+    """Parse a flag that names a file; empty stays empty."""
+    return text and str(places.resolve(text))
+
+
+def data_dir(arguments: argparse.Namespace) -> Path:
+    """Return the data directory that --name or --data-dir selects."""
+    if arguments.data_dir is not None:
+        return places.resolve(arguments.data_dir)
+    return places.directory_of(arguments.name or places.DEFAULT)
+
+
+def existing(arguments: argparse.Namespace) -> ClusterSpec:
+    """Return the selected cluster, and use its transport. Raises ClusterError."""
+    directory = data_dir(arguments)
+    spec = load(directory)
+    if spec is None:
+        raise ClusterError(f"there is no cluster in {directory}; create one with `pybernetes up`")
+    if spec.transport != Pair.H2:  # our own calls too: ngh2 may not be installed
+        os.environ.setdefault(VARIABLE, spec.transport)
+    try:
+        chosen_pair()
+    except ValueError as error:
+        raise ClusterError(str(error)) from error
+    return spec
+
+
+def running(arguments: argparse.Namespace) -> ClusterSpec:
+    """Return the selected cluster if it is up. Raises ClusterError."""
+    spec = existing(arguments)
+    if leftovers.locked_by(spec.run) is None and not leftovers.living(spec.run):
+        raise ClusterError(f"{spec.data_dir}: this cluster is down; start it with `pybernetes up`")
+    return spec

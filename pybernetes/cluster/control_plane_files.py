@@ -1,0 +1,108 @@
+"""Collects and installs what control-plane machines share: CAs, keys and settings.
+
+A machine gets them when it joins the control plane, and a backup holds them.
+"""
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from pybernetes.component.config import environment_prefix
+from pybernetes.component.files import replace_file
+from pybernetes.machinery.dataclass import dataclass
+
+from . import launch
+from .plan import AUTHORITIES, SIGNING_KEY
+from .spec import EXTERNAL_ETCD, ClusterError, ClusterSpec
+
+WORKER_SETTINGS = (
+    *("pod_cidr", "service_cidr", "cluster_domain", "context", "certificate_lifetime", "images"),
+    *("no_masquerade", "load_balancer", "load_balancer_cidr", "cloud_provider", "epoch"),
+)
+"""The fields of ClusterSpec that every machine takes over from the cluster."""
+SETTINGS = (
+    *WORKER_SETTINGS,
+    "controllers",
+    "scheduler_config",
+    "ingress",
+    "tls_sans",
+    "etcd_servers",
+)
+"""Those that control-plane machines take over."""
+SERVICES = ("store", "apiserver", "scheduler", "controller")
+KEYS = (
+    *(str(Path("pki", each, name)) for each in AUTHORITIES for name in ("ca.key", "ca.crt")),
+    f"pki/{SIGNING_KEY}",
+    *(f"pki/{EXTERNAL_ETCD}/{name}" for name in ("ca.crt", "client.crt", "client.key")),
+)
+COPIES = "settings"
+"""The directory for copies of the files that settings name."""
+_COPY = re.compile(rf"{COPIES}/\w+")
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """All of it, ready to be sent or archived."""
+
+    settings: dict[str, Any]
+    """Fields of ClusterSpec."""
+    environment: dict[str, str]
+    files: dict[str, bytes]
+    """By path in the data directory. A setting or variable that names one has that path."""
+
+
+def settings_of(spec: ClusterSpec, names: Iterable[str]) -> dict[str, Any]:
+    """Return some fields of a spec."""
+    return {name: getattr(spec, name) for name in names}
+
+
+def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
+    """Read it from a control-plane machine, with the variables of `services`. Raises OSError."""
+    files = {name: path.read_bytes() for name in KEYS if (path := spec.data_dir / name).exists()}
+
+    def portable(name: str, value: str) -> str:
+        path = spec.data_dir / value  # where services look for a relative path
+        if not (value and len(value) < 256 and path.is_file()) or name.endswith("_LOG_PATH"):
+            return value
+        files[f"{COPIES}/{name}"] = path.read_bytes()
+        return f"{COPIES}/{name}"
+
+    prefixes = tuple(environment_prefix(f"pybernetes-{each}") for each in services)
+    variables = {**spec.environment, **launch.read(spec).settings}
+    environment = {
+        name: portable(name, value)
+        for name, value in variables.items()
+        if name.startswith(prefixes)
+    }
+    settings = settings_of(spec, SETTINGS)
+    settings["scheduler_config"] = portable("scheduler_config", spec.scheduler_config)
+    return Shared(settings, environment, files)
+
+
+def install(spec: ClusterSpec, shared: Shared) -> ClusterSpec:
+    """Write the files; return the spec with the settings, to be saved by the caller.
+
+    Raises ClusterError for an unknown file or setting, before anything is written; OSError.
+    """
+    unknown = [
+        *(name for name in shared.files if name not in KEYS and not _COPY.fullmatch(name)),
+        *(name for name in shared.settings if name not in SETTINGS),
+        *(name for name in shared.environment if not name.startswith(launch.PREFIXES)),
+    ]
+    if unknown:
+        raise ClusterError(f"this version does not know {unknown[0]!r}; upgrade Pybernetes first")
+    for name, content in shared.files.items():
+        path = spec.data_dir / name
+        for directory in (spec.data_dir, spec.pki, path.parent):
+            directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+        replace_file(path, content, 0o644 if name.endswith(".crt") else 0o600)
+
+    def located(values: Mapping[str, Any]) -> dict[str, Any]:
+        return {
+            name: str(spec.data_dir / value) if value in shared.files else value
+            for name, value in values.items()
+        }
+
+    return replace(spec, **located(shared.settings), environment=located(shared.environment))

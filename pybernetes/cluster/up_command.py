@@ -1,0 +1,113 @@
+"""The flags and the output of `pybernetes up`."""
+
+import argparse
+import shlex
+import sys
+import time
+from collections.abc import Callable
+from typing import Any
+
+from . import leftovers, places, rootless
+from .commands import Commands, CommaSeparated, absolute_path, add_timeout, data_dir
+from .spec import CONTAINERD, load
+from .up import bring_up
+
+SHAPE = (
+    *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
+    *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
+    *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
+    *("load_balancer", "load_balancer_cidr", "ingress"),
+)
+
+
+def add_commands(commands: Commands) -> None:
+    """Add `up`."""
+    up = commands.add_for_cluster(
+        "up", _up, "Create or start a cluster and wait until it is ready."
+    )
+    _add_shape(up)
+
+
+def _add_shape(up: argparse.ArgumentParser) -> None:
+
+    def flag(name: str, metavar: str, help: str, type: Callable[[str], Any] = str) -> None:
+        up.add_argument(name, metavar=metavar, help=help, type=type)
+
+    flag("--stores", "N", "number of store (etcd) members: 1, 3 or 5 (default 1)", int)
+    flag("--nodes", "N", "number of nodes; can change while the cluster runs (default 1)", int)
+    flag("--simulated-nodes", "N", "number of simulated nodes, which run no containers", int)
+    flag("--simulated-config", "FILE", "YAML settings for simulated nodes and pods", absolute_path)
+    flag("--runtime", "NAME", "container runtime: auto, process, docker or cri (default auto)")
+    flag("--cri-socket", "URL", f"CRI endpoint for --runtime cri (default {CONTAINERD})")
+    flag(
+        "--images",
+        "MODE",
+        "whether the process runtime uses images: always, never (run the host's programs), or"
+        " auto (if the image is loaded or the host lacks the command; default)",
+    )
+    flag("--api-address", "IP", "API server address; set it so other hosts can join the cluster")
+    flag("--api-port", "PORT", "API server port (default 6443, or a free port)", int)
+    flag("--pod-cidr", "CIDR", "pod IP range, a /16 (default: a free range)")
+    flag("--service-cidr", "CIDR", "Service cluster IP range, a /16 (default: a free range)")
+    up.add_argument(
+        "--no-masquerade",
+        metavar="CIDR",
+        action=CommaSeparated,
+        help="network that sees pod IPs instead of this machine's address, and must route them"
+        " back; repeatable; '' unsets it",
+    )
+    up.add_argument(
+        "--load-balancer",
+        action=argparse.BooleanOptionalAction,
+        help="give Services of type LoadBalancer an address (default: on)",
+    )
+    flag(
+        "--ingress",
+        "MODE",
+        "built-in Ingress and Gateway API controller: auto (on 127.0.0.1 at ports 80 and 443, or"
+        " free ones; default), two other ports such as 8080,8443, or off",
+    )
+    flag(
+        "--load-balancer-cidr",
+        "CIDR",
+        "range of those addresses, such as one that the LAN routes to this machine; '' unsets it"
+        " (default: the last /20 of the Service range)",
+    )
+    flag(
+        "--rootless-network",
+        "MODE",
+        "network of pods without root: host (shared with this machine; default) or isolated (one"
+        " for each pod, with cluster DNS, as root clusters always have)",
+    )
+    flag("--scheduler-config", "FILE", "KubeSchedulerConfiguration; '' unsets it", absolute_path)
+    flag(
+        "--certificate-lifetime",
+        "DURATION",
+        "certificate validity, such as 24h or 5m; renewal is automatic (default 8760h)",
+    )
+    flag("--transport", "NAME", "gRPC implementation: h2 (built in, faster; default) or grpcio")
+    flag("--context", "NAME", "kubeconfig context name (default pybernetes, or pybernetes-NAME)")
+    add_timeout(up)
+    flag("--owner", "PID", "stop the cluster when this process exits", int)
+
+
+def _up(arguments: argparse.Namespace) -> int:
+    started_s = time.monotonic()
+    given = {name: getattr(arguments, name) for name in SHAPE}
+    given = {name: value for name, value in given.items() if value is not None}
+    name = "" if arguments.name == places.DEFAULT else arguments.name or ""
+    directory = data_dir(arguments)
+    try:
+        spec = bring_up(directory, name, given, arguments.timeout, arguments.owner)
+    except KeyboardInterrupt:
+        saved = load(directory)
+        if saved is not None and leftovers.locked_by(saved.run) is not None:
+            print(
+                "\nThe cluster is still starting; stop it with `pybernetes down`.", file=sys.stderr
+            )
+        raise
+    if note := rootless.note(spec):
+        print(note)
+    print(f"The cluster is up ({time.monotonic() - started_s:.2f} s). Use it with:\n")
+    print(f"  export KUBECONFIG={shlex.quote(str(spec.kubeconfig))}\n  kubectl get nodes\n")
+    return 0
