@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
@@ -14,6 +14,7 @@ from pybernetes.testing.apiserver_process import ApiServerProcess, running_apise
 from pybernetes.testing.kubectl_session import Session
 from pybernetes.testing.local_cluster import LocalCluster, run
 from pybernetes.testing.local_containerd import local_containerd
+from pybernetes.testing.machines.lab import Lab
 from pybernetes.testing.python_image import ensure_python_image
 from pybernetes.testing.requirements import require, require_runtime, unmet
 from pybernetes.testing.runtime_bench import KINDS, Bench, running
@@ -107,3 +108,24 @@ async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""
     async with running(request.param, tmp_path, socket) as made:
         yield made
+
+
+@pytest.fixture
+def lab(tmp_path: Path) -> Iterator[Lab]:
+    """Two subnets and a router, without machines yet."""
+    require("root", "ip", "nft", "kubectl")
+    with Lab(tmp_path / "lab") as made:
+        yield made
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item,
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Show the logs of a failed test's machines."""
+    report = yield
+    if report.failed:
+        for value in (getattr(item, "funcargs", None) or {}).values():
+            if isinstance(value, Lab):
+                report.sections.append(("logs of the lab's machines", value.logs()))
+    return report

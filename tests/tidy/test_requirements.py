@@ -21,6 +21,7 @@ STARTERS = {"run", "Popen", "check_output", "check_call", "create_subprocess_exe
 IMPORTS = {
     "Transcript": {"etcdctl"},
     "busybox": {"busybox"},
+    "load_busybox": {"busybox"},
     "local_etcd": {"etcd"},
     "side_by_side": {"etcd", "etcdctl"},
     "LocalContainerd": {"containerd"},

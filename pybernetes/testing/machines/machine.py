@@ -1,0 +1,297 @@
+"""One machine of a lab: network, mount, PID, IPC and UTS namespaces, and a directory as its disk.
+
+Machines share the host's other files. Each has its own /run, /proc, /sys, cgroup tree, machine ID,
+boot ID and home directory.
+"""
+
+import hashlib
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any, ParamSpec, TypeVar
+
+from pybernetes.cluster.spec import ClusterSpec, load
+from pybernetes.services.nodeagent.cgroups import leftovers
+from pybernetes.services.nodeagent.cgroups.hierarchy import find
+
+from .namespaces import COMMAND_TIMEOUT_S, entered, output_of, run_in
+from .router import INTERFACE, Port, Router
+
+P = ParamSpec("P")
+T = TypeVar("T")
+Word = str | Path
+
+BIN = Path(sys.executable).parent
+INIT = Path(__file__).with_name("init.py")
+LOG_LINES = 40
+
+
+class Machine:
+    """A machine; `Lab.add` creates it. Its interface is called `lan`."""
+
+    def __init__(
+        self, name: str, directory: Path, router: Router, port: Port, env: Mapping[str, str]
+    ) -> None:
+        self.name = name
+        self.directory = directory
+        """Its disk: the working and home directory of its commands."""
+        self.data_dir = directory / "data"
+        """The default of its `pybernetes` commands."""
+        self.kubeconfig = self.data_dir / "kubeconfig"
+        self.port = port
+        self.address = port.address
+        self.bin = BIN
+        """Where its `pybernetes` is installed."""
+        self.env: dict[str, str] = {}
+        """Added to the environment of its commands, after the lab's."""
+        self._lab_env = env
+        self._router = router
+        self._id = hashlib.sha256(os.fsencode(directory)).hexdigest()[:32]
+        self._power: ExitStack | None = None
+        self._init_pid = self._net = self._pids = -1
+        self._started: list[subprocess.Popen[str]] = []
+        directory.mkdir(parents=True)
+
+    def __repr__(self) -> str:
+        return f"Machine({self.name}, {self.address})"
+
+    @property
+    def is_on(self) -> bool:
+        """Whether it has booted and has not been powered off since."""
+        return self._power is not None
+
+    @property
+    def spec(self) -> ClusterSpec:
+        """Its cluster.json."""
+        spec = load(self.data_dir)
+        assert spec is not None, f"{self.name} has no cluster"
+        return spec
+
+    # Commands.
+
+    def run(self, *command: Word, **options: Any) -> str:
+        """Return the standard output of a command; see `attempt`. Raises AssertionError."""
+        __tracebackhide__ = True
+        return output_of(self.name, self.attempt(*command, **options))
+
+    def attempt(
+        self,
+        *command: Word,
+        stdin: str = "",
+        env: Mapping[str, str] | None = None,
+        timeout_s: float = COMMAND_TIMEOUT_S,
+    ) -> "subprocess.CompletedProcess[str]":
+        """Run a command that may fail. Raises AssertionError if it does not end in time."""
+        pipe = subprocess.PIPE
+        with self.start(*command, env=env, stdin=pipe, stdout=pipe, stderr=pipe) as process:
+            try:
+                out, errors = process.communicate(stdin, timeout_s)
+            except subprocess.TimeoutExpired as error:
+                said = ((error.stdout or b"") + (error.stderr or b"")).decode(errors="replace")
+                raise AssertionError(f"{self.name}: {command} timed out:\n{said}") from None
+            finally:
+                process.kill()
+        return subprocess.CompletedProcess(command, process.returncode, out, errors)
+
+    def start(
+        self, *command: Word, env: Mapping[str, str] | None = None, **options: Any
+    ) -> "subprocess.Popen[str]":
+        """Start a command, with Popen's options; by default it writes to PROGRAM.log on the disk.
+
+        It ends with the machine at the latest.
+        """
+        assert self.is_on, f"{self.name} is powered off"
+        enter = ("nsenter", f"-t{self._init_pid}", "-m", "-n", "-u", "-i", "-w", "--")
+        with ExitStack() as held:
+            if "stdout" not in options:
+                log = self.directory / f"{Path(command[0]).name}.log"
+                file = held.enter_context(log.open("a"))
+                options = {"stdout": file, "stderr": file, **options}
+            options.setdefault("stdin", subprocess.DEVNULL)
+            held.enter_context(entered(self._pids, "pid_for_children"))
+            process: subprocess.Popen[str] = subprocess.Popen(
+                [*enter, *command], env=self._environment(env or {}), text=True, **options
+            )
+        self._started.append(process)
+        return process
+
+    def pybernetes(self, *arguments: Word, bin: Path | None = None, **options: Any) -> str:
+        """Run `pybernetes` on its data directory; `bin` has another installed version."""
+        __tracebackhide__ = True
+        return self.run((bin or self.bin) / "pybernetes", *arguments, **options)
+
+    def kubectl(self, *arguments: Word, **options: Any) -> str:
+        """Run kubectl with its kubeconfig, which only control-plane machines have."""
+        __tracebackhide__ = True
+        return self.run("kubectl", f"--kubeconfig={self.kubeconfig}", *arguments, **options)
+
+    def kubectl_json(self, *arguments: Word) -> Any:
+        """Run kubectl with `-o json`; return the tree."""
+        return json.loads(self.kubectl(*arguments, "-o=json"))
+
+    def _environment(self, more: Mapping[str, str]) -> dict[str, str]:
+        return {
+            **os.environ,
+            "PATH": f"{self.bin}{os.pathsep}{os.environ['PATH']}",
+            "HOME": str(self.directory),
+            "XDG_STATE_HOME": str(self.directory / "state"),
+            "PYBERNETES_DATA_DIR": str(self.data_dir),
+            "KUBECONFIG": str(self.kubeconfig),
+            **self._lab_env,
+            **self.env,
+            **more,
+        }
+
+    # Its network, for clients in the test process.
+
+    def network(self) -> AbstractContextManager[None]:
+        """Put this thread into its network namespace. Sockets stay where they were created."""
+        assert self.is_on, f"{self.name} is powered off"
+        return entered(self._net, "net")
+
+    def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call a function in its network namespace."""
+        with self.network():
+            return function(*args, **kwargs)
+
+    def socket(self, kind: int = socket.SOCK_STREAM) -> socket.socket:
+        """Return a new IPv4 socket of its network."""
+        return self.call(socket.socket, socket.AF_INET, kind)
+
+    # Its processes.
+
+    def path(self, path: Word) -> Path:
+        """Return how the test process reaches one of its paths, such as /run or /proc/PID."""
+        assert self.is_on, f"{self.name} is powered off"
+        return Path(f"/proc/{self._init_pid}/root", str(path).lstrip("/"))
+
+    def pids(self) -> set[int]:
+        """Return its processes, those of pods included, by the pids that they have on it."""
+        return {int(name) for name in os.listdir(self.path("/proc")) if name.isdigit()} - {1}
+
+    def kill(self, pid: int, number: int = signal.SIGKILL) -> None:
+        """Signal a process by its pid on the machine, which means another one to `os.kill`."""
+        process = os.open(self.path(f"/proc/{pid}"), os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            signal.pidfd_send_signal(process, number)
+        finally:
+            os.close(process)
+
+    def freeze(self) -> None:
+        """Stop all its processes. Its kernel still acknowledges packets and accepts connections."""
+        self._signal_each(signal.SIGSTOP)
+
+    def thaw(self) -> None:
+        """Let its processes continue."""
+        self._signal_each(signal.SIGCONT)
+
+    def _signal_each(self, number: int) -> None:
+        done: set[int] = set()
+        while pids := self.pids() - done:  # one may have forked meanwhile
+            for pid in sorted(pids):
+                with suppress(FileNotFoundError, ProcessLookupError):  # it has exited
+                    self.kill(pid, number)
+            done |= pids
+            if number == signal.SIGCONT:
+                return
+
+    # Power.
+
+    def boot(self) -> None:
+        """Start it with its disk and address, and no process: `pybernetes up` is the caller's."""
+        assert not self.is_on, f"{self.name} is already on"
+        with ExitStack() as held:
+            cgroups = held.enter_context(_cgroups(f"/pybernetes-lab-{self._id[:10]}"))
+            init = held.enter_context(self._start_init(cgroups))
+            self._net = os.open(f"/proc/{self._init_pid}/ns/net", os.O_RDONLY)
+            held.callback(os.close, self._net)
+            self._pids = os.open(f"/proc/{self._init_pid}/ns/pid", os.O_RDONLY)
+            held.callback(os.close, self._pids)
+            self._router.plug(self.port, self._init_pid)
+            held.callback(self._router.remove, self.port)
+            held.callback(self._end_processes, init)
+            held.callback(self._router.unplug, self.port)
+            setup = (
+                "link set lo up",
+                f"address add {self.address}/24 dev {INTERFACE}",
+                f"link set {INTERFACE} up",
+                f"route add default via {self.port.gateway}",
+            )
+            run_in(self._net, self.name, "ip", "-batch", "-", stdin="\n".join(setup))
+            self._power = held.pop_all()
+
+    def power_off(self) -> None:
+        """Take its link down, so that no peer is told, then kill all its processes and pods.
+
+        Its disk stays, with the writes that were not synced.
+        """
+        power, self._power = self._power, None
+        if power is not None:
+            power.close()
+
+    @contextmanager
+    def _start_init(self, cgroups: Mapping[str, str]) -> Iterator["subprocess.Popen[str]"]:
+        files = {
+            "/proc/sys/kernel/random/boot_id": Path("/proc/sys/kernel/random/uuid").read_text(),
+            "/etc/machine-id": f"{self._id}\n",
+            "/etc/hosts": f"127.0.0.1 localhost\n::1 localhost\n{self.address} {self.name}\n",
+            "/etc/resolv.conf": f"nameserver {self.port.gateway}\n",
+        }
+        unshare = ("unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--fork")
+        with subprocess.Popen(
+            [*unshare, sys.executable, "-I", "-S", INIT],
+            cwd=self.directory,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            start_new_session=True,
+        ) as init:
+            assert init.stdin is not None
+            assert init.stdout is not None
+            settings = {"hostname": self.name, "cgroups": cgroups, "files": files}
+            init.stdin.write(json.dumps(settings) + "\n")
+            init.stdin.flush()
+            said = init.stdout.readline()
+            assert said.strip().isdigit(), f"{self.name} did not boot: {said}{init.stdout.read()}"
+            self._init_pid = int(said)
+            yield init
+
+    def _end_processes(self, init: "subprocess.Popen[str]") -> None:
+        os.kill(self._init_pid, signal.SIGKILL)  # the kernel kills the rest of the namespace
+        while self._started:  # and the namespace ends only when these have been reaped
+            self._started.pop().wait()
+        init.wait()
+
+    def logs(self, lines: int = LOG_LINES) -> str:
+        """Return the end of each log of its services and background commands."""
+        paths = [*self.directory.glob("*.log"), *self.data_dir.glob("logs/*.log")]
+        return "".join(
+            f"--- {self.name}: {path}\n"
+            + "".join(path.read_text(errors="replace").splitlines(keepends=True)[-lines:])
+            for path in sorted(paths)
+        )
+
+
+@contextmanager
+def _cgroups(root: str) -> Iterator[dict[str, str]]:
+    """Create a cgroup; yield its directory in each hierarchy, by the hierarchy's mount point.
+
+    It is named and locked like a node agent's, so the next agent or lab removes it after a crash.
+    """
+    mountinfo = Path("/proc/self/mountinfo").read_text()
+    hierarchy = find(mountinfo)
+    held = leftovers.hold(hierarchy, root)
+    try:
+        leftovers.clear(hierarchy)
+        points = [line.split()[4] for line in mountinfo.splitlines() if " - cgroup" in line]
+        yield {point: point + root for point in points if os.path.isdir(point + root)}
+    finally:
+        hierarchy.remove(root)
+        os.close(held)
