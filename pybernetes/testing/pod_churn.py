@@ -14,22 +14,28 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import field
+from datetime import datetime
 from pathlib import Path
 
+from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Service
-from pybernetes.cluster import plan
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster import faults, plan
 from pybernetes.component import config as configuration
+from pybernetes.component.clock import SystemClock
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.node.heartbeat import LEASE_NAMESPACE
 
 from . import one_node
-from .live_pods import NAMESPACE, Pods, is_ready, pods_of
+from .live_pods import CHANGED_S, NAMESPACE, Pods, is_ready, pods_of
 from .local_cluster import LocalCluster, running
+from .python_image import IMAGE, ensure_python_image
 
-IMAGE = "python:3.11-slim"
+NODE = "node-1"
 START_S = 1.5
 """Pods are deleted at any moment of so long a time; they run after a fraction of it."""
 LEFT_S, LOOK_S = 60.0, 0.5
@@ -44,18 +50,19 @@ Server(("", 8000), Answer).serve_forever()
 CALLER = """
 import os, socket, time
 where = os.environ["STEADY_SERVICE_HOST"], 8000
-asked = 0
+reached = 0
 while True:
     try:
         with socket.create_connection(where, 5) as connection:
             said = connection.recv(9)
     except OSError as error:
         said = error
-    asked += 1
-    if said != b"here":
+    if said == b"here":
+        reached += 1
+        if reached % 100 == 1:
+            print("reached", reached, flush=True)
+    elif reached:  # until then, the server and the proxy are still starting
         print("lost", repr(said), flush=True)
-    elif asked % 100 == 1:
-        print("reached", asked, flush=True)
     time.sleep(0.01)
 """
 
@@ -67,6 +74,7 @@ class Churn:
     pods: int
     at_once: int
     kill_every_s: float
+    """Counted from the agent's first heartbeat."""
     seed: int = 1
 
 
@@ -87,17 +95,21 @@ class Outcome:
 
 async def run(cluster: LocalCluster, churn: Churn) -> Outcome:
     """Let pods come and go in a cluster of one node that is up; delete all in the end."""
-    outcome = Outcome()
+    outcome, over = Outcome(), asyncio.Event()
+    if cluster.runtime == "docker":
+        await asyncio.to_thread(ensure_python_image)
     async with pods_of(cluster) as pods, asyncio.TaskGroup() as watching:
         await _stay(pods)
-        killing = watching.create_task(_kill(cluster, churn, outcome), name="killing")
+        await asyncio.to_thread(_wait_until_reached, cluster)
+        killing = watching.create_task(_kill(cluster, pods, churn, over), name="killing")
         free = asyncio.Semaphore(churn.at_once)
         async with asyncio.TaskGroup() as lives:
             for after_s in _moments(churn):
                 await free.acquire()
                 life = lives.create_task(_come_and_go(pods, after_s))
                 life.add_done_callback(lambda _: free.release())
-        killing.cancel()
+        over.set()
+        outcome.kills = await killing
         said = await asyncio.to_thread(cluster.kubectl, "logs", "caller")
         outcome.lost = [line for line in said.splitlines() if line.startswith("lost")]
         outcome.reached = int(said[said.rindex("reached") :].split()[1])
@@ -139,6 +151,11 @@ async def _stay(pods: Pods) -> None:
         await pods.until(await pods.create(tree), is_ready)
 
 
+def _wait_until_reached(cluster: LocalCluster) -> None:
+    with cluster.watch("logs", "--follow", "caller") as lines:
+        lines.until(lambda line: line.startswith("reached"))
+
+
 async def _come_and_go(pods: Pods, after_s: float) -> None:
     tree = _pod(["sh", "-c", "trap exit TERM; sleep 1000 & wait"])
     spec = tree["spec"]
@@ -154,13 +171,32 @@ async def _come_and_go(pods: Pods, after_s: float) -> None:
     await pods.delete(name)
 
 
-async def _kill(cluster: LocalCluster, churn: Churn, outcome: Outcome) -> None:
-    """Take the agent's life again and again."""
+async def _kill(cluster: LocalCluster, pods: Pods, churn: Churn, over: asyncio.Event) -> int:
+    """Kill the agent repeatedly; return how often, once it is `over` and an agent runs.
+
+    Each agent gets to send a heartbeat. Otherwise a busy machine would make the node NotReady,
+    which rightly takes its pods out of their Services.
+    """
+    kills = 0
     while True:
-        await asyncio.sleep(churn.kill_every_s)
-        with suppress(AssertionError):  # it is not back yet
-            await asyncio.to_thread(cluster.kill, "node-1")
-            outcome.kills += 1
+        with suppress(TimeoutError):
+            await asyncio.wait_for(over.wait(), churn.kill_every_s)
+            return kills
+        await asyncio.to_thread(faults.kill, cluster.spec, NODE)
+        kills += 1
+        await _heartbeat_after(pods.client, SystemClock().now())
+
+
+async def _heartbeat_after(client: ObjectsClient, moment: datetime) -> None:
+    async with asyncio.timeout(CHANGED_S):
+        while True:
+            lease = await client.get(Lease, NODE, LEASE_NAMESPACE)
+            if lease.spec.renew_time is not None and lease.spec.renew_time > moment:
+                return
+            version = lease.metadata.resource_version
+            changes = client.watch(Lease, LEASE_NAMESPACE, resource_version=version)
+            async with aclosing(changes):
+                await anext(changes, None)
 
 
 def _pod(command: list[str]) -> Json:
