@@ -5,6 +5,7 @@ import os
 import shlex
 import sys
 from collections.abc import Callable, Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ import pybernetes
 from pybernetes.machinery.errors import ApiError
 
 from . import control, forks, leftovers, places, plan, renewal, status, up_command
+from .backup import commands as backup_commands
 from .commands import Commands, data_dir, existing, running
 from .spec import ClusterError, load
 from .table import table
@@ -80,6 +82,7 @@ def build_parser() -> argparse.ArgumentParser:
     up_command.add_commands(commands)
     down = of_one("down", _down, "Stop a cluster and its pods. Its data is kept.")
     down.add_argument("--purge", action="store_true", help="also delete the data directory")
+    backup_commands.add_commands(commands)
     loading = of_one("load", _load, "Load local images into the nodes, without a registry.")
     loading.add_argument(
         "sources",
@@ -103,7 +106,7 @@ def build_parser() -> argparse.ArgumentParser:
     of_one("kubeconfig", _kubeconfig, "Print the admin kubeconfig.")
     of_one("token", _token, "Print a bootstrap kubeconfig for joining a node, valid for 24 hours.")
     env = of_one("env", _env, "Print shell exports for kubectl, envtest and gRPC clients.")
-    env.add_argument("--store", action="store_true", help="print those for etcdctl and backups")
+    env.add_argument("--store", action="store_true", help="print those for etcdctl and snapshots")
     protos = command("protos", _protos, "Write the .proto files of the gRPC APIs to a directory.")
     protos.add_argument("directory", metavar="DIR", type=Path, help="output, for protoc -I DIR")
     of_one("supervise", _supervise, "Run an existing cluster in the foreground.")
@@ -182,6 +185,9 @@ def _status(arguments: argparse.Namespace) -> int:
     if found is None:
         print("The cluster is down.")
         return 1
+    from .backup import history
+
+    backups = history.read(spec)
     expiry, grpc = renewal.expiry(spec), plan.grpc_access(spec)
     urls, reports = status.urls(spec), {}
     if arguments.verbose:
@@ -190,9 +196,10 @@ def _status(arguments: argparse.Namespace) -> int:
         reports = details.observe(spec)
     if arguments.json:
         more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport, "urls": urls}
-        print(orjson.dumps({**found, **more, **reports}).decode())
+        print(orjson.dumps({**found, **more, **reports, "backup": asdict(backups)}).decode())
         return 0
     print(status.format_status(found), renewal.format_expiry(expiry), sep="\n")
+    print(*history.format_history(spec, backups), sep="\n")
     print(status.format_grpc(grpc), *status.format_urls(urls), sep="\n")
     if arguments.verbose:
         print(details.format_details(reports))

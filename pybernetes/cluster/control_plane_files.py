@@ -81,11 +81,8 @@ def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
     return Shared(settings, environment, files)
 
 
-def install(spec: ClusterSpec, shared: Shared) -> ClusterSpec:
-    """Write the files; return the spec with the settings, to be saved by the caller.
-
-    Raises ClusterError for an unknown file or setting, before anything is written; OSError.
-    """
+def check(shared: Shared) -> None:
+    """Raise ClusterError for an unknown file or setting."""
     unknown = [
         *(name for name in shared.files if name not in KEYS and not _COPY.fullmatch(name)),
         *(name for name in shared.settings if name not in SETTINGS),
@@ -93,6 +90,14 @@ def install(spec: ClusterSpec, shared: Shared) -> ClusterSpec:
     ]
     if unknown:
         raise ClusterError(f"this version does not know {unknown[0]!r}; upgrade Pybernetes first")
+
+
+def install(spec: ClusterSpec, shared: Shared) -> ClusterSpec:
+    """Write the files; return the spec with the settings, to be saved by the caller.
+
+    Raises ClusterError as `check` does, before anything is written; OSError.
+    """
+    check(shared)
     for name, content in shared.files.items():
         path = spec.data_dir / name
         for directory in (spec.data_dir, spec.pki, path.parent):

@@ -37,13 +37,15 @@ CONTAINERD = "unix:///run/containerd/containerd.sock"
 IMAGES = ("auto", "always", "never")
 HOST, ISOLATED = ROOTLESS_NETWORKS = ("host", "isolated")
 
+BACKUP_SCHEDULE = ("backup_to", "backup_interval", "backup_keep")
 CHANGEABLE = (
+    *BACKUP_SCHEDULE,
     *("nodes", "rootless_network", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
     *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
     "ingress",
 )
-"""What `up` may change of a cluster that there is; while it is up, `nodes` only."""
+"""What `up` may change of a cluster that there is; while it is up, `nodes` and backups only."""
 
 
 class ClusterError(Exception):
@@ -123,6 +125,10 @@ class ClusterSpec:
     provider_id: str = ""
     environment: dict[str, str] = field(default_factory=dict)
     """PYBERNETES_* variables that configure services, and are kept also after `down`."""
+    backup_to: str = ""
+    """Directory or s3:// URL of scheduled backups; empty: there are none."""
+    backup_interval: str = "12h"
+    backup_keep: int = 14
 
     @property
     def load_balancer_range(self) -> str:
@@ -142,6 +148,11 @@ class ClusterSpec:
     def certificate_lifetime_s(self) -> int:
         """The same in whole seconds. Raises ValueError."""
         return durations.parse(self.certificate_lifetime) // 1_000_000_000
+
+    @property
+    def backup_interval_s(self) -> int:
+        """The time between scheduled backups. Raises ValueError."""
+        return durations.parse(self.backup_interval) // 1_000_000_000
 
     @property
     def has_simulated(self) -> bool:
@@ -276,6 +287,7 @@ def validate(spec: ClusterSpec) -> None:
     _validate_no_masquerade(spec)
     _validate_load_balancer(spec)
     _validate_ingress(spec)
+    _validate_backups(spec)
     if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
         raise ClusterError(f"--rootless-network: {ISOLATED} needs --runtime process")
 
@@ -288,6 +300,19 @@ def _validate_no_masquerade(spec: ClusterSpec) -> None:
             raise ClusterError(f"--no-masquerade: Invalid value: {cidr!r}: {error}") from error
     if spec.no_masquerade and not spec.privileged:
         raise ClusterError("--no-masquerade needs root: rootless pods use the host's address")
+
+
+def _validate_backups(spec: ClusterSpec) -> None:
+    try:
+        if spec.backup_interval_s < 1:
+            raise ValueError("must be at least 1s")
+    except ValueError as error:
+        text = f"--backup-interval: Invalid value: {spec.backup_interval!r}: {error}"
+        raise ClusterError(text) from error
+    if spec.backup_keep < 1:
+        raise ClusterError(f"--backup-keep: Invalid value: {spec.backup_keep}: must be at least 1")
+    if spec.backup_to and spec.worker:
+        raise ClusterError("--backup-to: this machine is a worker, which has nothing to back up")
 
 
 def _validate_ingress(spec: ClusterSpec) -> None:

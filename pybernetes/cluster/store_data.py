@@ -12,7 +12,7 @@ from .spec import ClusterError, ClusterSpec
 
 MEMBER_FILE = "member.json"
 """Every data directory of a store member has it."""
-GUIDE = 'docs/operations.md, "Lost store data"'
+GUIDE = 'docs/backup.md, "Lost store data"'
 
 
 def allow_first_start(spec: ClusterSpec) -> None:
@@ -48,7 +48,8 @@ def check(spec: ClusterSpec) -> None:
     if len(missing) > spec.stores // 2:
         directories = ", ".join(str(spec.data_dir / name) for name in missing)
         raise ClusterError(
-            f"the store's data is missing from {directories}. Put it back or restore a backup"
+            f"the store's data is missing from {directories}. Put it back, recover from another"
+            " member, or restore a backup"
             f" ({GUIDE}); to start with an empty cluster, run `pybernetes down --purge` first"
         )
 

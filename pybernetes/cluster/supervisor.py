@@ -22,6 +22,7 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from pybernetes.component import unused_memory
 from pybernetes.component.pids import pidfd_open, thread_states
@@ -35,6 +36,9 @@ from .listeners import Listeners
 from .plan import NETWORK, processes, uses_network
 from .renewal import Renewal
 from .spec import ClusterError, ClusterSpec, load
+
+if TYPE_CHECKING:
+    from .backup.schedule import Schedule
 
 STOP_GRACE_S = 8.0
 """Between SIGTERM and SIGKILL; longer than a service's own drain."""
@@ -55,6 +59,7 @@ class Supervisor:
         self._processes = Processes.of(processes(spec))
         self._listeners = Listeners()
         self._renewal = Renewal()
+        self._backups: Schedule | None = None
         self._selector = selectors.PollSelector()  # an epoll would be shared with forks
         self._pipes: dict[str, int] = {}
         self._watchers: list[socket.socket] = []
@@ -106,7 +111,10 @@ class Supervisor:
             else:
                 self._turn(CHECK_INTERVAL_S)
                 self._renewal.poll(self._spec, lambda: self._let_go(""))
+                self._poll_backups()
         self._renewal.stop()
+        if self._backups is not None:
+            self._backups.stop()
         self._stop_all()
 
     # --- the loop ---
@@ -124,6 +132,16 @@ class Supervisor:
             self._check_due_s = time.monotonic() + CHECK_INTERVAL_S
             self._check_liveness()
         self._publish()
+
+    def _poll_backups(self) -> None:
+        if self._backups is None and self._spec.backup_to:
+            from .backup.schedule import Schedule
+
+            self._backups = Schedule()
+        if self._backups is not None:
+            apiserver = self._processes.children.get("apiserver")
+            is_ready = apiserver is not None and apiserver.state == "ready"
+            self._backups.poll(self._spec, lambda: self._let_go(""), is_ready=is_ready)
 
     def _check_liveness(self) -> None:
         for name, child in self._processes.children.items():

@@ -1,6 +1,7 @@
 """`pybernetes up`: forks the cluster's supervisor and waits for it."""
 
 import os
+import signal
 import socket
 import sys
 import time
@@ -28,9 +29,20 @@ from . import (
     rootless,
     store_data,
 )
+from .backup import progress
 from .log_file import last_line
 from .plan import NETWORK
-from .spec import CHANGEABLE, CLUSTERS, ClusterError, ClusterSpec, load, reconcile, save, validate
+from .spec import (
+    BACKUP_SCHEDULE,
+    CHANGEABLE,
+    CLUSTERS,
+    ClusterError,
+    ClusterSpec,
+    load,
+    reconcile,
+    save,
+    validate,
+)
 
 STOP_TIMEOUT_S = 60
 TAKEOVER_GRACE_S = 2.0
@@ -67,6 +79,11 @@ def bring_up(
     _refuse_too_late(spec, saved)
     launch.refuse_other_settings(spec, os.environ)
     store_data.check(spec)
+    if given.keys() & BACKUP_SCHEDULE:
+        saved = replace(saved, **{name: getattr(spec, name) for name in BACKUP_SCHEDULE})
+        _save_backup_credentials(saved, given)
+        save(saved)
+        os.kill(supervisor, signal.SIGUSR1)
     if launch.read(spec).code != launch.code_version():
         _end_outdated(saved, supervisor)
         saved, supervisor = _start(saved, saved, {}, owner)
@@ -104,7 +121,7 @@ def _refuse_too_late(spec: ClusterSpec, saved: ClusterSpec) -> None:
     for name in CHANGEABLE:
         old, new = getattr(saved, name), getattr(spec, name)
         is_moot = name == "rootless_network" and spec.privileged
-        if name != "nodes" and new != old and not is_moot:
+        if name not in ("nodes", *BACKUP_SCHEDULE) and new != old and not is_moot:
             raise ClusterError(
                 f"--{name.replace('_', '-')}: Invalid value: {new}: this cluster is running with"
                 f" {old or 'none'}; run `pybernetes down`, then `up` with this flag"
@@ -122,7 +139,18 @@ def _wanted(
         spec = replace(spec, runtime="process")
     validate(spec)
     preflight.check_flags(spec, given)
+    if spec.backup_to or given.keys() & BACKUP_SCHEDULE:
+        from .backup import settings
+
+        settings.check(spec, given)
     return spec
+
+
+def _save_backup_credentials(spec: ClusterSpec, given: Mapping[str, Any]) -> None:
+    if "backup_to" in given:
+        from .backup import settings
+
+        settings.save_credentials(spec)
 
 
 def prepare(
@@ -136,6 +164,7 @@ def prepare(
     Returns it with what reserves its networks and its port. The environment gets the settings of
     a cluster that was not taken down. Raises ClusterError.
     """
+    progress.refuse_half_restored(spec.data_dir)
     kept = {**spec.environment, **launch.read(spec).settings}
     os.environ.update({**kept, **launch.settings_of(os.environ)})
     spec = _with_transport(spec, given)
@@ -167,6 +196,7 @@ def prepare(
         store_data.allow_first_start(spec)
     for directory in (spec.run, spec.logs, spec.pki):
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+    _save_backup_credentials(spec, given)
     launch.record(spec, owner)
     return spec, held
 

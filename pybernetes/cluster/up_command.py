@@ -8,8 +8,9 @@ from collections.abc import Callable
 from typing import Any
 
 from . import leftovers, places, rootless
+from .backup.commands import add_schedule_flags
 from .commands import Commands, CommaSeparated, absolute_path, add_timeout, data_dir
-from .spec import CONTAINERD, load
+from .spec import BACKUP_SCHEDULE, CONTAINERD, load
 from .up import bring_up
 
 SHAPE = (
@@ -17,6 +18,7 @@ SHAPE = (
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
     *("load_balancer", "load_balancer_cidr", "ingress"),
+    *BACKUP_SCHEDULE,
 )
 
 
@@ -26,6 +28,7 @@ def add_commands(commands: Commands) -> None:
         "up", _up, "Create or start a cluster and wait until it is ready."
     )
     _add_shape(up)
+    add_schedule_flags(up)
 
 
 def _add_shape(up: argparse.ArgumentParser) -> None:

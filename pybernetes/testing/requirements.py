@@ -109,6 +109,7 @@ REQUIREMENTS = {
     # Debian does not package these, so a CI machine may have no way to get them.
     "actionlint": Requirement(advice="install actionlint", required_in_ci=False),
     "coredns": Requirement(advice="install coredns", required_in_ci=False),
+    "minio": Requirement(advice="install minio-server", required_in_ci=False),
     "grpcurl": Requirement(advice="install grpcurl", required_in_ci=False),
     "kube-scheduler": Requirement(
         advice="set KUBE_SCHEDULER to a kube-scheduler binary",

@@ -7,7 +7,7 @@ shape of etcd's, so that its tools save ours too and see that nothing is missing
 import asyncio
 import os
 import shutil
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable, Mapping
 from hashlib import sha256
 from io import BufferedReader
 from pathlib import Path
@@ -137,6 +137,12 @@ async def restore(path: Path, wanted: Restore) -> int:
     mvcc.revision += wanted.bump_revision
     if wanted.mark_compacted and mvcc.revision > mvcc.compact_revision:
         mvcc.compact(mvcc.revision)
+    return await write_member(state, wanted, token)
+
+
+async def write_member(state: State, wanted: Restore, token: str) -> int:
+    """Create the data directory of a new cluster's member from a state; return the cluster's ID."""
+    target = wanted.data_dir
     cluster = cluster_id(wanted.members, token)
     members = first_members(cluster, wanted.members, is_tls=wanted.is_tls)
     ours = next(member for member in members if member.name == wanted.name)
@@ -147,9 +153,29 @@ async def restore(path: Path, wanted: Restore) -> int:
         owner = Owner(FORMAT, f"{cluster:x}", member_name(ours.id), wanted.name)
         files = SnapshotFiles(disk, directory / "snapshots")
         # Without alarms: they are about members that are no more.
-        begun = State(mvcc, state.leases, auth=state.auth, members=Members(members))
-        await files.write(begun, RESTORED_INDEX, RESTORED_TERM)
+        begun = State(state.mvcc, state.leases, auth=state.auth, members=Members(members))
+        await files.write(begun, RESTORED_INDEX, RESTORED_TERM, is_urgent=lambda: True)
         write_owner(disk, directory, owner)
     scratch.rename(target)
     disk.sync_directory(target.parent)
     return cluster
+
+
+def state_of(
+    keys: Iterable[tuple[bytes, bytes, int]], leases: Mapping[int, int], revision: int
+) -> State:
+    """Return a state without history whose keys (key, value, lease) are written after `revision`.
+
+    Every key gets a new revision, so that caches which keep the highest one accept it. `leases`
+    are times to live in seconds, by ID.
+    """
+    state = State()
+    state.mvcc.revision = revision
+    for id, ttl_s in leases.items():
+        state.leases.grant(id, ttl_s, 0)
+    for key, value, lease in keys:
+        state.mvcc.begin()
+        state.mvcc.put(key, value, lease)
+        state.leases.attach(key, lease)
+    state.mvcc.compact(state.mvcc.revision)
+    return state

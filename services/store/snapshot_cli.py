@@ -22,6 +22,7 @@ from . import backups
 from .backups import BrokenBackup, Restore
 from .config import members
 from .directory import WrongDirectory
+from .disk import DiskFailed
 
 PROGRAM = "pybernetes-store snapshot"
 SAVE_S = 3_600.0
@@ -33,7 +34,7 @@ def main(argv: Sequence[str]) -> int:
     arguments = build_parser().parse_args(argv)
     try:
         text: str = arguments.run(arguments)
-    except (BrokenBackup, WrongDirectory, OSError, ValueError) as error:
+    except (BrokenBackup, WrongDirectory, DiskFailed, OSError, ValueError) as error:
         sys.stderr.write(f"{PROGRAM}: {error}\n")
         return 1
     except grpc.RpcError as error:

@@ -192,8 +192,8 @@ def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
 
 
 def shell(cluster, script):
-    """Run the commands of docs/operations.md that follow a comment."""
-    page = (Path(__file__).parents[2] / "docs" / "operations.md").read_text()
+    """Run the commands of docs/backup.md that follow a comment."""
+    page = (Path(__file__).parents[2] / "docs" / "backup.md").read_text()
     commands = page.partition(f"# {script}\n")[2].partition("```")[0]
     assert commands
     env = {

@@ -99,8 +99,12 @@ class Journal:
                     self.is_busy = False
                     self._mark(truncations, last)
         finally:
-            self._thread.close()
-            self._wal.close()
+            self.close()
+
+    def close(self) -> None:
+        """Release the thread and the open segment; `run` does so when it ends."""
+        self._thread.close()
+        self._wal.close()
 
     def write_here(self) -> bool:
         """Make durable what waits, on the loop, if that is soon done; say whether it was.

@@ -66,7 +66,7 @@ LEADERLESS_S = 3.0
 
 Outcome = TypeVar("Outcome")
 
-_REGULAR = b"\0"
+REGULAR = b"\0"
 """pysyncobj's mark of a command that is applied; its own entries have others."""
 
 
@@ -316,7 +316,7 @@ class Node(Generic[Outcome]):
                 count += 1
             batch = Batch(self.now_ms(), self._queue[:count])
             del self._queue[:count]
-            self.engine.append(_REGULAR + self._encoder.encode(batch))
+            self.engine.append(REGULAR + self._encoder.encode(batch))
 
     def now_ms(self) -> int:
         """Return the time by which leases are judged while we lead."""
@@ -349,7 +349,7 @@ class Node(Generic[Outcome]):
         if term > self._applied_term:
             self._begin_term(term)
         kind, commands = command[:1], 1
-        if kind == _REGULAR:
+        if kind == REGULAR:
             commands = self._apply_batch(self._decoder.decode(memoryview(command)[1:]))
         elif kind == CHANGE:
             commands = self._apply_batch(decode(command).batch)

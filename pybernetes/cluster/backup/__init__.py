@@ -1,0 +1,1 @@
+"""Backup, restore and quorum recovery. See docs/backup.md."""

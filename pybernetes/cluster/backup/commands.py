@@ -1,0 +1,119 @@
+"""The commands `backup`, `restore` and `recover`."""
+
+import argparse
+import os
+import sys
+from typing import NoReturn
+
+from .. import leftovers, places
+from ..commands import Commands, absolute_path, add_timeout, data_dir, existing
+from ..spec import ClusterError, ClusterSpec
+
+NO_VOLUMES = "The data of volumes is not in a backup."
+RESTORE_FLAGS = (
+    *("api_address", "api_port", "stores", "runtime"),
+    *("etcd_servers", "etcd_cafile", "etcd_certfile", "etcd_keyfile"),
+)
+
+
+def add_commands(commands: Commands) -> None:
+    """Add the commands."""
+    backup = commands.add_for_cluster(
+        "backup", _backup, "Save a cluster's objects, CAs, keys and settings to one archive."
+    )
+    backup.add_argument(
+        "destination",
+        nargs="?",
+        metavar="DESTINATION",
+        help="directory, s3://BUCKET/PREFIX, or a name in either that ends in .tar.gz (default:"
+        " the cluster's --backup-to, or the current directory)",
+    )
+    restore = commands.add_for_cluster(
+        "restore", _restore, "Restore a backup into a new or stopped cluster, and start it."
+    )
+    add = restore.add_argument
+    add("archive", metavar="ARCHIVE", help="file or s3://BUCKET/KEY that `backup` wrote")
+    add("--api-address", metavar="IP", help="API server address, if this machine has another")
+    add("--api-port", metavar="PORT", type=int, help="API server port (default: as before)")
+    add("--runtime", metavar="NAME", help="container runtime (default: as before)")
+    add("--stores", metavar="N", type=int, help="number of store members (default: as before)")
+    add("--etcd-servers", metavar="URLS", help="restore into this empty etcd, not the store")
+    for name, what in (("ca", "CA certificate"), ("cert", "client certificate"), ("key", "key")):
+        add(f"--etcd-{name}file", metavar="FILE", type=absolute_path, help=f"{what} for etcd")
+    add_timeout(restore)
+    recover = commands.add_for_cluster(
+        "recover", _recover, "After quorum loss, restart the store from this machine's data."
+    )
+    recover.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    add_timeout(recover)
+
+
+def add_schedule_flags(up: argparse.ArgumentParser) -> None:
+    """Add the flags of `up` for scheduled backups."""
+    add = up.add_argument
+    add(
+        "--backup-to",
+        metavar="DESTINATION",
+        type=_location,
+        help="back up on a schedule to this directory or s3://BUCKET/PREFIX; '' unsets it",
+    )
+    add("--backup-interval", metavar="DURATION", help="time between backups (default 12h)")
+    add("--backup-keep", metavar="N", type=int, help="scheduled backups to keep (default 14)")
+
+
+def _location(text: str) -> str:
+    from .settings import location
+
+    return location(text)
+
+
+def _backup(arguments: argparse.Namespace) -> int:
+    from . import destinations, history, progress, saving, settings
+
+    spec = existing(arguments)
+    progress.refuse_half_restored(spec.data_dir)
+    if spec.worker:
+        raise ClusterError("this machine is a worker; back up on a control-plane machine")
+    location = settings.location(arguments.destination or spec.backup_to or ".")
+    if location.endswith(destinations.SUFFIXES) and not os.path.isdir(location):
+        location, name = destinations.split(location)
+    else:
+        name = saving.archive_name(saving.name_prefix(spec))
+    settings.default_to_saved_credentials(spec)
+    target = destinations.destination(location, spec.data_dir)
+    is_down = leftovers.locked_by(spec.run) is None and not leftovers.living(spec.run)
+    state = saving.read_offline(spec).state if is_down and spec.stores else None
+    saved = saving.save(spec, target, name, state)
+    print(f"Saved {target.url(name)}")
+    print(f"It has {saved.keys} keys at revision {saved.manifest.revision}", end="")
+    print(f", in {saved.size_bytes / 1e6:.2f} MB. {NO_VOLUMES}")
+    print("It has every Secret and the cluster's private keys: keep it private.")
+    if state is not None and spec.machine:
+        print("This machine is down: the backup lacks what other machines have written since.")
+    history.update(spec, time=saved.manifest.time, destination=target.url(name))
+    return 0
+
+
+def _restore(arguments: argparse.Namespace) -> int:
+    from . import restoring, settings
+
+    given = {name: it for name in RESTORE_FLAGS if (it := getattr(arguments, name)) is not None}
+    name = "" if arguments.name == places.DEFAULT else arguments.name or ""
+    location = settings.location(arguments.archive)
+    spec = restoring.restore(data_dir(arguments), name, location, given)
+    print(f"Restored. {NO_VOLUMES}")
+    _start(spec, arguments.timeout)
+
+
+def _recover(arguments: argparse.Namespace) -> int:
+    from . import recovering
+
+    spec = recovering.recover(existing(arguments), is_confirmed=arguments.yes)
+    _start(spec, arguments.timeout)
+
+
+def _start(spec: ClusterSpec, timeout_s: float) -> NoReturn:
+    """Become `pybernetes up`. A fork would give every service the backup's memory and keys."""
+    sys.stdout.flush()
+    up = ("up", f"--data-dir={spec.data_dir}", f"--timeout={timeout_s}")
+    os.execv(sys.executable, (sys.executable, "-P", "-m", "pybernetes", *up))

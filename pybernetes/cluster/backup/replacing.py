@@ -1,0 +1,85 @@
+"""The steps that `restore` and `recover` share. Nothing is deleted, and each can be repeated."""
+
+import asyncio
+import fcntl
+import os
+import secrets
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from pybernetes.component.clock import SystemClock
+from pybernetes.services.store import backups
+from pybernetes.services.store.disk import DiskFailed
+
+from ..spec import ClusterError, ClusterSpec
+from . import progress, stores
+from .archive import Backup
+from .destinations import sync_directory
+
+REVISION_BUMP_MIN = 1_000_000
+
+
+def first_revision(backup_revision: int, now_s: float) -> int:
+    """Return a revision above all that clients have seen: the time in microseconds.
+
+    A fixed bump would repeat revisions when an archive is restored twice, or after a later one.
+    """
+    return max(backup_revision + REVISION_BUMP_MIN, int(now_s * 1e6))
+
+
+@contextmanager
+def exclusive(data_dir: Path) -> Iterator[None]:
+    """Keep other restores out of a data directory. Raises ClusterError."""
+    lock = os.open(data_dir, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise ClusterError(f"{data_dir}: another restore is running") from None
+        yield
+    finally:
+        os.close(lock)
+
+
+def new_directory(data_dir: Path) -> Path:
+    """Create a directory for what is replaced."""
+    return Path(tempfile.mkdtemp("", f"replaced.{SystemClock().now():%Y%m%dT%H%M%SZ}.", data_dir))
+
+
+def set_aside(data_dir: Path, kept: Path, names: Iterable[str] = ()) -> None:
+    """Move the store's data and other entries of a data directory to `kept`. Raises OSError."""
+    for path in (*sorted(data_dir.glob("store-*")), *(data_dir / name for name in names)):
+        if os.path.lexists(path):
+            path.rename(kept / path.name)
+    sync_directory(kept)
+
+
+def write_store(spec: ClusterSpec, backup: Backup) -> None:
+    """Create this machine's members of a new store, with the backup's keys."""
+    members = stores.members(spec)
+    if not members:
+        return
+    ordered = sorted(backup.keys, key=lambda each: each.mod_revision)
+    revision = first_revision(backup.manifest.revision, SystemClock().now().timestamp())
+    keys = ((each.key, each.value, each.lease) for each in ordered)
+    state = backups.state_of(keys, backup.leases, revision)
+    token = secrets.token_hex(8)  # a new cluster ID, so that former members cannot take part
+    for each in members:
+        wanted = backups.Restore(
+            name=each.name, members=each.peers, data_dir=each.directory, is_tls=True
+        )
+        try:
+            asyncio.run(backups.write_member(state, wanted, token))
+        except DiskFailed as error:
+            raise ClusterError(f"{error}; make room and run the command again") from None
+
+
+def finish(spec: ClusterSpec) -> None:
+    """Make the new files durable, then allow the cluster to start."""
+    for directory, _, _ in os.walk(spec.pki):
+        sync_directory(Path(directory))
+    sync_directory(spec.data_dir)
+    (spec.data_dir / progress.FILE).unlink()
+    sync_directory(spec.data_dir)

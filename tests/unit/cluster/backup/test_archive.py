@@ -1,0 +1,120 @@
+import gzip
+import io
+import json
+import tarfile
+from hashlib import sha256
+
+import pytest
+
+from pybernetes.cluster.backup import archive
+from pybernetes.cluster.backup.archive import Backup, Manifest
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.rpc.etcd.kv_pb2 import KeyValue
+
+MANIFEST = Manifest(version="1.0", time="2026-01-02T03:04:05Z", machine="m1", revision=7)
+KEYS = [KeyValue(key=b"a", value=b"\xff"), KeyValue(key=b"b", lease=5), KeyValue(key=b"c")]
+
+
+def written():
+    file = io.BytesIO()
+    writer = archive.Writer(file, MANIFEST, b"{}")
+    writer.add_page(KEYS[:2])
+    writer.add_page(KEYS[2:])
+    writer.finish({5: 60})
+    return file.getvalue()
+
+
+def files():
+    with tarfile.open(fileobj=io.BytesIO(written())) as tar:
+        return {each.name: tar.extractfile(each).read() for each in tar}
+
+
+def packed(content, *extra):
+    """Return a tar file with correct checksums; `extra` are headers to put before them."""
+    content = {name: data for name, data in content.items() if name != "SHA256SUMS"}
+    sums = "".join(f"{sha256(data).hexdigest()}  {name}\n" for name, data in content.items())
+    blocks = []
+    for name, data in {**content, "SHA256SUMS": sums.encode()}.items():
+        if name == "SHA256SUMS":
+            blocks += [each.tobuf(tarfile.GNU_FORMAT) for each in extra]
+        blocks += [header(name, size=len(data)).tobuf(), data, bytes(-len(data) % 512)]
+    return b"".join(blocks) + bytes(1024)
+
+
+def header(name, **fields):
+    info = tarfile.TarInfo(name)
+    for field, value in fields.items():
+        setattr(info, field, value)
+    return info
+
+
+def read(data):
+    return archive.read(io.BytesIO(data), "file")
+
+
+def test_an_archive_is_read_back_also_after_it_was_decompressed():
+    expected = Backup(MANIFEST, b"{}", KEYS, {5: 60})
+    assert read(written()) == read(gzip.decompress(written())) == read(packed(files())) == expected
+
+
+def test_it_is_a_standard_tar_file_with_the_format_of_sha256sum():
+    assert files()["SHA256SUMS"].startswith(
+        f"{sha256(files()['manifest.json']).hexdigest()}  manifest.json\n".encode()
+    )
+
+
+@pytest.mark.parametrize("data", [written(), packed(files())], ids=["gzip", "plain"])
+def test_no_truncation_or_changed_byte_yields_other_content(data):
+    expected = read(data)
+    for at in range(0, len(data), 1 + len(data) // 700):
+        with pytest.raises(ClusterError, match=r"^file: "):
+            read(data[:at])
+        try:
+            found = read(data[:at] + bytes([data[at] ^ 0x10]) + data[at + 1 :])
+        except ClusterError:
+            continue
+        assert found == expected  # such as the time in the gzip header
+
+
+def manifest(**changes):
+    return json.dumps({**json.loads(files()["manifest.json"]), **changes}).encode()
+
+
+def without(name):
+    return {each: data for each, data in files().items() if each != name}
+
+
+REFUSED = {
+    "is empty": b"",
+    "not an archive of `pybernetes backup`": b"apiVersion: v1\n" * 100,
+    "starts with 'etc/passwd'": packed({"etc/passwd": b""}),
+    "pybernetes-store snapshot restore": b"pybernetes-store snapshot 3\n",
+    "format 2, from pybernetes '9'": packed(
+        {**files(), "manifest.json": manifest(format=2, version="9")}
+    ),
+    "revision": packed({**files(), "manifest.json": manifest(revision=2**63)}),
+    "control characters": packed({**files(), "manifest.json": manifest(machine="\x1b[2J")}),
+    "has '../escape' where": packed({**files(), "../escape": b"x"}),
+    "has '/etc/cron.d/x' where": packed({**files(), "/etc/cron.d/x": b"x"}),
+    "'link' in the archive is not a regular": packed(
+        files(), header("link", type=tarfile.SYMTYPE, linkname="/etc")
+    ),
+    "'pax' in the archive is not a regular": packed(
+        files(), header("pax", type=tarfile.XHDTYPE, size=1 << 40)
+    ),
+    "over 64 MiB": packed(files(), header("bomb", size=1 << 40)),
+    "where store/000001.pb should be": packed(without("store/000001.pb")),
+    "where leases.json should be": packed(without("leases.json")),
+    "not in order": packed({**files(), "store/000002.pb": files()["store/000001.pb"]}),
+    "not a page of keys": packed({**files(), "store/000002.pb": bytes(100)}),
+    "does not match the keys": packed({**files(), "leases.json": b"{}"}),
+    "do not match SHA256SUMS": packed(files()).replace(b'"m1"', b'"m2"'),
+    "unexpected data after": written() + gzip.compress(bytes(1 << 20)),
+}
+
+
+@pytest.mark.parametrize("message", REFUSED)
+def test_a_foreign_newer_or_hostile_archive_is_refused(message):
+    with pytest.raises(ClusterError) as refusal:
+        read(REFUSED[message])
+    assert message in str(refusal.value)
