@@ -65,6 +65,13 @@ class Backup:
     leases: Leases
 
 
+class _Version(msgspec.Struct, frozen=True):
+    """What the manifest of every format has."""
+
+    format: int
+    version: str
+
+
 class _Invalid(Exception):
     """The text says what is wrong with the archive."""
 
@@ -211,11 +218,11 @@ def _parse(files: Iterator[tuple[str, bytes]], *, keeps_keys: bool) -> Backup:
 
 
 def _manifest(content: bytes) -> Manifest:
-    found = _decode(MANIFEST, content, dict[str, object])
-    if found.get("format") != FORMAT:
+    found = _decode(MANIFEST, content, _Version)
+    if found.format != FORMAT:
         raise _Invalid(
-            f"the archive has format {found.get('format')!r}, from pybernetes"
-            f" {found.get('version')!r}; this version reads format {FORMAT}: upgrade pybernetes"
+            f"the archive has format {found.format}, from pybernetes {found.version!r}; this"
+            f" version reads format {FORMAT}: upgrade pybernetes"
         )
     manifest = _decode(MANIFEST, content, Manifest)
     if not (manifest.version + manifest.time + manifest.machine).isprintable():
