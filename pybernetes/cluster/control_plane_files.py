@@ -19,7 +19,7 @@ from .spec import EXTERNAL_ETCD, ClusterError, ClusterSpec
 
 WORKER_SETTINGS = (
     *("pod_cidr", "service_cidr", "cluster_domain", "context", "certificate_lifetime", "images"),
-    *("no_masquerade", "load_balancer", "load_balancer_cidr", "cloud_provider", "epoch"),
+    *("no_masquerade", "load_balancer", "load_balancer_cidr", "cloud_provider", "epoch", "vxlan"),
 )
 """The fields of ClusterSpec that every machine takes over from the cluster."""
 SETTINGS = (

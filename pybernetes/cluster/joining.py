@@ -123,6 +123,7 @@ def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:
         "cluster-domain": spec.cluster_domain,
         "bridge": spec.bridge,
         **({"no-masquerade": spec.no_masquerade} if spec.no_masquerade else {}),
+        **({"vxlan": spec.vxlan} if spec.vxlan != "auto" else {}),
         "heartbeat-s": str(HEARTBEAT_S),
     }
 

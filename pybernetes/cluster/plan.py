@@ -145,7 +145,7 @@ def processes(spec: ClusterSpec) -> list[Process]:
             f"--load-balancer-cidr={spec.load_balancer_range}",
             f"--reserved-addresses={spec.api_address}:{spec.api_port}",
             f"--reserved-addresses={spec.node_ip(1)}:{spec.api_port}",
-            *((f"--ingress={spec.ingress}",) if spec.ingress != "auto" else ()),
+            *_ingress(spec),
             f"--dns-address={spec.dns_address}",
             f"--cluster-domain={spec.cluster_domain}",
             *((f"--no-masquerade={spec.no_masquerade}",) if spec.no_masquerade else ()),
@@ -179,6 +179,16 @@ def proxy_flags(spec: ClusterSpec) -> tuple[str, ...]:
         f"--data-dir={spec.data_dir / 'proxy'}",
         *((f"--local-bridge={spec.bridge}",) if spec.api_address.startswith("127.") else ()),
     )
+
+
+def _ingress(spec: ClusterSpec) -> Iterator[str]:
+    mode = "off" if spec.worker else spec.ingress
+    if mode != "auto":
+        yield f"--ingress={mode}"
+    if spec.machine and mode != "off":
+        yield f"--ingress-address={spec.api_address}"
+        for port in sorted(spec.ports.values()):  # or a Gateway takes one during a restart
+            yield f"--reserved-addresses={spec.api_address}:{port}"
 
 
 def uses_network(process: Process) -> bool:
@@ -301,6 +311,7 @@ def _nodes(spec: ClusterSpec) -> Iterator[Process]:
             f"--listen={listen}",
             f"--heartbeat-s={HEARTBEAT_S}",
             *((f"--external-ip={spec.api_address}",) if spec.api_address != LOOPBACK else ()),
+            *((f"--vxlan={spec.vxlan}",) if spec.vxlan != "auto" else ()),
             *_tls(spec.pki, name),
         )
         program = "pybernetes-kind-node" if i <= len(spec.kind_nodes) else "pybernetes-nodeagent"

@@ -11,6 +11,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError
+from pybernetes.component.netlink import Netlink
 
 from .networks import load_balancer_problems, routed_networks
 from .spec import LOOPBACK, ClusterError, ClusterSpec
@@ -128,8 +129,10 @@ def _networks(spec: ClusterSpec) -> list[str]:
         "--pod-cidr": ipaddress.IPv4Network(spec.pod_cidr),
         "--service-cidr": ipaddress.IPv4Network(spec.service_cidr),
     }
+    with Netlink() as links:
+        to_other_machines = links.routes()  # if they are another cluster's, so is a bridge
     for interface, network in routed_networks():
-        if interface == spec.bridge:
+        if interface == spec.bridge or network in to_other_machines:
             continue
         for flag, cidr in ours.items():
             if network.overlaps(cidr):

@@ -43,7 +43,7 @@ CHANGEABLE = (
     *("nodes", "rootless_network", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
     *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
-    "ingress",
+    *("ingress", "vxlan"),
 )
 """What `up` may change of a cluster that there is; while it is up, `nodes` and backups only."""
 
@@ -104,6 +104,8 @@ class ClusterSpec:
     """Empty: a part of the Service network."""
     ingress: str = "auto"
     """The proxy's flag of the same name."""
+    vxlan: str = "auto"
+    """The node agent's flag of the same name."""
     machine: str = ""
     """In a multi-machine cluster, the name of this machine and of its first Node."""
     worker: bool = False
@@ -259,6 +261,7 @@ def validate(spec: ClusterSpec) -> None:
         ("--runtime", spec.runtime, RUNTIMES),
         ("--images", spec.images, IMAGES),
         ("--rootless-network", spec.rootless_network, ROOTLESS_NETWORKS),
+        ("--vxlan", spec.vxlan, ("auto", "always")),
         ("--transport", spec.transport, tuple(Pair)),
     ):
         if value not in known:

@@ -17,7 +17,7 @@ SHAPE = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
-    *("load_balancer", "load_balancer_cidr", "ingress"),
+    *("load_balancer", "load_balancer_cidr", "ingress", "vxlan"),
     *BACKUP_SCHEDULE,
 )
 
@@ -58,6 +58,12 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
         action=CommaSeparated,
         help="network that sees pod IPs instead of this machine's address, and must route them"
         " back; repeatable; '' unsets it",
+    )
+    flag(
+        "--vxlan",
+        "MODE",
+        "when pod traffic between machines uses VXLAN: auto (across routers; default), or always"
+        " (for networks that drop packets from pod IPs, as most clouds do)",
     )
     up.add_argument(
         "--load-balancer",

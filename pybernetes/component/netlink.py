@@ -12,7 +12,7 @@ import struct
 import sys
 from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
-from typing import Final, Self
+from typing import Final, NamedTuple, Self
 
 NLMSG_ERROR, NLMSG_DONE = 2, 3
 RTM_NEWLINK, RTM_DELLINK, RTM_GETLINK = 16, 17, 18
@@ -24,17 +24,17 @@ NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE = 0x100, 0x200, 0x400
 MAKE: Final = NLM_F_CREATE | NLM_F_EXCL
 
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MASTER, IFLA_LINKINFO, IFLA_NET_NS_FD = 1, 3, 10, 18, 28
-IFLA_INFO_KIND, IFLA_INFO_DATA = 1, 2
+IFLA_MTU, IFLA_INFO_KIND, IFLA_INFO_DATA = 4, 1, 2
 IFLA_AF_SPEC, IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE = 26, 8, b"\1"
 VETH_INFO_PEER, IFLA_BR_NF_CALL_IPTABLES = 1, 36
 IFA_ADDRESS, IFA_LOCAL = 1, 2
-RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PRIORITY = 1, 4, 5, 6
+RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PRIORITY, RTA_METRICS, RTAX_MTU = 1, 4, 5, 6, 8, 2
 """Attributes."""
-IFF_UP = 1
+IFF_UP, RTNH_F_ONLINK, RTPROT_KERNEL = 1, 4, 2
 RT_TABLE_MAIN, RT_TABLE_LOCAL = 254, 255
 RTPROT_STATIC, RTPROT_OURS = 4, 112
 """Who made a route; the second number is nobody else's (/etc/iproute2/rt_protos)."""
-RT_SCOPE_UNIVERSE, RT_SCOPE_HOST = 0, 254
+RT_SCOPE_UNIVERSE, RT_SCOPE_LINK, RT_SCOPE_HOST = 0, 253, 254
 RTN_UNICAST, RTN_LOCAL = 1, 2
 
 NLMSGHDR: Final = struct.Struct("=IHHII")
@@ -51,6 +51,14 @@ RTATTR: Final = struct.Struct("=HH")
 ALIGNMENT: Final = 4
 ANSWER_BYTES_MAX: Final = 1 << 16
 """The kernel sends at most half of this at once."""
+
+
+class NextHop(NamedTuple):
+    """Where a route leads."""
+
+    gateway: IPv4Address
+    link: int = 0
+    """The link on which the gateway counts as a neighbor; 0: the one that has its network."""
 
 
 class Netlink:
@@ -88,8 +96,24 @@ class Netlink:
 
     def hardware_address(self, index: int) -> bytes:
         """Return the MAC address of a link."""
+        return self._link_attributes(index)[IFLA_ADDRESS]
+
+    def mtu_bytes(self, index: int) -> int:
+        """Return the MTU of a link."""
+        return int.from_bytes(self._link_attributes(index)[IFLA_MTU], sys.byteorder)
+
+    def set_mtu(self, index: int, mtu_bytes: int) -> None:
+        """Change the MTU of a link."""
+        self.change(RTM_NEWLINK, 0, _link(index) + number_attribute(IFLA_MTU, mtu_bytes))
+
+    def link_settings(self, index: int) -> Mapping[int, bytes]:
+        """Return the attributes that are specific to a link's kind."""
+        info = attributes_in(self._link_attributes(index).get(IFLA_LINKINFO, b""))
+        return attributes_in(info.get(IFLA_INFO_DATA, b""))
+
+    def _link_attributes(self, index: int) -> Mapping[int, bytes]:
         (answer,) = self._ask(RTM_GETLINK, 0, _link(index))
-        return attributes_in(answer[IFINFOMSG.size :])[IFLA_ADDRESS]
+        return attributes_in(answer[IFINFOMSG.size :])
 
     def set_hardware_address(self, index: int, address: bytes) -> None:
         """Give a link a MAC address; a bridge keeps one that it was given."""
@@ -97,8 +121,15 @@ class Netlink:
 
     def add_bridge(self, name: str, hardware_address: bytes) -> None:
         """Make a bridge. Raises FileExistsError."""
+        self.add_link(name, hardware_address, "bridge", {})
+
+    def add_link(
+        self, name: str, hardware_address: bytes, kind: str, settings: Mapping[int, bytes]
+    ) -> None:
+        """Make a link of any kind, with its `link_settings`. Raises FileExistsError."""
         body = _text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
-        self.change(RTM_NEWLINK, MAKE, _link() + body + _kind("bridge"))
+        data = b"".join(attribute(*each) for each in settings.items())
+        self.change(RTM_NEWLINK, MAKE, _link() + body + _kind(kind, data))
 
     def filter_bridge(self, index: int) -> None:
         """Pass a bridge's IPv4 packets through netfilter, if the kernel has br_netfilter."""
@@ -138,12 +169,15 @@ class Netlink:
 
     def addresses(self, index: int) -> list[IPv4Interface]:
         """Return the addresses of a link."""
+        return [address for of, address in self.all_addresses() if of == index]
+
+    def all_addresses(self) -> list[tuple[int, IPv4Interface]]:
+        """Return the addresses of all links, each after the number of its link."""
         found = []
         for answer in self._ask(RTM_GETADDR, NLM_F_DUMP, _address()):
-            _, prefix, _, _, of = IFADDRMSG.unpack_from(answer)
-            if of == index:
-                raw = attributes_in(answer[IFADDRMSG.size :])[IFA_LOCAL]
-                found.append(IPv4Interface((raw, prefix)))
+            _, prefix, _, _, index = IFADDRMSG.unpack_from(answer)
+            raw = attributes_in(answer[IFADDRMSG.size :])[IFA_LOCAL]
+            found.append((index, IPv4Interface((raw, prefix))))
         return found
 
     def add_address(self, index: int, address: IPv4Interface) -> None:
@@ -154,30 +188,44 @@ class Netlink:
         """Take an address off a link; EADDRNOTAVAIL when it has it not."""
         self.change(RTM_DELADDR, 0, _address(index, address))
 
-    def add_default_route(self, gateway: IPv4Address) -> None:
+    def add_default_route(self, gateway: IPv4Address, mtu_bytes: int = 0) -> None:
         """Send what is not for a network of ours to a gateway. Raises FileExistsError."""
         where = (RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_UNIVERSE, RTN_UNICAST)
-        body = RTMSG.pack(socket.AF_INET, 0, 0, 0, *where, 0)
+        body = RTMSG.pack(socket.AF_INET, 0, 0, 0, *where, 0) + _route_mtu(mtu_bytes)
         self.change(RTM_NEWROUTE, MAKE, body + attribute(RTA_GATEWAY, gateway.packed))
 
-    def add_route(self, network: IPv4Network, gateway: IPv4Address) -> None:
-        """Send what is for a network to a gateway; may be repeated. `routes` returns it."""
-        flags = NLM_F_CREATE | NLM_F_REPLACE
-        self.change(RTM_NEWROUTE, flags, _route(network) + attribute(RTA_GATEWAY, gateway.packed))
+    def limit_network_mtu(self, index: int, network: IPv4Network, mtu_bytes: int) -> None:
+        """Send smaller packets to a link's own network; the link still receives large ones."""
+        where = (RT_TABLE_MAIN, RTPROT_KERNEL, RT_SCOPE_LINK, RTN_UNICAST)
+        body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, 0)
+        body += attribute(RTA_DST, network.network_address.packed) + _route_mtu(mtu_bytes)
+        self.change(RTM_NEWROUTE, NLM_F_REPLACE, body + number_attribute(RTA_OIF, index))
 
-    def remove_route(self, network: IPv4Network) -> None:
+    def add_route(self, network: IPv4Network, hop: NextHop, owner: int = 0) -> None:
+        """Send what is for a network to a gateway; may be repeated. `routes` returns it.
+
+        With an `owner`, as for `own_network`, it is an exception to a network of this host.
+        """
+        body = _route(network, owner, RTNH_F_ONLINK if hop.link else 0)
+        body += attribute(RTA_GATEWAY, hop.gateway.packed) + number_attribute(RTA_OIF, hop.link)
+        self.change(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, body)
+
+    def remove_route(self, network: IPv4Network, owner: int = 0) -> None:
         """Undo `add_route`; ESRCH when there is nothing to undo."""
-        self.change(RTM_DELROUTE, 0, _route(network))
+        self.change(RTM_DELROUTE, 0, _route(network, owner))
 
-    def routes(self) -> dict[IPv4Network, IPv4Address]:
-        """Return all routes that `add_route` has made, whoever called it."""
+    def routes(self, owner: int = 0) -> dict[IPv4Network, NextHop]:
+        """Return all routes that `add_route` has made for an owner, whoever called it."""
         found = {}
         for answer in self.dump(RTM_GETROUTE):
-            _, prefix, _, _, table, protocol, _, _, _ = RTMSG.unpack_from(answer)
-            if (table, protocol) == (RT_TABLE_MAIN, RTPROT_OURS):
+            _, prefix, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(answer)
+            if (table, protocol, kind) == (_table(owner), RTPROT_OURS, RTN_UNICAST):
                 attributes = attributes_in(answer[RTMSG.size :])
-                network = IPv4Network((attributes[RTA_DST], prefix))
-                found[network] = IPv4Address(attributes[RTA_GATEWAY])
+                if int.from_bytes(attributes.get(RTA_PRIORITY, b""), sys.byteorder) == owner:
+                    link = attributes[RTA_OIF] if flags & RTNH_F_ONLINK else b""
+                    found[IPv4Network((attributes[RTA_DST], prefix))] = NextHop(
+                        IPv4Address(attributes[RTA_GATEWAY]), int.from_bytes(link, sys.byteorder)
+                    )
         return found
 
     def own_network(self, network: IPv4Network, owner: int = 0) -> None:
@@ -213,9 +261,9 @@ class Netlink:
                 found.append(IPv4Network((attributes_in(answer[RTMSG.size :])[RTA_DST], prefix)))
         return found
 
-    def dump(self, kind: int) -> list[bytes]:
-        """Return all IPv4 routes or rules. Each starts with an RTMSG."""
-        return self._ask(kind, NLM_F_DUMP, RTMSG.pack(socket.AF_INET, *[0] * 8))
+    def dump(self, kind: int, family: int = socket.AF_INET) -> list[bytes]:
+        """Return all routes, rules or neighbors. Each starts with a head as long as an RTMSG."""
+        return self._ask(kind, NLM_F_DUMP, RTMSG.pack(family, *[0] * 8))
 
     def _local_route(self, network: IPv4Network, owner: int) -> bytes:
         loopback = self.index("lo")
@@ -294,10 +342,19 @@ def _kind(name: str, data: bytes = b"") -> bytes:
     return attribute(IFLA_LINKINFO, _text(IFLA_INFO_KIND, name) + more)
 
 
-def _route(network: IPv4Network) -> bytes:
-    where = (RT_TABLE_MAIN, RTPROT_OURS, RT_SCOPE_UNIVERSE, RTN_UNICAST)
-    body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, 0)
-    return body + attribute(RTA_DST, network.network_address.packed)
+def _table(owner: int) -> int:
+    return RT_TABLE_LOCAL if owner else RT_TABLE_MAIN
+
+
+def _route(network: IPv4Network, owner: int, flags: int = 0) -> bytes:
+    where = (_table(owner), RTPROT_OURS, RT_SCOPE_UNIVERSE, RTN_UNICAST)
+    body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, flags)
+    body += attribute(RTA_DST, network.network_address.packed)
+    return body + number_attribute(RTA_PRIORITY, owner)
+
+
+def _route_mtu(mtu_bytes: int) -> bytes:
+    return attribute(RTA_METRICS, number_attribute(RTAX_MTU, mtu_bytes)) if mtu_bytes else b""
 
 
 def _address(index: int = 0, address: IPv4Interface | None = None) -> bytes:

@@ -3,6 +3,8 @@
 import re
 from typing import Final
 
+CONTROLLER_NAME: Final = "pybernetes-gateway"
+"""The label `service.kubernetes.io/service-proxy-name` of the Services that it serves."""
 URLS_FILE: Final = "urls.json"
 """In the proxy's data directory: the localhost URLs of the Ingress controller and each Gateway."""
 LOCALHOST_PORTS: Final = "pybernetes.io/localhost-ports"

@@ -10,3 +10,6 @@ NODE_IP: Final = "pybernetes.io/node-ip"
 MACHINE_IP: Final = "pybernetes.io/machine-ip"
 """The gateway of the node's pods, and its machine's address. They are the InternalIP and the
 ExternalIP, unless a cloud controller manager owns those: only then are these annotations set."""
+
+NEIGHBORS: Final = "pybernetes.io/neighbors"
+"""The CIDR of the machines that the node's machine reaches without VXLAN."""

@@ -18,6 +18,9 @@ class Config:
     node_name: str = option("node-1", "name of the Node")
     node_ip: str = option("10.244.1.1", "InternalIP of the node, and default gateway of its pods")
     external_ip: str = option("", "address of this host in a multi-host cluster")
+    vxlan: str = option(
+        "auto", "when pod traffic to and from this host uses VXLAN: auto (across routers) or always"
+    )
     register_node: bool = option(True, "create the Node if it does not exist")
     node_labels: tuple[str, ...] = option((), "labels to register the Node with, as key=value")
     register_with_taints: tuple[str, ...] = option(
@@ -98,6 +101,10 @@ class Config:
         if self.shutdown_on_sigterm not in ("auto", "always", "never"):
             value = self.shutdown_on_sigterm
             raise ValueError(f'--shutdown-on-sigterm: Unsupported value: "{value}"')
+        if self.vxlan not in ("auto", "always"):
+            raise ValueError(
+                f'--vxlan: Unsupported value: "{self.vxlan}": supported values: "auto", "always"'
+            )
         if self.cloud_provider not in ("", "external"):
             raise ValueError(
                 f'--cloud-provider: Unsupported value: "{self.cloud_provider}":'

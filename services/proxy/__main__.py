@@ -2,7 +2,6 @@
 
 import os
 import sys
-from ipaddress import IPv4Network
 
 from pybernetes.component.config import ConfigError, parse
 from pybernetes.component.run import run
@@ -33,7 +32,7 @@ def main() -> int:
             ServiceNetworks(networks, Firewall(config), PortRules(networks.services)).remove()
         anyip.remove(config.service_cidr)
         if anyip.is_needed(config.service_cidr):
-            machines.apply({}, IPv4Network(config.cluster_cidr))
+            machines.KernelRoutes(config).remove()
         Firewall(config).remove()
         policies.remove(config)
         return 0

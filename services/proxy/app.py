@@ -5,7 +5,6 @@ import random
 from contextlib import AsyncExitStack, ExitStack
 from ipaddress import IPv4Address, IPv4Network
 
-from pybernetes.api.core_v1 import Node
 from pybernetes.api.core_v1 import Service as KubeService
 from pybernetes.client.callers import Callers
 from pybernetes.client.events import EventRecorder
@@ -32,7 +31,7 @@ from .core.zone import Zone
 from .dns import start_dns
 from .engine import Engine
 from .firewall import Firewall
-from .follower import MACHINES, Follower
+from .follower import Follower
 from .listeners import Listeners
 from .machines import Machines
 from .metrics import ProxyMetrics
@@ -95,7 +94,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         further.restore()  # before the firewall writes its table
         tasks.create_task(further.run(follower.synced, informers, events), name="service-networks")
     tasks.create_task(firewall.run(), name="firewall")
-    await _configure_host(config, tasks, informers, engine.network)
+    await _configure_host(config, tasks, informers, events, engine.network)
 
     async def announce() -> None:
         await follower.synced.wait()
@@ -111,6 +110,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tasks.create_task(follower.save(), name="save")
     tasks.create_task(policies.run(follower.synced), name="policies")
     tasks.create_task(announce(), name="announce")
+    listeners.on_release = routes.released
     routes.start(listeners.routes)
     informers.start()
 
@@ -145,12 +145,15 @@ def _engine(config: Config, load: Load, outliers: Outliers, resources: AsyncExit
 
 
 async def _configure_host(
-    config: Config, tasks: asyncio.TaskGroup, informers: Informers, network: Network
+    config: Config,
+    tasks: asyncio.TaskGroup,
+    informers: Informers,
+    events: EventRecorder,
+    network: Network,
 ) -> None:
     """Set up routes; without the right to, log that and serve the rest."""
     if anyip.is_needed(config.service_cidr):
-        nodes = informers.of(Node, label_selector=MACHINES)
-        elsewhere = Machines(nodes, config.cluster_cidr, network.clients)
+        elsewhere = Machines(config, informers, events, network.clients)
         tasks.create_task(elsewhere.run(), name="machines")
     service_cidr = config.service_cidr
     try:

@@ -53,10 +53,16 @@ class Config:
     no_masquerade: tuple[str, ...] = option(
         (), "comma-separated CIDRs that see pod IPs as the source, instead of this machine's"
     )
+    vxlan_port: int = option(
+        8472, "UDP port of VXLAN; the same on all machines", minimum=1, maximum=65535
+    )
     ingress: str = option(
         "auto",
         "Ingress and Gateway API controller: auto, off, or the Ingress ports on 127.0.0.1, such as"
         " 8080,8443",
+    )
+    ingress_address: str = option(
+        "", "this machine's IP, if several serve Ingresses and Gateways; they listen there too"
     )
     rootless_network: Path | None = option(
         None, "run directory of a rootless cluster whose pods get their own network"
@@ -90,6 +96,11 @@ class Config:
         with checking("--ingress", self.ingress):
             if ingress_ports.parse(self.ingress) and self.kubeconfig is not None:
                 raise ValueError("the proxy of a joined machine serves no Ingresses")
+        if self.ingress_address:
+            with checking("--ingress-address", self.ingress_address):
+                ipaddress.IPv4Address(self.ingress_address)
+                if not serves_ingress(self):
+                    raise ValueError("this proxy serves no Ingresses")
         if len(self.local_bridge.encode()) > INTERFACE_NAME_BYTES_MAX:
             raise ValueError(f"--local-bridge: {self.local_bridge!r} is not an interface name")
         if self.dns_address:
@@ -122,6 +133,11 @@ def has_host_bridge(config: Config) -> bool:
     """Return whether pods are on a bridge in the host's namespace, as in a root cluster."""
     networks = (config.cluster_cidr, config.service_cidr)
     return not any(ipaddress.IPv4Network(each).is_loopback for each in networks)
+
+
+def serves_ingress(config: Config) -> bool:
+    """Return whether this proxy is a gateway; that of a joined machine may not read Secrets."""
+    return config.ingress != "off" and config.kubeconfig is None
 
 
 def protected_networks(config: Config) -> list[ipaddress.IPv4Network]:

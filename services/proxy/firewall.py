@@ -13,7 +13,7 @@ from typing import Final
 
 from pybernetes.component.logs import get_logger
 
-from .config import Config, has_host_bridge, protected_networks
+from .config import Config, cluster_networks, has_host_bridge, protected_networks
 from .core import firewall, nft
 from .nftables import Nftables
 
@@ -80,7 +80,10 @@ class Firewall:
         return firewall.isolation(self._config.local_bridge, networks, self._exempt)
 
     def _nat(self) -> list[nft.Message]:
-        return firewall.nat(self._pods, self._exempt, keeps_clients=is_bridge_filtered())
+        services, _, load_balancers = cluster_networks(self._config)
+        # A worker routes the addresses of gateways to another machine.
+        exempt = (*self._exempt, services, *([load_balancers] if load_balancers else ()))
+        return firewall.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
 
     def _accept_forwarding(self) -> None:
         """Let the host route for pods, even if Docker or ufw made DROP the default."""

@@ -6,6 +6,7 @@ from the caches, so its cost does not depend on the size of the cluster.
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
+from ipaddress import IPv4Network
 from pathlib import Path
 
 from pybernetes.api.core_v1 import Node, Service
@@ -20,7 +21,7 @@ from pybernetes.machinery.node_labels import SIMULATED, ZONE
 from . import snapshot
 from .core.compiler import SERVICE_NAME_LABEL, Compiler, Key
 from .core.host_ports import NodeClaims
-from .core.machines import external_ip, node_ip
+from .core.machines import external_ip, node_ip, owning_their_address
 from .core.nodes import NodeInfo
 from .core.table import LOOPBACK, Refusal
 from .core.zone import Zone
@@ -176,12 +177,14 @@ class Follower:
 
     def _has_arrived(self, node: Node) -> bool:
         """Say whether a node with host ports got its address after the last sync, as after `up`."""
-        return any(each not in self._served_nodes.host_ports for each in claims_here([node]))
+        claims = claims_here(owning_their_address([node], self._compiler.networks.pods))
+        return any(each not in self._served_nodes.host_ports for each in claims)
 
     def _observe(self) -> Update:
         dirty, self._dirty = self._dirty, set()
         are_nodes_dirty, self._are_nodes_dirty = self._are_nodes_dirty, False
-        nodes = _observe_nodes(self._nodes.list()) if are_nodes_dirty else None
+        pods = self._compiler.networks.pods
+        nodes = _observe_nodes(self._nodes.list(), pods) if are_nodes_dirty else None
         return Update(tuple(map(self._entry, dirty)), nodes)
 
     def _entry(self, key: Key) -> Entry:
@@ -212,10 +215,10 @@ def _service_of(part: EndpointSlice | None) -> list[Key]:
     return [(part.metadata.namespace, name)]
 
 
-def _observe_nodes(nodes: list[Node]) -> Observed:
+def _observe_nodes(nodes: list[Node], pods: IPv4Network) -> Observed:
     return Observed(
         nodes={node.metadata.name: info for node in nodes if (info := _info(node)).address},
-        host_ports=tuple(claims_here(nodes)),
+        host_ports=tuple(claims_here(owning_their_address(nodes, pods))),
         machine=machine(nodes),
     )
 

@@ -53,6 +53,7 @@ class Listeners:
         self.routes: dict[Front, Route] = {}
         """What is being served."""
         self.on_change: Callable[[Iterable[Front]], None] = lambda fronts: None
+        self.on_release: Callable[[Front], None] = lambda front: None
         self._loop = asyncio.get_running_loop()
         self._engine = engine
         self._datagrams = Datagrams(load, outliers, engine.network)
@@ -123,6 +124,8 @@ class Listeners:
         if route is not None:
             self.routes[front] = route
             self._backends.update(route.backends)
+        else:
+            self.on_release(front)
         for backend in () if old is None else old.backends:
             self._backends[backend] -= 1
             if not self._backends[backend]:

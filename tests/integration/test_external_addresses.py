@@ -4,7 +4,6 @@ One network namespace is the cluster's machine, and another the outside world.
 """
 
 import json
-import os
 import signal
 import subprocess
 import sys
@@ -14,7 +13,7 @@ import pytest
 import yaml
 
 from .test_pod_egress import SEEN_AS, SERVER, pod
-from .test_two_machines import BIN, REACHED, WAIT, machines
+from .test_two_machines import REACHED, WAIT, machines
 
 __all__ = ["machines"]
 
@@ -43,7 +42,7 @@ class Lab:
         self.host, self.directory = host, directory
 
     def pybernetes(self, *arguments):
-        return self.host.run(str(BIN / "pybernetes"), *arguments, f"--data-dir={self.directory}")
+        return self.host.run("pybernetes", *arguments, f"--data-dir={self.directory}")
 
     def kubectl(self, *arguments, stdin=""):
         kubeconfig = f"--kubeconfig={self.directory}/kubeconfig"
@@ -69,14 +68,12 @@ def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_pa
     lab = Lab(host, tmp_path / "cluster")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
     before = lab.routing()
-    with pytest.raises(AssertionError, match=r"overlaps 192.0.2.1/32 \(this machine or another"):
+    with pytest.raises(AssertionError, match=r"overlaps 192.0.2.11/32 \(this machine or another"):
         lab.pybernetes("up", "--load-balancer-cidr=192.0.2.0/24")
 
     with ExitStack() as held:
-        command = ["nsenter", f"--net=/run/netns/{outside.name}", sys.executable, "-c", SERVER]
-        world = held.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
-        held.callback(world.kill)
-        assert world.stdout.readline() == b"listening\n"
+        world = outside.start(sys.executable, "-c", SERVER, stdout=subprocess.PIPE)
+        assert held.enter_context(world.stdout).readline() == "listening\n"
         held.callback(lab.pybernetes, "down")
         lab.pybernetes("up", "--runtime=process", "--images=never", f"--load-balancer-cidr={POOL}")
         lab.create(service_cidr("more", FURTHER), service_cidr("lan", "192.0.2.0/24"))
@@ -109,12 +106,12 @@ def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_pa
 
         processes = json.loads(lab.pybernetes("status", "--json"))["processes"]
         pids = {each["name"]: each["pid"] for each in processes}
-        os.kill(pids["proxy"], signal.SIGSTOP)
+        host.kill(pids["proxy"], signal.SIGSTOP)
         change = {"spec": {"externalIPs": ["198.51.100.7"]}}
         lab.kubectl("patch", "service/neighbor", "--patch", json.dumps(change))
         (lab.directory / "proxy" / "table.json").unlink()
         for name in ("proxy", "controller"):
-            os.kill(pids[name], signal.SIGKILL)
+            host.kill(pids[name], signal.SIGKILL)
         lab.wait_without(f"to {outside.address}")
         assert seen_as(host, "tcp:198.51.100.7:80") == [node]
         assert seen_as(outside, f"tcp:{BALANCER}:80") == [outside.address]

@@ -4,7 +4,6 @@ One network namespace is the cluster's machine, and another the outside world.
 """
 
 import json
-import os
 import signal
 import subprocess
 import sys
@@ -13,7 +12,7 @@ from contextlib import ExitStack
 import pytest
 import yaml
 
-from .test_two_machines import BIN, WAIT, machines
+from .test_two_machines import WAIT, machines
 
 __all__ = ["machines"]
 
@@ -80,7 +79,7 @@ def service(outside_ip):
 
 def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path):
     host, outside = machines
-    pybernetes, data = str(BIN / "pybernetes"), f"--data-dir={tmp_path / 'cluster'}"
+    pybernetes, data = "pybernetes", f"--data-dir={tmp_path / 'cluster'}"
     kubectl = ("kubectl", f"--kubeconfig={tmp_path}/cluster/kubeconfig")
     outside.run("ip", "address", "add", f"{ROUTED}/32", "dev", "lan")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
@@ -92,10 +91,8 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
         return host.run(*kubectl, "exec", name, "--", "python3", "-c", SEEN_AS, *targets).split()
 
     with ExitStack() as held:
-        command = ["nsenter", f"--net=/run/netns/{outside.name}", sys.executable, "-c", SERVER]
-        world = held.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
-        held.callback(world.kill)
-        assert world.stdout.readline() == b"listening\n"
+        world = outside.start(sys.executable, "-c", SERVER, stdout=subprocess.PIPE)
+        assert held.enter_context(world.stdout).readline() == "listening\n"
         held.callback(host.run, pybernetes, "down", data)
         flags = ("--runtime=process", "--images=never", "--nodes=2", f"--no-masquerade={ROUTED}/32")
         host.run(pybernetes, "up", data, *flags, "--no-masquerade=203.0.113.0/24")
@@ -129,11 +126,11 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
             pass
         processes = json.loads(host.run(pybernetes, "status", data, "--json"))["processes"]
         proxy = next(each["pid"] for each in processes if each["name"] == "proxy")
-        os.kill(proxy, signal.SIGSTOP)
+        host.kill(proxy, signal.SIGSTOP)
         try:  # egress does not pass through the proxy
             assert seen_as("client", f"tcp:{outside.address}:8000") == [host.address]
         finally:
-            os.kill(proxy, signal.SIGKILL)
+            host.kill(proxy, signal.SIGKILL)
         host.run(sys.executable, "-c", WAIT, cluster_ip)
         assert seen_as("client", *expected) == [*expected.values()]
         host.run("iptables", "-P", "FORWARD", "DROP")  # as before the flush

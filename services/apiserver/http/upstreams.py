@@ -7,6 +7,7 @@ import random
 
 import orjson
 
+from pybernetes.machinery import node_agents
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.resource import Json
 
@@ -81,6 +82,7 @@ def of_node(node: Json, named: Named) -> Upstream:
     """Return a port of a node."""
     addresses = {each["type"]: each["address"] for each in trees.items(node, "status.addresses")}
     host = next((addresses[kind] for kind in NODE_ADDRESSES if kind in addresses), "")
+    host = trees.annotations_of(node).get(node_agents.NODE_IP, host)
     if not host:
         raise Unavailable(f'node "{named.name}" has no address')
     scheme = named.scheme or HTTP

@@ -10,6 +10,7 @@ import platform
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
+from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from pybernetes.api.coordination_v1 import Lease
@@ -19,7 +20,9 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery import local_volumes, timestamps
+from pybernetes.component.netlink import Netlink
+from pybernetes.component.underlay import underlay_of
+from pybernetes.machinery import local_volumes, node_agents, timestamps
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import AlreadyExists, ApiError, NotFound
 from pybernetes.machinery.resource import Json
@@ -232,20 +235,20 @@ class Heartbeat:
 
     async def _registered(self) -> Node:
         """Return our Node; made if there is none, unless that is somebody else's to do."""
-        name = self._config.node_name
+        name, neighbors = self._config.node_name, self._neighbors()
         try:
             node = await self._client.get(Node, name)
         except NotFound:
             if not self._config.register_node:
                 raise
             tree = self._registration.tree()
-            tree["metadata"]["annotations"] |= self.annotations()
+            tree["metadata"]["annotations"] |= {**self.annotations(), **neighbors}
             try:
                 node = await self._client.create(Node, tree)
                 log.info("node registered", node=name)
             except AlreadyExists:
                 node = await self._client.get(Node, name)
-        changing = {**self._host_ports.annotations(), **self.annotations()}
+        changing = {**self._host_ports.annotations(), **self.annotations(), **neighbors}
         correction = self._registration.correction(node, changing)
         if correction:
             node = await self._client.patch(Node, name, correction)
@@ -253,6 +256,16 @@ class Heartbeat:
             self._said.unschedulable = node.spec.unschedulable
             self._turned("NodeNotSchedulable" if node.spec.unschedulable else "NodeSchedulable")
         return node
+
+    def _neighbors(self) -> dict[str, str]:
+        """Return the annotation from which all proxies derive their path to this machine."""
+        if not self._config.external_ip:
+            return {}
+        address = IPv4Address(self._config.external_ip)
+        if self._config.vxlan == "always":
+            return {node_agents.NEIGHBORS: str(IPv4Network(address))}
+        with Netlink() as links:
+            return {node_agents.NEIGHBORS: str(underlay_of(links, address).network)}
 
     async def _renew(self, node: Node, now: datetime) -> None:
         """Renew the Lease; make it if there is none."""

@@ -23,8 +23,8 @@ class Compiler:
     def __init__(self, reserved: Iterable[Front] = (), networks: Networks | None = None) -> None:
         """No Service gets a `reserved` front, such as that of cluster DNS."""
         self.table = Table(reserved)
-        self._networks = networks or Networks()
-        self._nodes = Nodes({}, (LOOPBACK,), self._networks.services)
+        self.networks = networks or Networks()
+        self._nodes = Nodes({}, (LOOPBACK,), self.networks.services)
         self._using_nodes: dict[Key, tuple[Service, tuple[EndpointSlice, ...]]] = {}
 
     def update(self, key: Key, service: Service | None, slices: tuple[EndpointSlice, ...]) -> None:
@@ -33,7 +33,7 @@ class Compiler:
         if service is None:
             self.table.put(key, ())
             return
-        routes = ServiceRoutes(service, self._nodes, self._networks)
+        routes = ServiceRoutes(service, self._nodes, self.networks)
         self.table.put(key, routes.compile(slices))
         if routes.uses_nodes:
             self._using_nodes[key] = service, slices
@@ -50,7 +50,7 @@ class Compiler:
         which node ports and host ports listen too.
         """
         if nodes != self._nodes.by_name or machine != self._nodes.machine:
-            self._nodes = Nodes(nodes, machine, self._networks.services)
+            self._nodes = Nodes(nodes, machine, self.networks.services)
             for key, (service, slices) in list(self._using_nodes.items()):
                 self.update(key, service, slices)
         ports = host_ports.routes(claims, machine)

@@ -1,5 +1,6 @@
-"""The nftables tables of the pod network: isolation from other machines, and NAT."""
+"""The nftables tables of the pod network: isolation from other machines, NAT, and VXLAN."""
 
+import socket
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
@@ -16,6 +17,8 @@ PRIORITY_ISOLATION: Final = -190
 """After conntrack, and before NAT."""
 PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
 """Before Docker's rules: the first chain that translates a connection decides."""
+VNI_OFFSET_BYTES, VNI_BYTES = 12, 3
+"""Counted from the UDP header."""
 
 
 def isolation_table(bridge: str) -> str:
@@ -26,6 +29,47 @@ def isolation_table(bridge: str) -> str:
 def nat_table(pods: IPv4Network) -> str:
     """Return the name of the table that `nat` writes."""
     return f"pybernetes-nat-{pods.network_address}"
+
+
+def tunnel_table(pods: IPv4Network) -> str:
+    """Return the name of the table that `tunnel` writes."""
+    return f"pybernetes-vxlan-{pods.network_address}"
+
+
+def tunnel_device(pods: IPv4Network) -> str:
+    """Return the name of a cluster's VXLAN device."""
+    return f"pybvx{tunnel_id(pods):06x}"
+
+
+def tunnel_id(pods: IPv4Network) -> int:
+    """Return a cluster's VXLAN network identifier (VNI)."""
+    return int.from_bytes(pods.network_address.packed[:VNI_BYTES])
+
+
+def tunnel(pods: IPv4Network, port: int, peers: Iterable[IPv4Address]) -> list[nft.Message]:
+    """Accept the cluster's VXLAN packets only from its machines: they can carry any source address.
+
+    What enters the tunnel gets a source in the pod network, so that replies take the same path.
+    """
+    table, vni = tunnel_table(pods), tunnel_id(pods).to_bytes(VNI_BYTES)
+    is_ours = nft.protocol(socket.IPPROTO_UDP) + nft.destination_port()
+    is_ours += nft.compare(port.to_bytes(2))
+    is_ours += nft.transport_bytes(VNI_OFFSET_BYTES, VNI_BYTES) + nft.compare(vni)
+    guard = [
+        is_ours + nft.source() + nft.in_set("machines") + nft.verdict(nft.ACCEPT),
+        is_ours + nft.verdict(nft.DROP),
+    ]
+    enters = nft.meta(nft.META_OIFNAME) + nft.compare(tunnel_device(pods).encode() + b"\0")
+    sources = [
+        nft.source() + nft.within(pods) + nft.verdict(nft.ACCEPT),
+        enters + nft.masquerade(),
+    ]
+    return [
+        *nft.empty_table(table),
+        *nft.address_set(table, "machines", peers),
+        *nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, nft.PRIORITY_RAW, guard),
+        *nft.base_chain(table, "postrouting", "nat", nft.POSTROUTING, PRIORITY_NAT, sources),
+    ]
 
 
 def isolation(

@@ -1,26 +1,61 @@
-"""Routes to pods on other hosts, through each host's own address.
+"""Routes to pods on other machines: direct between neighbors, and through VXLAN otherwise.
 
-Machines have to be neighbours: no router between them knows of pods.
+The path between two nodes is a symmetric function of what both publish, so their proxies agree. A
+node writes its own Node, so nothing in it may affect the traffic for another node's pod CIDR.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
+from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Node
 from pybernetes.machinery import node_agents
-from pybernetes.machinery.dataclass import dataclass
-
-Routes = Mapping[IPv4Network, IPv4Address]
-"""Networks of pods, and to which machine what is for them goes."""
 
 
-@dataclass(frozen=True, slots=True)
-class Changes:
-    """What makes the routes that there are those that there should be."""
+class Site(NamedTuple):
+    """What routing reads of a Node. Sites sort by age."""
 
-    add: Routes
-    remove: tuple[IPv4Network, ...]
+    created: str
+    name: str
+    pod_cidr: str
+    machine: str
+    neighbors: str | None
+    """The network that it reaches without VXLAN; None: it is from before VXLAN."""
+
+
+class Path(NamedTuple):
+    """The way to another machine."""
+
+    machine: IPv4Address
+    is_tunneled: bool
+
+
+class TunnelEnd(NamedTuple):
+    """The addresses of this machine's end of the tunnel."""
+
+    outer: IPv4Address
+    inner: IPv4Address
+    """The gateway of its pods. As the source, it brings replies back through the tunnel."""
+
+
+class Plan(NamedTuple):
+    """How this machine reaches the others."""
+
+    paths: Mapping[IPv4Network, Path]
+    """By pod CIDR, the oldest node's first."""
+    tunnel: TunnelEnd | None
+    """None while no path needs it."""
+    problems: Mapping[str, str]
+    """Why a node has no route, by its name."""
+
+
+def site_of(node: Node) -> Site:
+    """Return what routing reads of a Node."""
+    meta = node.metadata
+    created = meta.creation_timestamp.isoformat() if meta.creation_timestamp else ""
+    neighbors = meta.annotations.get(node_agents.NEIGHBORS)
+    return Site(created, meta.name, node.spec.pod_cidr, external_ip(node), neighbors)
 
 
 def external_ip(node: Node) -> str:
@@ -34,34 +69,107 @@ def node_ip(node: Node) -> str:
 
 
 def _address(node: Node, annotation: str, kind: str) -> str:
+    """Return the first IPv4 address, or "". The API accepts any text in both places."""
     annotations = node.metadata.annotations
-    if node_agents.NODE_IP not in annotations:
-        return address_of(node, kind)
-    with suppress(ValueError):
-        return str(IPv4Address(annotations.get(annotation, "")))
+    texts = [each.address for each in node.status.addresses if each.type == kind]
+    for text in [annotations.get(annotation, "")] if node_agents.NODE_IP in annotations else texts:
+        with suppress(ValueError):
+            return str(IPv4Address(text))
     return ""
 
 
-def address_of(node: Node, kind: str) -> str:
-    """Return a node's first IPv4 address of a type, or "". The API accepts any text there."""
-    for each in node.status.addresses:
-        if each.type == kind:
-            with suppress(ValueError):
-                return str(IPv4Address(each.address))
-    return ""
+def pod_networks(
+    sites: Iterable[Site], pods: IPv4Network
+) -> tuple[dict[Site, IPv4Network], dict[str, str]]:
+    """Return the valid pod CIDRs, and why the others are not. Of overlapping ones the oldest is."""
+    valid: dict[Site, IPv4Network] = {}
+    problems: dict[str, str] = {}
+    owners: dict[IPv4Network, str] = {}
+    containing: dict[IPv4Network, str] = {}
+    """Every network around a valid one, so that no two nodes have to be compared."""
+    for site in sorted(each for each in sites if each.pod_cidr):
+        network = _network(site.pod_cidr)
+        if network is None or network == pods or not network.subnet_of(pods):
+            problems[site.name] = f"its pod CIDR {site.pod_cidr} is not a subnet of {pods}"
+            continue
+        around = [network.supernet(n) for n in range(network.prefixlen - pods.prefixlen)]
+        older = containing.get(network) or next(filter(None, map(owners.get, around)), None)
+        if older:
+            problems[site.name] = f"its pod CIDR {network} overlaps that of the older node {older}"
+        else:
+            valid[site], owners[network] = network, site.name
+            containing |= dict.fromkeys(around, site.name)
+    return valid, problems
 
 
-def routes(nodes: Iterable[Node], here: Collection[str]) -> Routes:
-    """Return the routes to nodes elsewhere; `here` are addresses of this machine."""
-    return {
-        IPv4Network(node.spec.pod_cidr): IPv4Address(address)
-        for node in nodes
-        if node.spec.pod_cidr and (address := external_ip(node)) and address not in here
-    }
+def owning_their_address(nodes: Collection[Node], pods: IPv4Network) -> list[Node]:
+    """Leave out the nodes of a multi-machine cluster whose IP is not in a pod CIDR of their own."""
+    if not any(map(external_ip, nodes)):
+        return [*nodes]
+    networks, _ = pod_networks(map(site_of, nodes), pods)
+    addressed = ((each, address) for each in nodes if (address := node_ip(each)))
+    return [x for x, address in addressed if IPv4Address(address) in networks.get(site_of(x), ())]
 
 
-def changes(there: Routes, wanted: Routes, pods: IPv4Network) -> Changes:
-    """Compare; routes to what are not this cluster's pods are somebody else's."""
-    add = {network: via for network, via in wanted.items() if there.get(network) != via}
-    ours = (network for network in there if network.subnet_of(pods))
-    return Changes(add, tuple(network for network in ours if network not in wanted))
+def plan(sites: Iterable[Site], pods: IPv4Network, here: Collection[IPv4Address]) -> Plan:
+    """Return the paths to all nodes elsewhere; `here` are the addresses of this machine.
+
+    A node is on this machine if its pod CIDR has one of them: no other node can claim that.
+    """
+    networks, problems = pod_networks(sites, pods)
+    gateways = [each for each in here if each in pods]
+    local = {x: each for x, network in networks.items() for each in gateways if each in network}
+    own = next((x for x in local if x.machine and IPv4Address(x.machine) in here), None)
+    paths = {}
+    for site, network in networks.items():
+        if site in local or not site.machine or (machine := IPv4Address(site.machine)) in here:
+            continue
+        if machine in pods or _is_special(machine):
+            problems[site.name] = f"{machine} cannot be the address of another machine"
+        elif own is not None:
+            paths[network] = Path(machine, not _are_neighbors(own, site))
+        elif any(_is_neighbor(site, str(each)) for each in here):
+            paths[network] = Path(machine, is_tunneled=False)
+    is_tunneled = any(each.is_tunneled for each in paths.values())
+    tunnel = TunnelEnd(IPv4Address(own.machine), local[own]) if own and is_tunneled else None
+    return Plan(paths, tunnel, problems)
+
+
+def relays(
+    addresses: Iterable[IPv4Address],
+    servers: Collection[IPv4Address],
+    paths: Iterable[Path],
+    here: Collection[IPv4Address],
+) -> Iterator[tuple[IPv4Network, Path]]:
+    """Yield routes that lead the `addresses` of gateways to one of the control-plane `servers`.
+
+    Machines spread over the servers, and each keeps its own while others come and go.
+    """
+    oldest = {each.machine: each for each in reversed([*paths]) if each.machine in servers}
+    if oldest and not any(each in here for each in servers):
+        salt = int(max(here))
+        server = max(oldest, key=lambda each: hash((int(each), salt)))
+        yield from ((IPv4Network(each), oldest[server]) for each in addresses)
+
+
+def _are_neighbors(one: Site, other: Site) -> bool:
+    if one.neighbors is None or other.neighbors is None:
+        return True
+    return _is_neighbor(one, other.machine) and _is_neighbor(other, one.machine)
+
+
+def _is_neighbor(site: Site, address: str) -> bool:
+    return site.neighbors is None or IPv4Address(address) in (_network(site.neighbors) or ())
+
+
+def _is_special(address: IPv4Address) -> bool:
+    return (
+        address.is_loopback or address.is_multicast or address.is_unspecified or address.is_reserved
+    )
+
+
+def _network(text: str) -> IPv4Network | None:
+    try:
+        return IPv4Network(text, strict=False)
+    except ValueError:
+        return None

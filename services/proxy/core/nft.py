@@ -12,6 +12,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, NEW_RULE = 0, 1, 2, 3, 6
+NEW_SET, NEW_ELEMENTS, ADDRESS_TYPE = 9, 12, 7
 CREATE, APPEND, NESTED = 0x400, 0x800, 0x8000
 PREROUTING, INPUT, FORWARD, OUTPUT, POSTROUTING = range(5)
 PRIORITY_RAW, PRIORITY_DNAT, PRIORITY_FILTER, PRIORITY_SNAT = -300, -100, 0, 100
@@ -77,6 +78,19 @@ def rule(table: str, chain: str, expressions: bytes) -> Message:
     return NEW_RULE, CREATE | APPEND, {1: table, 2: chain, 4: expressions}
 
 
+def address_set(table: str, name: str, addresses: Iterable[IPv4Address]) -> list[Message]:
+    """Return the messages that create a set of addresses."""
+    messages: list[Message] = [(NEW_SET, CREATE, {1: table, 2: name, 4: ADDRESS_TYPE, 5: 4, 10: 0})]
+    for each in addresses:
+        messages.append((NEW_ELEMENTS, CREATE, {1: table, 2: name, 3: {1: {1: {1: each.packed}}}}))
+    return messages
+
+
+def in_set(name: str) -> bytes:
+    """Match if a set has what was loaded last."""
+    return expression("lookup", {1: name, 2: REGISTER})
+
+
 def meta(key: int, register: int = REGISTER) -> bytes:
     """Load a property of the packet."""
     return expression("meta", {1: register, 2: key})
@@ -94,7 +108,12 @@ def destination(register: int = REGISTER) -> bytes:
 
 def destination_port(register: int = REGISTER) -> bytes:
     """Load the TCP, UDP or SCTP destination port."""
-    return expression("payload", {1: register, 2: TRANSPORT_HEADER, 3: 2, 4: 2})
+    return transport_bytes(2, 2, register)
+
+
+def transport_bytes(offset: int, length: int, register: int = REGISTER) -> bytes:
+    """Load some bytes, counted from the start of the transport header."""
+    return expression("payload", {1: register, 2: TRANSPORT_HEADER, 3: offset, 4: length})
 
 
 def priority_as_address() -> bytes:

@@ -1,4 +1,8 @@
-"""Gives a Gateway or the Ingress controller its Service and localhost ports, and serves them."""
+"""Gives a Gateway or the Ingress controller its Service and localhost ports, and serves them.
+
+Where several machines serve them (`--ingress-address`), each writes the Services and the status. So
+those hold nothing that differs by machine, and a port that one cannot use is only an event.
+"""
 
 import random
 import socket
@@ -17,6 +21,7 @@ from pybernetes.machinery import errors, ingress_ports
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
+from ..config import reserved_fronts
 from ..core.gateway.model import Port
 from ..core.routes import addresses
 from ..core.routes.addresses import Published
@@ -41,6 +46,11 @@ class _Owner:
     ports: tuple[Port, ...] = ()
     on_host: dict[int, int] = field(default_factory=dict)
     is_fixed: bool = False
+    service: Service | None = None
+    numbers: tuple[int, ...] = ()
+    on_machine: tuple[int, ...] = ()
+    """Those of its `numbers` that it serves at the machine's address."""
+    warnings: frozenset[str] = frozenset()
     urls: tuple[str, ...] = ()
     unbound: dict[tuple[str, int], str] = field(default_factory=dict)
     applied: Json | None = None
@@ -58,7 +68,11 @@ class Publisher:
         self._claimed = claimed
         self._lookups = lookups
         self._writer = writer
+        self._machine = proxy.config.ingress_address
+        self._reserved = reserved_fronts(proxy.config)
         self._owners: dict[str, _Owner] = {}
+        self._wanting: dict[int, dict[str, tuple[str, str]]] = {}
+        """For each port of the machine's address, the owners that want it, with their age."""
         self.server = GatewayServer(
             proxy.engine.network,
             proxy.informers.of(EndpointSlice),
@@ -90,11 +104,13 @@ class Publisher:
         numbers = [each.number for each in ports]
         owner.is_fixed = bool(fixed)
         owner.on_host = fixed or self._localhost_ports(owner, numbers, service)
-        ips = addresses.addresses_of(service)
+        owner.service, ips = service, addresses.addresses_of(service)
+        owner.on_machine = self._machine_ports(name, owner, numbers if service else [])
         at_service, from_host = self._service_ports(ips, numbers)
         placed = (
             *addresses.placed(ports, ips, at_service, from_host),
             *addresses.placed(ports, [LOOPBACK], owner.on_host, {}),
+            *addresses.placed(ports, [self._machine], {x: x for x in owner.on_machine}, {}),
         )
         listening = {address for port in placed for address in port.addresses}
         owner.unbound = {x: why for x, why in owner.unbound.items() if x in listening}
@@ -105,8 +121,13 @@ class Publisher:
         if (urls := tuple(addresses.urls(ports, bound))) != owner.urls:
             owner.urls = urls
             self._save_urls()
-        wanted = addresses.service_for(metadata, numbers, owner.on_host)
+        wanted = addresses.service_for(metadata, numbers, None if self._machine else owner.on_host)
         self._writer.add(_service_key(metadata), partial(self._apply_service, owner, wanted))
+        address = ips[0] if ips else ""
+        error = f"cannot write {what}: {owner.error}" if owner.error else ""
+        if self._machine:
+            self._warn(owner)
+            return Published(address=address, error=error)
         unbound = {
             number: owner.unbound[address]
             for number in numbers
@@ -116,12 +137,12 @@ class Publisher:
             )
             if address in owner.unbound
         }
-        error = f"cannot write {what}: {owner.error}" if owner.error else ""
-        return Published(address=ips[0] if ips else "", urls=urls, error=error, unbound=unbound)
+        return Published(address=address, urls=urls, error=error, unbound=unbound)
 
     def withdraw(self, name: str) -> None:
         """Close an owner's ports."""
-        if self._owners.pop(name, None) is not None:
+        if (owner := self._owners.pop(name, None)) is not None:
+            self._machine_ports(name, owner, [])
             self.server.apply(name, ())
             self._save_urls()
 
@@ -136,13 +157,19 @@ class Publisher:
         self._writer.add(("Service", namespace, name), delete)
 
     def give_up(self, front: Front) -> bool:
-        """Move an owner away from a localhost port; return False if none can move from it."""
+        """Move an owner away from a port of the host; return False if none can move from it."""
         for owner in self._owners.values():
+            is_held = any(Front(self._machine, each) == front for each in owner.on_machine)
             is_there = any(Front(LOOPBACK, each) == front for each in owner.on_host.values())
-            if is_there and not owner.is_fixed and front[:2] not in owner.unbound:
+            if (is_held or (is_there and not owner.is_fixed)) and front[:2] not in owner.unbound:
                 self._lookups.mark(owner.key)
                 return True
         return False
+
+    def released(self, front: Front) -> None:
+        """Let an owner have a port of the machine's address that a Service or pod had."""
+        if front.address == self._machine and front.port in self._wanting:
+            self._lookups.mark(self._owners[_first(self._wanting[front.port])].key)
 
     def _report(self, name: str, address: tuple[str, int], error: OSError | None) -> None:
         if (owner := self._owners.get(name)) is None:
@@ -152,6 +179,37 @@ class Publisher:
         else:
             owner.unbound[address] = f"cannot listen on {address[0]}:{address[1]}: {error.strerror}"
         self._lookups.mark(owner.key)
+
+    def _machine_ports(self, name: str, owner: _Owner, numbers: list[int]) -> tuple[int, ...]:
+        """Return the ports that an owner gets at the machine's address: the oldest Service wins."""
+        if not self._machine:
+            return ()
+        age = (str(owner.service.metadata.creation_timestamp) if owner.service else "", name)
+        for number in {*owner.numbers, *numbers}:
+            wanting = self._wanting.setdefault(number, {})
+            before = _first(wanting)
+            wanting.pop(name, None)
+            if number in numbers:
+                wanting[name] = age
+            if before != (after := _first(wanting)):
+                for other in {before, after} - {"", name}:
+                    self._lookups.mark(self._owners[other].key)
+            if not wanting:
+                del self._wanting[number]
+        owner.numbers = tuple(numbers)
+        fronts = (Front(self._machine, x) for x in numbers if _first(self._wanting[x]) == name)
+        return tuple(x.port for x in fronts if x not in self._claimed and x not in self._reserved)
+
+    def _warn(self, owner: _Owner) -> None:
+        """Record an event on the Service for each new port that this machine does not serve."""
+        missing = (each for each in owner.numbers if each not in owner.on_machine)
+        why = "it belongs to an older Gateway, to the Ingresses, or to another Service or pod"
+        warnings = {f"cannot listen on {self._machine}:{each}: {why}" for each in missing}
+        warnings.update(f"on {self._machine}: {each}" for each in owner.unbound.values())
+        if owner.service is not None:
+            for text in warnings - owner.warnings:
+                self._proxy.events.event(owner.service, "Warning", "FailedListen", text)
+            owner.warnings = frozenset(warnings)
 
     def _localhost_ports(
         self, owner: _Owner, numbers: list[int], service: Service | None
@@ -215,6 +273,10 @@ class Publisher:
             replace_file(directory / ingress_ports.URLS_FILE, orjson.dumps(urls), fsync=False)
         except OSError as error:
             log.warning("cannot save the URLs", error=str(error))
+
+
+def _first(wanting: dict[str, tuple[str, str]]) -> str:
+    return min(wanting.values(), default=("", ""))[1]
 
 
 def _service_key(metadata: Json) -> Key:

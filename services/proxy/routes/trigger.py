@@ -10,6 +10,7 @@ from pybernetes.client.kinds import T
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.ingress_ports import URLS_FILE
 
+from ..config import serves_ingress
 from ..core.table import Front, Route
 from ..listeners import Report
 from ..on_demand import first_object
@@ -40,8 +41,7 @@ class Trigger:
         if config.data_dir is not None:
             with suppress(OSError):  # none; or the disk fails, which the controller reports
                 (config.data_dir / URLS_FILE).unlink()
-        # A joined machine's proxy may not read Secrets, and status must have one writer.
-        if config.ingress != "off" and config.kubeconfig is None:
+        if serves_ingress(config):
             self._proxy.tasks.create_task(self._ingresses(), name="ingress-trigger")
             self._proxy.tasks.create_task(self._gateways(), name="gateway-trigger")
 
@@ -53,6 +53,11 @@ class Trigger:
                 report(route, error)
 
         return reported
+
+    def released(self, front: Front) -> None:
+        """Take note that the L4 proxy no longer claims a port."""
+        if self._controller is not None:
+            self._controller.publisher.released(front)
 
     async def drain_with(self, others: Awaitable[None]) -> None:
         """Finish the requests in flight, while the rest of the proxy drains too."""

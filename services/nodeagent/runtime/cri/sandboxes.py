@@ -109,7 +109,15 @@ class CriSandboxes:
             gateway, bridge = self._config.node_ip, self._config.bridge
             interface = bridges.interface_of(pod.uid)
             place = await self.namespace(id)
-            await in_thread(bridges.join_namespace, place, address, gateway, bridge, interface)
+            await in_thread(
+                bridges.join_namespace,
+                place,
+                address,
+                gateway,
+                bridge,
+                interface,
+                self._config.external_ip,
+            )
             return
         ip = (await self._status(id)).status.network.ip
         hosts = pod.hosts.replace(f"{pod.ip}\t", f"{ip}\t")

@@ -70,6 +70,7 @@ class DockerSandboxes:
                 self._config.node_ip,
                 self._config.bridge,
                 network.interface_of(pod.uid),
+                self._config.external_ip,
             )
 
     async def remove(self, uid: str) -> None:

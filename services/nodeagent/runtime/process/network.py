@@ -19,6 +19,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 
 from pybernetes.component.netlink import Netlink
+from pybernetes.component.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
 
 from ...uninterrupted import in_own_thread
 
@@ -58,6 +59,7 @@ def ensure_bridge(name: str, node: IPv4Interface) -> None:
             links.add_address(index, node)
     with suppress(OSError):  # not ours to write in a container, where it hardly matters
         Path(f"/proc/sys/net/ipv4/conf/{name}/proxy_arp").write_text("1")  # for nodes elsewhere
+        Path(f"/proc/sys/net/ipv4/neigh/{name}/proxy_delay").write_text("0")  # or up to 0.8 s
     is_on_host = not node.ip.is_loopback  # no engine filters in a rootless cluster's namespace
     if is_on_host and BRIDGE_FILTER.exists():
         _let_pass(name)
@@ -92,22 +94,22 @@ def remove_bridge(name: str, node: IPv4Interface) -> None:
 
 
 def create_namespace(
-    path: Path, pod: IPv4Interface, gateway: str, bridge: str, interface: str
+    path: Path, pod: IPv4Interface, gateway: str, bridge: str, interface: str, machine: str = ""
 ) -> None:
     """Make a network namespace held by the file `path`, joined to the bridge by `interface`."""
     path.touch()
-    in_own_thread(_create, path, pod, IPv4Address(gateway), bridge, interface)
+    in_own_thread(_create, path, pod, IPv4Address(gateway), bridge, interface, machine)
 
 
 def join_namespace(
-    path: Path, pod: IPv4Interface, gateway: str, bridge: str, interface: str
+    path: Path, pod: IPv4Interface, gateway: str, bridge: str, interface: str, machine: str = ""
 ) -> None:
     """Join a network namespace that somebody else made to the bridge by `interface`.
 
     That one is up once all is done. May be repeated: what is there of an earlier time goes.
     """
     leave_namespace(interface)
-    in_own_thread(_join, path, pod, IPv4Address(gateway), bridge, interface)
+    in_own_thread(_join, path, pod, IPv4Address(gateway), bridge, interface, machine)
 
 
 def leave_namespace(interface: str) -> None:
@@ -136,12 +138,12 @@ def remove_namespace(path: Path, interface: str) -> None:
 
 
 def _create(
-    path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, interface: str
+    path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, interface: str, machine: str
 ) -> None:
     """Runs in a thread of its own, which enters the new namespace and ends in it."""
     with Netlink() as outside:
         _unshare(path, CLONE_NEWNET, "net")
-        _connect(outside, path, pod, gateway, bridge, interface)
+        _connect(outside, path, pod, gateway, bridge, interface, machine)
 
 
 def unshare_to(path: Path, kind: int, name: str) -> None:
@@ -172,12 +174,14 @@ def _unshare(path: Path, kind: int, name: str) -> None:
     )
 
 
-def _join(path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, name: str) -> None:
+def _join(
+    path: Path, pod: IPv4Interface, gateway: IPv4Address, bridge: str, name: str, machine: str
+) -> None:
     """Runs in a thread of its own, which enters the namespace and ends in it."""
     with Netlink() as outside:
         with path.open() as namespace:
             _check(_libc.setns(namespace.fileno(), CLONE_NEWNET), f"setns {path}")
-        _connect(outside, path, pod, gateway, bridge, name)
+        _connect(outside, path, pod, gateway, bridge, name, machine)
 
 
 def _connect(
@@ -187,8 +191,14 @@ def _connect(
     gateway: IPv4Address,
     bridge: str,
     interface: str,
+    machine: str,
 ) -> None:
-    """Join the namespace that this thread is in to the bridge; `outside` is where that one is."""
+    """Join the namespace that this thread is in to the bridge; `outside` is where that one is.
+
+    With the address of a `machine` that others may join, the pod's routes leave room for VXLAN from
+    the start. The interface keeps its MTU: a bridge silently drops what one port cannot receive.
+    """
+    mtu_bytes = underlay_of(outside, IPv4Address(machine)).mtu_bytes if machine else 0
     with path.open() as namespace:
         mac = POD_MAC + pod.ip.packed
         outside.add_pair(interface, _there(outside, bridge), "eth0", mac, namespace.fileno())
@@ -200,7 +210,9 @@ def _connect(
         inside.add_address(index, pod)
         inside.omit_ipv6_address(index)  # NetworkPolicy would not apply to it
         inside.set_up(index)
-        inside.add_default_route(gateway)
+        if 0 < mtu_bytes < ETHERNET_MTU_BYTES + VXLAN_OVERHEAD_BYTES:
+            inside.limit_network_mtu(index, pod.network, mtu_bytes - VXLAN_OVERHEAD_BYTES)
+        inside.add_default_route(gateway, mtu_bytes if mtu_bytes < ETHERNET_MTU_BYTES else 0)
     outside.set_up(_there(outside, interface))
 
 

@@ -186,6 +186,7 @@ class ProcessRuntime(ContainerRuntime):
                     self._config.node_ip,
                     self._config.bridge,
                     interface,
+                    self._config.external_ip,
                 )
             shared["netns"] = str(files.netns)
         if not config.host_ipc:

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 from pybernetes.machinery.policy_table import PODS
 
 from .. import nft
+from ..nft import NEW_ELEMENTS, NEW_SET
 from .compiler import Layout
 from .elements import (
     ALLOWED,
@@ -39,7 +40,7 @@ from .elements import (
 )
 from .model import ADDRESS_BITS, EGRESS, INGRESS, PORT_BITS
 
-DELETE_RULE, NEW_SET, NEW_ELEMENTS, DELETE_ELEMENTS = 8, 9, 12, 14
+DELETE_RULE, DELETE_ELEMENTS = 8, 14
 JUMP, GOTO, RETURN = -3, -4, -5
 META_MARK, CT_STATUS, CT_MARK = 3, 2, 3
 SET_IS_MAP, STATUS_DNAT = 0x8, 0x20

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from pybernetes.api.core_v1 import Service
-from pybernetes.machinery import names
+from pybernetes.machinery import ingress_ports, names
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.ingress_ports import LOCALHOST_PORTS
 from pybernetes.machinery.resource import Json
@@ -17,7 +17,7 @@ from ..gateway.model import Port, Rule, ValueMatch, VirtualHost
 from .objects import Infrastructure, Object
 
 PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
-CONTROLLER_NAME: Final = "pybernetes-gateway"
+CONTROLLER_NAME: Final = ingress_ports.CONTROLLER_NAME
 """The value of that label, our field manager, and the source of our events."""
 _GATEWAY_NAME_LABEL: Final = "gateway.networking.k8s.io/gateway-name"
 _SUFFIX: Final = "-pybernetes"
@@ -71,14 +71,15 @@ def gateway_metadata(gateway: Object, api_version: str, infrastructure: Infrastr
     }
 
 
-def service_for(metadata: Json, numbers: Iterable[int], on_host: Mapping[int, int]) -> Json:
+def service_for(metadata: Json, numbers: Iterable[int], on_host: Mapping[int, int] | None) -> Json:
     """Return the Service that provides an address. The gateway serves it, not the L4 proxy."""
-    text = ",".join(f"{number}={port}" for number, port in sorted(on_host.items()))
+    text = ",".join(f"{number}={port}" for number, port in sorted((on_host or {}).items()))
+    annotations = {} if on_host is None else {LOCALHOST_PORTS: text}
     return {
         "metadata": metadata
         | {
             "labels": metadata.get("labels", {}) | {PROXY_NAME_LABEL: CONTROLLER_NAME},
-            "annotations": metadata.get("annotations", {}) | {LOCALHOST_PORTS: text},
+            "annotations": metadata.get("annotations", {}) | annotations,
         },
         "spec": {
             "type": "LoadBalancer",

@@ -6,7 +6,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
 import pytest
 
-from pybernetes.component.netlink import Netlink
+from pybernetes.component.netlink import Netlink, NextHop
 from pybernetes.testing.own_network import own_network
 
 pytestmark = pytest.mark.needs("root")
@@ -108,9 +108,9 @@ def test_routes_of_ours_are_told_from_others(links: Netlink) -> None:
     first, second = IPv4Address("10.0.0.2"), IPv4Address("10.0.0.3")
     links.add_default_route(first)
     for network, gateway in ((there, first), (elsewhere, first), (there, second)):
-        links.add_route(network, gateway)
-    assert links.routes() == {there: second, elsewhere: first}
+        links.add_route(network, NextHop(gateway))
+    assert links.routes() == {there: NextHop(second), elsewhere: NextHop(first)}
     links.remove_route(there)
-    assert links.routes() == {elsewhere: first}
+    assert links.routes() == {elsewhere: NextHop(first)}
     with pytest.raises(ProcessLookupError):
         links.remove_route(there)

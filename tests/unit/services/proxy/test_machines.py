@@ -1,32 +1,107 @@
 """How pods on other machines are reached."""
 
 from ipaddress import IPv4Address, IPv4Network
+from itertools import product
 
 import msgspec
+import pytest
 
 from pybernetes.api.core_v1 import Node
-from pybernetes.services.proxy.core.machines import Changes, changes, routes
+from pybernetes.machinery import node_agents
+from pybernetes.services.proxy.core import machines
+from pybernetes.services.proxy.core.machines import Path, Plan, Site, TunnelEnd
 
 PODS = IPv4Network("10.244.0.0/16")
 ONE, TWO, THREE = (IPv4Network(f"10.244.{i}.0/24") for i in (1, 2, 3))
-HERE, THERE = "192.0.2.1", "192.0.2.2"
+HERE, NEAR, FAR = map(IPv4Address, ("192.0.2.1", "192.0.2.200", "198.51.100.1"))
+LAN = "192.0.2.0/24"
+OWN = Site("2026", "own", str(ONE), str(HERE), LAN)
+NEIGHBOR = Site("2026", "near", str(TWO), str(NEAR), LAN)
+REMOTE = Site("2026", "far", str(THREE), str(FAR), "198.51.100.0/24")
+ALL = Plan({TWO: Path(NEAR, False), THREE: Path(FAR, True)}, TunnelEnd(HERE, ONE[1]), {})
 
 
-def node(pod_cidr: str, external_ip: str = "") -> Node:
-    addresses = [{"type": "InternalIP", "address": "10.244.1.1"}]
-    addresses += [{"type": "ExternalIP", "address": external_ip}] if external_ip else []
-    tree = {"spec": {"podCIDR": pod_cidr}, "status": {"addresses": addresses}}
+def plan(*sites: Site) -> Plan:
+    return machines.plan(sites, PODS, {HERE, ONE[1]})
+
+
+def test_neighbors_are_routed_directly_and_a_tunnel_exists_only_for_the_others() -> None:
+    without = (Site("", "a", "10.244.4.0/24", "", None), Site("", "b", "", str(FAR), None))
+    assert plan(OWN, NEIGHBOR, REMOTE, *without) == ALL
+    assert plan(OWN, NEIGHBOR) == Plan({TWO: Path(NEAR, False)}, None, {})
+
+
+def test_both_ends_choose_the_same_path_whatever_each_publishes() -> None:
+    views = (LAN, "192.0.2.0/25", "192.0.2.128/25", "0.0.0.0/0", "::/0", "nonsense", None)
+    for ours, theirs in product(views, views):
+        sites = (OWN._replace(neighbors=ours), NEIGHBOR._replace(neighbors=theirs))
+        there, back = plan(*sites), machines.plan(sites, PODS, {NEAR, TWO[1]})
+        sees_it = ours in (LAN, "192.0.2.128/25", "0.0.0.0/0")
+        is_seen = theirs in (LAN, "192.0.2.0/25", "0.0.0.0/0")
+        is_tunneled = not (sees_it and is_seen) and None not in (ours, theirs)
+        assert there.paths == {TWO: Path(NEAR, is_tunneled)}
+        assert back.paths == {ONE: Path(HERE, is_tunneled)}
+
+
+def test_a_machine_without_a_node_routes_only_to_its_neighbors() -> None:
+    found = machines.plan([OWN, NEIGHBOR, REMOTE], PODS, {HERE})
+    assert found == Plan({TWO: Path(NEAR, False)}, None, {})
+
+
+@pytest.mark.parametrize(
+    ("pod_cidr", "machine", "problem"),
+    [
+        ("0.0.0.0/0", NEAR, "its pod CIDR 0.0.0.0/0 is not a subnet of 10.244.0.0/16"),
+        (PODS, NEAR, "its pod CIDR 10.244.0.0/16 is not a subnet of 10.244.0.0/16"),
+        ("fd00::/64", NEAR, "its pod CIDR fd00::/64 is not a subnet of 10.244.0.0/16"),
+        (THREE, NEAR, "its pod CIDR 10.244.3.0/24 overlaps that of the older node far"),
+        ("10.244.1.9/32", FAR, "its pod CIDR 10.244.1.9/32 overlaps that of the older node own"),
+        ("10.244.0.0/23", FAR, "its pod CIDR 10.244.0.0/23 overlaps that of the older node own"),
+        ("10.244.9.0/24", "10.244.2.5", "10.244.2.5 cannot be the address of another machine"),
+        ("10.244.9.0/24", "224.0.0.1", "224.0.0.1 cannot be the address of another machine"),
+    ],
+)
+def test_a_node_with_a_bad_pod_cidr_or_address_changes_no_route(
+    pod_cidr: object, machine: object, problem: str
+) -> None:
+    bad = Site("2027", "bad", str(pod_cidr), str(machine), LAN)
+    assert plan(bad, OWN, NEIGHBOR, REMOTE) == ALL._replace(problems={"bad": problem})
+
+
+def test_an_older_node_that_names_this_machine_does_not_decide_its_paths() -> None:
+    assert plan(Site("2020", "bad", "10.244.9.0/24", str(HERE), ""), OWN, NEIGHBOR, REMOTE) == ALL
+
+
+def node(name: str, pod_cidr: object, internal: object, external: object, **more: object) -> Node:
+    addresses = [
+        {"type": "InternalIP", "address": str(internal)},
+        {"type": "ExternalIP", "address": str(external)},
+    ]
+    spec, status = {"podCIDR": str(pod_cidr)}, {"addresses": addresses}
+    tree = {"metadata": {"name": name, **more}, "spec": spec, "status": status}
     return msgspec.convert(tree, Node)
 
 
-def test_only_nodes_on_other_machines_need_routes() -> None:
-    nodes = [node(str(ONE), HERE), node(str(TWO), THERE), node(str(THREE)), node("", THERE)]
-    assert routes(nodes, {HERE}) == {TWO: IPv4Address(THERE)}
+def test_host_ports_count_only_for_the_node_whose_pod_cidr_has_the_address() -> None:
+    own = node("a", ONE, ONE[1], HERE)
+    others = [node("b", cidr, ONE[1], NEAR) for cidr in (ONE, TWO, "")]
+    assert machines.owning_their_address([own, *others], PODS) == [own]
 
 
-def test_routes_follow_the_nodes_and_leave_those_of_other_clusters() -> None:
-    stranger = IPv4Network("10.243.1.0/24")
-    old, new = IPv4Address(HERE), IPv4Address(THERE)
-    there = {ONE: old, TWO: old, stranger: old}
-    assert changes(there, {ONE: old, THREE: new}, PODS) == Changes({THREE: new}, (TWO,))
-    assert changes(there, {ONE: new}, PODS) == Changes({ONE: new}, (TWO,))
+def test_annotations_replace_the_addresses_that_a_cloud_controller_manager_owns() -> None:
+    single = {node_agents.NODE_IP: str(ONE[1])}
+    several = single | {node_agents.MACHINE_IP: str(HERE)}
+    for annotations, machine in ((single, ""), (several, str(HERE))):
+        found = node("a", ONE, HERE, "203.0.113.1", annotations=annotations)
+        assert (machines.node_ip(found), machines.external_ip(found)) == (str(ONE[1]), machine)
+
+
+def test_a_worker_routes_gateway_addresses_to_a_live_control_plane_machine() -> None:
+    address, paths = IPv4Address("10.96.240.1"), ALL.paths.values()
+
+    def relays(*servers: IPv4Address) -> list[tuple[IPv4Network, Path]]:
+        return list(machines.relays([address], servers, paths, {HERE}))
+
+    assert relays(FAR) == [(IPv4Network(address), Path(FAR, True))]
+    assert relays(NEAR, FAR) in (relays(NEAR), relays(FAR))
+    assert relays(HERE, FAR) == relays() == []

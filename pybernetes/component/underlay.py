@@ -1,0 +1,27 @@
+"""The network between the machines of a cluster, as one machine sees it."""
+
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final, NamedTuple
+
+from .netlink import Netlink
+
+ETHERNET_MTU_BYTES: Final = 1500
+VXLAN_OVERHEAD_BYTES: Final = 50
+"""The outer IPv4, UDP and VXLAN headers, and the inner Ethernet header."""
+
+
+class Underlay(NamedTuple):
+    """The link that has a machine's address."""
+
+    network: IPv4Network
+    """The addresses that are reached without a router."""
+    mtu_bytes: int
+
+
+def underlay_of(links: Netlink, address: IPv4Address) -> Underlay:
+    """Return the link of an address; one on `lo`, or on no interface, has no neighbors. Blocks."""
+    loopback = links.index("lo")
+    for index, each in links.all_addresses():
+        if each.ip == address and index != loopback:
+            return Underlay(each.network, links.mtu_bytes(index))
+    return Underlay(IPv4Network(address), ETHERNET_MTU_BYTES)
