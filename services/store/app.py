@@ -60,6 +60,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tasks.create_task(_tell_health(store.node, rpc))
 
     async def drain() -> None:
+        await replica.step_down()
         await rpc.drain(DRAIN_GRACE_S)
         await front.drain(0)
 

@@ -3,6 +3,7 @@
 import asyncio
 import random
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -34,6 +35,9 @@ from .store import Identity, Store
 from .watching import Hub
 
 PUBLISH_AGAIN_S = 1.0
+
+STEP_DOWN_S = 0.5
+"""How long a stopping leader waits for its successor; an election would take no longer."""
 
 LAST_WORDS_S = 0.2
 """For what a removed member has still to tell the others."""
@@ -123,6 +127,15 @@ class Replica:
         engine = self.node.engine
         if engine.is_leader and (successor := engine.successor()) is not None:
             engine.transfer(successor)
+
+    async def step_down(self) -> None:
+        """If we lead, transfer leadership, so that our exit causes no election."""
+        engine = self.node.engine
+        if engine.is_leader and (successor := engine.successor()) is not None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(STEP_DOWN_S):
+                    await self.node.move_leader(successor)
+                log.info("leadership transferred", to=successor)
 
     def _on_installed(self) -> None:
         self.node.skip()

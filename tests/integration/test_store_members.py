@@ -171,6 +171,8 @@ def test_leadership_moves_where_it_is_told_to(tmp_path: Path) -> None:
         store.etcdctl("--endpoints", leader.listen, "move-leader", id_of(store, other))
         assert store.leader() is other
         store.etcdctl("put", "a", "1")
+        assert other.stop() == 0
+        assert "leadership transferred" in other.log()
 
 
 @pytest.mark.timeout(120)

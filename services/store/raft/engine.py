@@ -46,6 +46,7 @@ class Engine(Library):
         self._peers: tuple[str, ...] = ()
         self._announced: tuple[str, int] | None = None  # the leader and its term
         self._votes: set[str] = set()
+        self._has_yielded = False  # to another member's PreVote, until our next one
         self._campaign: str | None = None  # why an election may start: "PreVote" or "transfer"
         self._leader_heard_s = -math.inf
         self._leader_round = self._echoed_round = (0, 0)  # a term, and a ReadIndex round in it
@@ -171,7 +172,7 @@ class Engine(Library):
     # Elections. PreVote comes first, so that a member that cannot win raises nobody's term.
 
     def _may_campaign(self) -> bool:
-        self._votes = {self.name}
+        self._votes, self._has_yielded = {self.name}, False
         if self._campaign or self.is_alone:
             return True
         self._step_down(self.term)
@@ -199,11 +200,13 @@ class Engine(Library):
         elif not request.is_trial:
             self._receive(peer, request)
         elif (request.last_term, request.last_index) >= (term, index):
+            # If both won their PreVote, they would split the vote and wait another timeout.
+            self._has_yielded |= peer > self.name
             self._send(peer, Vote(request.term, is_trial=True))
 
     def _on_vote(self, peer: str, vote: Vote) -> None:
         is_polling = self.is_voter and self.leader is None and not self.is_candidate
-        is_wanted = is_polling if vote.is_trial else self.is_candidate
+        is_wanted = is_polling and not self._has_yielded if vote.is_trial else self.is_candidate
         if not is_wanted or vote.term != self.term + vote.is_trial:
             return
         if peer in self._votes or peer not in self._voters:

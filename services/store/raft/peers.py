@@ -16,6 +16,7 @@ from pybernetes.component.tls import TlsFiles, client_ssl_context, server_ssl_co
 from pybernetes.transport.anonymous import AnonymousConnections
 from pybernetes.transport.listener import Listener as Socket
 from pybernetes.transport.listener import listen as listen_on
+from pybernetes.transport.tcp import end_when_unacknowledged
 
 from ..core.members import Member, address
 from . import messages
@@ -40,6 +41,10 @@ ASK_S = 2.0
 
 REDIAL_S = 0.1
 """How often an absent peer is tried: far below an election."""
+
+SILENT_S = 3
+"""A connection ends when the peer's kernel acknowledges nothing for so long. Otherwise a peer that
+vanished would count as connected, and TCP's backoff would outlast a partition by minutes."""
 
 UNSENT_BYTES_MAX = 64 << 20
 """What may wait for one peer; beyond, it is cut off and catches up later."""
@@ -204,6 +209,7 @@ class Peers:
     ) -> None:
         peer = None
         try:
+            end_when_unacknowledged(writer.transport, SILENT_S, probes=True)
             _write(writer, self._hello)
             frames = Frames()
             async with asyncio.timeout(CONNECT_S):

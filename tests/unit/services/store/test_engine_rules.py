@@ -328,3 +328,13 @@ def test_the_best_successor_counts_answers_and_has_most() -> None:
     assert one.engine.successor() == "c"
     one.now_s += ELECTION_MAX_S + 0.1
     assert one.engine.successor() is None
+
+
+def test_of_two_simultaneous_pre_votes_only_that_of_the_higher_id_starts_an_election() -> None:
+    one = One("b", "c")
+    one.times_out()
+    assert one.hears("b", RequestVote(1, 1, 0, True)) == [Vote(1, True)]
+    one.hears("b", Vote(1, is_trial=True))
+    assert one.engine.term == 0
+    one.stand("b")
+    assert one.engine.term == 1

@@ -1,0 +1,18 @@
+"""Lets the kernel end a TCP connection whose peer's machine is dead or cut off."""
+
+import asyncio
+import socket
+from contextlib import suppress
+
+
+def end_when_unacknowledged(
+    transport: asyncio.BaseTransport, after_s: float, *, probes: bool = False
+) -> None:
+    """End a connection when data stays unacknowledged. `probes` checks an idle one too."""
+    connection = transport.get_extra_info("socket")
+    if connection is not None:
+        with suppress(OSError, ValueError):  # it has closed already, and its protocol is told
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, probes)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(after_s * 1_000))
