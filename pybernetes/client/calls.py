@@ -8,16 +8,18 @@ rides out a restart of the server.
 
 import asyncio
 import copy
+import math
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from functools import partial
-from time import perf_counter
+from time import monotonic, perf_counter
 from typing import Final, Protocol, TypeVar
 
 import grpc
 import orjson
 
+from pybernetes.component.rpc_channel import fail_over
 from pybernetes.machinery import errors
 from pybernetes.machinery.backoff import delay_s
 from pybernetes.machinery.dataclass import dataclass
@@ -53,6 +55,16 @@ on which too much is queued."""
 
 _UNCOUNTED = frozenset({"leases", "subjectaccessreviews", "tokenreviews"})
 """Resources that are written for ever, whatever happens, and questions of which nothing stays."""
+
+_UNFENCED = _UNCOUNTED | {"events"}
+"""What a replica on standby may write."""
+
+
+@dataclass(slots=True)
+class Fence:
+    """Until when a client may write, by `time.monotonic`; leader election sets it."""
+
+    until_s: float = math.inf
 
 
 class _Write(Protocol):
@@ -100,8 +112,13 @@ def _is_down(error: errors.ApiError) -> bool:
     return isinstance(error, errors.Unavailable)
 
 
-def _is_throttled(error: errors.ApiError) -> bool:
-    return isinstance(error, errors.TooManyRequests) and error.message == errors.THROTTLED
+def _is_turned_away(error: errors.ApiError) -> bool:
+    return _is_down(error) and error.message in (errors.NO_QUORUM, errors.STOPPING)
+
+
+def _is_not_attempted(error: errors.ApiError) -> bool:
+    is_throttled = isinstance(error, errors.TooManyRequests) and error.message == errors.THROTTLED
+    return is_throttled or _is_turned_away(error)
 
 
 def _payload(metadata_only: bool) -> "pb.Payload.ValueType":
@@ -150,6 +167,7 @@ class Calls:
         wrote: Callable[[], None],
     ) -> None:
         """`wrote` is called after every write, except heartbeats and reviews."""
+        self._channel = channel
         self._stub = pb_grpc.ObjectsStub(channel)
         self._wrote = wrote
         self._timeout_s = timeout_s
@@ -157,6 +175,7 @@ class Calls:
         self._metadata: Metadata = ()
         self._listing = asyncio.Semaphore(LISTS_MAX)
         self.requests = Requests()
+        self.fence = Fence()
 
     def acting_as(self, user: str) -> "Calls":
         """Return the same calls, impersonating a user."""
@@ -231,7 +250,7 @@ class Calls:
                     raise errors.from_status(orjson.loads(event.object))
                 yield RawEvent(event.type, event.object)
         except grpc.aio.AioRpcError as error:
-            raise api_error(error) from None
+            raise self._failure(error) from None
         finally:
             call.cancel()
 
@@ -273,6 +292,8 @@ class Calls:
         return reply.resources
 
     async def _write(self, method: grpc.aio.UnaryUnaryMultiCallable[W, A], request: W) -> A:
+        if request.ref.resource not in _UNFENCED and monotonic() >= self.fence.until_s:
+            raise errors.Unavailable("this replica does not hold the leader election Lease")
         try:
             return await self._call(method, request, self._timeout_s)
         finally:  # a call that failed may have been carried out
@@ -286,8 +307,17 @@ class Calls:
     async def _call(
         self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q, timeout_s: float
     ) -> A:
-        """Call, and again while API Priority and Fairness rejects it: nothing was done then."""
-        return await self._retry(partial(self._attempt, method, request), timeout_s, _is_throttled)
+        """Call, and again while it is throttled or turned away: nothing was done then."""
+        return await self._retry(
+            partial(self._attempt, method, request), timeout_s, _is_not_attempted
+        )
+
+    def _failure(self, error: grpc.aio.AioRpcError) -> errors.ApiError:
+        """Return a call's error; leave a server that says that it cannot serve."""
+        why = api_error(error)
+        if _is_turned_away(why):
+            fail_over(self._channel)
+        return why
 
     async def _retry(
         self,
@@ -321,7 +351,7 @@ class Calls:
                 request, timeout=timeout_s, metadata=self._metadata, wait_for_ready=True
             )
         except grpc.aio.AioRpcError as error:
-            why = api_error(error)
+            why = self._failure(error)
             self.requests.failed(request, why.http_code, perf_counter() - began_s)
             raise why from None
         self.requests.answered(request, perf_counter() - began_s)

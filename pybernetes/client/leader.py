@@ -13,6 +13,7 @@ once. Source: client-go tools/leaderelection.
 import asyncio
 import math
 import random
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from enum import Enum
@@ -112,6 +113,7 @@ class Elected:
                 await self._lead(lead, deadline_s)
             finally:
                 self.is_leader = False
+                self._allow_writes(-math.inf)
                 await self._release()
             log.warning("lease lost", lease=self._lease, identity=self._identity)
 
@@ -128,6 +130,7 @@ class Elected:
 
     async def _lead(self, lead: Lead, deadline_s: float) -> None:
         self.is_leader = True
+        self._allow_writes(deadline_s)
         term = asyncio.timeout_at(deadline_s)
         try:
             async with term, asyncio.TaskGroup() as tasks:
@@ -146,8 +149,13 @@ class Elected:
                 return
             if outcome is _Outcome.OURS:
                 term.reschedule(started_s + self._renew_s)
+                self._allow_writes(started_s + self._renew_s)
             elif outcome is _Outcome.THEIRS:
                 term.reschedule(_now_s())
+
+    def _allow_writes(self, deadline_s: float) -> None:
+        """A process that was frozen runs for a moment before it notices that its term is over."""
+        self._client.fence.until_s = time.monotonic() + deadline_s - _now_s()
 
     async def _try(self) -> _Outcome:
         """Take or renew the lease."""

@@ -19,7 +19,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rpc.objects import v1_pb2 as pb
 
-from .calls import Calls, ref
+from .calls import Calls, Fence, ref
 from .requests import Requests
 
 Trees = list[Json]
@@ -75,6 +75,11 @@ class RawObjects:
     def requests(self) -> Requests:
         """The request metrics of this channel, including impersonated requests."""
         return self._calls.requests
+
+    @property
+    def fence(self) -> Fence:
+        """Until when this client and its copies may write."""
+        return self._calls.fence
 
     def with_options(
         self,

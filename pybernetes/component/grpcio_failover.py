@@ -18,6 +18,10 @@ from .grpcio_channel import KINDS
 
 State = grpc.ChannelConnectivity
 
+KEEPALIVE_S = 1.0
+KEEPALIVE_TIMEOUT_S = 2.0
+"""grpc.aio has one timeout for unanswered pings and unacknowledged data."""
+
 POLL_S = 0.01
 """Between two looks at channels that are connecting; a wait for their state cannot be cancelled."""
 
@@ -65,6 +69,10 @@ class FailoverChannel:
 
     def fail_over(self) -> None:
         """Send new calls to another server, if one responds."""
+        if self._targets.may_switch():
+            self._leave()
+
+    def _leave(self) -> None:
         if self._address is not None:
             self._targets.failed(self._address)
             self._address = None
@@ -74,7 +82,7 @@ class FailoverChannel:
             channel = self._channels[self._address]
             if channel.get_state() is State.READY:
                 return channel
-            self.fail_over()
+            self._leave()
         return None
 
     async def _choose(self) -> grpc.aio.Channel:
@@ -96,6 +104,7 @@ class FailoverChannel:
                 self._channels[address] = self._open(address)
             state = self._channels[address].get_state(try_to_connect=True)
             if state is State.READY:
+                self._targets.connected()
                 return address
             if state is not State.TRANSIENT_FAILURE and (waited_s := waited_s - STAGGER_S) < 0:
                 break

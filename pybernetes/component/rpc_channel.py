@@ -87,8 +87,12 @@ def _dial_grpcio(
     target: str, tls: TlsFiles | None, server_name: str | None, limits: Limits
 ) -> grpc.aio.Channel:
     if is_list(target):
-        from .grpcio_failover import FailoverChannel
+        from .grpcio_failover import KEEPALIVE_S, KEEPALIVE_TIMEOUT_S, FailoverChannel
 
+        if limits.keepalive_s is not None:
+            limits = replace(
+                limits, keepalive_s=KEEPALIVE_S, keepalive_timeout_s=KEEPALIVE_TIMEOUT_S
+            )
         several = FailoverChannel(
             Targets(target), lambda address: _dial_grpcio(address, tls, server_name, limits)
         )

@@ -27,6 +27,10 @@ _MESSAGE_UNKNOWN = "unknown"
 THROTTLED = "Too many requests, please try again later."
 """The message of a request that API Priority and Fairness rejected."""
 
+NO_QUORUM = "this API server cannot reach a quorum of the store; try another one"
+STOPPING = "this API server is shutting down; try another one"
+"""The messages of requests that one API server refused without acting on them."""
+
 
 class ApiError(Exception):
     """An answer other than success: what is wrong, and machine-readable details."""

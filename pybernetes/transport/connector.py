@@ -1,7 +1,6 @@
 """Connects on demand to the first of several targets that responds, and reconnects."""
 
 import asyncio
-import socket
 import ssl
 import time
 from collections.abc import Callable
@@ -12,6 +11,7 @@ import grpc
 from .http2_client import ClientConnection
 from .limits import CLIENT_LIMITS, CONNECT_TIMEOUT_S, Limits
 from .targets import STAGGER_S, Targets
+from .tcp import end_when_unacknowledged
 
 BACKOFF_MIN_S: Final = 0.1
 BACKOFF_MAX_S: Final = 1.0
@@ -63,6 +63,8 @@ class Connector:
         self._connections: dict[ClientConnection, str] = {}
         self._waiting: dict[Waiter, None] = {}
         self._task: asyncio.Task[None] | None = None
+        self._probes: dict[ClientConnection, asyncio.Task[None]] = {}
+        """By the silent connection for which another server is sought."""
         self._state = State.IDLE
         self._state_changed: asyncio.Event | None = None
         self._backoff_s = BACKOFF_MIN_S
@@ -114,7 +116,7 @@ class Connector:
 
     def fail_over(self) -> None:
         """Send new calls to another server, if one responds."""
-        if self._connection is not None:
+        if self._connection is not None and self._targets.may_switch():
             self._targets.failed(self._connections[self._connection])
             self.renew()
 
@@ -134,9 +136,9 @@ class Connector:
     async def close(self, grace: float | None) -> None:
         """Close all connections; calls in flight have `grace` seconds to finish."""
         self._enter(State.SHUTDOWN)
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.wait([self._task])
+        for task in filter(None, [self._task, *self._probes.values()]):
+            task.cancel()
+            await asyncio.wait([task])
         for waiter in list(self._waiting):
             waiter.unavailable("Channel is closed.")
         self._waiting.clear()
@@ -171,10 +173,11 @@ class Connector:
         """Try all targets, again and again while somebody waits."""
         while self._waiting:
             self._enter(State.CONNECTING)
-            connection = await self._first_that_answers(loop)
+            connection = await self._first_that_answers(loop, self._targets.in_order())
             if connection is not None:
                 self._backoff_s = BACKOFF_MIN_S
                 self._connection = connection
+                self._targets.connected()
                 self._enter(State.READY)
                 waiting, self._waiting = list(self._waiting), {}
                 for waiter in waiting:
@@ -197,9 +200,10 @@ class Connector:
         if not task.cancelled():
             task.result()
 
-    async def _first_that_answers(self, loop: asyncio.AbstractEventLoop) -> ClientConnection | None:
+    async def _first_that_answers(
+        self, loop: asyncio.AbstractEventLoop, targets: list[str]
+    ) -> ClientConnection | None:
         """Try the targets in order; one that is slow to respond does not hold up the next."""
-        targets = self._targets.in_order()
         self._error = self._targets.problem
         if len(targets) == 1:
             return await self._attempt(loop, targets[0])
@@ -249,7 +253,11 @@ class Connector:
                 ready.set_result(None)
 
         connection = ClientConnection(
-            self._limits, on_ready=answered, on_lost=lost, on_goaway=self._leaving
+            self._limits,
+            on_ready=answered,
+            on_lost=lost,
+            on_goaway=self._leaving,
+            on_silent=self._silent,
         )
         transport: asyncio.BaseTransport
         self._context = self._tls() if self._tls else None
@@ -271,11 +279,7 @@ class Connector:
                 server_hostname=(self._server_name or host) if self._tls else None,
             )
             if self._limits.unacknowledged_s is not None:
-                transport.get_extra_info("socket").setsockopt(
-                    socket.IPPROTO_TCP,
-                    socket.TCP_USER_TIMEOUT,
-                    round(self._limits.unacknowledged_s * 1_000),
-                )
+                end_when_unacknowledged(transport, self._limits.unacknowledged_s)
         self._connections[connection] = target
         try:
             await ready
@@ -294,6 +298,22 @@ class Connector:
             return self._server_name
         target = self._connections.get(connection, "localhost")
         return "localhost" if target.startswith("unix:") else target
+
+    def _silent(self, connection: ClientConnection) -> None:
+        """The peer is slow to answer a ping: it is frozen, or busy."""
+        if connection not in self._probes and self._state is not State.SHUTDOWN:
+            probe = self._probes[connection] = connection.loop.create_task(self._probe(connection))
+            probe.add_done_callback(lambda _: self._ended(self._probes.pop(connection)))
+
+    async def _probe(self, silent: ClientConnection) -> None:
+        """Give up a silent connection, but only if another server responds before it does."""
+        target = self._connections.get(silent)
+        others = [each for each in self._targets.in_order() if each != target]
+        other = await self._first_that_answers(silent.loop, others)
+        if other is not None:
+            other.close()
+            if silent.is_silent:
+                silent.abort()
 
     def _leaving(self, connection: ClientConnection) -> None:
         """The peer drains: the next call makes a new connection."""

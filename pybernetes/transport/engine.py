@@ -76,9 +76,6 @@ HEADER_BLOCK_BYTES_MAX: Final = 1 << 20
 GOAWAY = struct.Struct(">HBBBLLL")
 KEEPALIVE: Final = b"keepaliv"
 
-LATE_S: Final = 0.25
-"""A keepalive timer that fires this much too late says nothing about the peer."""
-
 
 class Http2Connection(asyncio.Protocol):
     """What the server's and the client's end have in common; they say what an event means."""
@@ -111,7 +108,7 @@ class Http2Connection(asyncio.Protocol):
         self._controls = 0.0
         self._controls_at = 0.0
         self._stalled_s = 0.0
-        self._due_at = 0.0
+        self._is_suspected = False
         self._timer: asyncio.TimerHandle | None = None
 
     # --- what the two ends say ---
@@ -125,6 +122,9 @@ class Http2Connection(asyncio.Protocol):
 
     def ticked(self) -> None:
         """Act on the passing of one keepalive period."""
+
+    def suspected(self) -> None:
+        """Act on a ping that has gone unanswered for `Limits.suspect_s`."""
 
     def settings(self) -> Mapping[Setting, int]:
         """Return what we announce."""
@@ -292,6 +292,17 @@ class Http2Connection(asyncio.Protocol):
         if self._controls > self.limits.control_burst:
             self.goaway(ErrorCode.ENHANCE_YOUR_CALM)
 
+    @property
+    def is_silent(self) -> bool:
+        """Whether nothing has arrived since our last ping."""
+        return self._asked and not self._heard
+
+    def listen_anew(self) -> None:
+        """Begin the next keepalive period now; the peer has answered in the current one."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._tick()
+
     def _tick(self) -> None:
         """Judge whether the peer still lives, once in a keepalive period."""
         self._timer = None
@@ -301,23 +312,24 @@ class Http2Connection(asyncio.Protocol):
             return
         wait_s = limits.keepalive_s or limits.handshake_timeout_s
         if self._heard:
-            self._heard = self._asked = False
+            self._heard = self._asked = self._is_suspected = False
         elif self._is_write_paused:
             self._stalled_s += wait_s
             if self._stalled_s >= limits.stall_timeout_s:
                 self.abort()
                 return
+        elif self._asked and limits.suspect_s is not None and not self._is_suspected:
+            self._is_suspected = True
+            self.suspected()
+            wait_s = limits.keepalive_timeout_s
         elif self._asked:
-            if self.loop.time() < self._due_at + LATE_S:
-                self.abort()
-                return
-            wait_s = LATE_S  # we were busy or frozen ourselves: the response may be unread
+            self.abort()
+            return
         elif limits.keepalive_s is not None:
             self._asked = True
             self.say(partial(self.engine.ping, KEEPALIVE))
             self.flush()
-            wait_s = limits.keepalive_timeout_s
+            wait_s = limits.suspect_s or limits.keepalive_timeout_s
         self.ticked()
         if self.is_open:
-            self._due_at = self.loop.time() + wait_s
             self._timer = self.loop.call_later(wait_s, self._tick)

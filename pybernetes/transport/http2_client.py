@@ -66,11 +66,13 @@ class ClientConnection(Carrier):
         on_ready: Callable[["ClientConnection"], None],
         on_lost: Callable[["ClientConnection"], None],
         on_goaway: Callable[["ClientConnection"], None],
+        on_silent: Callable[["ClientConnection"], None] = lambda connection: None,
     ) -> None:
         super().__init__(limits)
         self._on_ready = on_ready
         self._on_lost = on_lost
         self._on_goaway = on_goaway
+        self._on_silent = on_silent
         self._streams: dict[int, ClientStream] = {}
         self._waiting = {}
         self._is_ready = False
@@ -100,7 +102,13 @@ class ClientConnection(Carrier):
             engine.send_data(stream_id, body, end_stream=True)
             stream.is_ended = True
         self.sending()
+        if self._asked and self._heard and self.limits.suspect_s is not None:
+            self.listen_anew()
         return stream
+
+    def suspected(self) -> None:
+        """Let the connector look for another server."""
+        self._on_silent(self)
 
     def handle(self, events: list[Event]) -> None:
         """Hand every event to its stream."""

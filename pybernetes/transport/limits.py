@@ -37,6 +37,8 @@ class Limits:
     """Silence after which we ask whether the peer is still there; None: never."""
     keepalive_timeout_s: float = 5.0
     """How long it may take to answer that."""
+    suspect_s: float | None = None
+    """Before that timeout starts: how long until a client looks for a server that does answer."""
     unacknowledged_s: float | None = None
     """How long the peer's kernel may leave data unacknowledged; None: TCP's own, many minutes."""
     stall_timeout_s: float = 60.0
@@ -56,9 +58,10 @@ CLIENT_LIMITS: Final = Limits(
 
 FAILOVER_LIMITS: Final = Limits(
     handshake_timeout_s=CONNECT_TIMEOUT_S,
-    keepalive_s=1.0,
-    keepalive_timeout_s=2.0,
+    keepalive_s=0.25,
+    suspect_s=1.25,
+    keepalive_timeout_s=6.0,
     unacknowledged_s=1.0,
 )
 """For a client that has other servers to go to. The kernel of a busy server still acknowledges
-data, so a machine that is dead or cut off can be given up sooner than a process that is silent."""
+data, so a machine that is dead or cut off is given up without asking the others."""

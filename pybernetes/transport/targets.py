@@ -17,6 +17,9 @@ STAGGER_S: Final = 0.25
 AVOIDED_S: Final = 30.0
 """How long a server that failed is tried after the others."""
 
+KEPT_S: Final = 0.5
+"""How long a new connection is kept: errors that arrive sooner may be from the previous server."""
+
 PORT_MAX: Final = 65_535
 
 
@@ -51,6 +54,7 @@ class Targets:
         self._file = Path(target.removeprefix(FILE)) if target.startswith(FILE) else None
         self._addresses = [] if self._file else target.split(",") if is_list(target) else [target]
         self._failed_at: dict[str, float] = {}
+        self._connected_at = 0.0
         self.problem = ""
         """Why the file could not be used when it was last read."""
         with suppress(OSError, ValueError):  # reported at the first connection
@@ -76,6 +80,14 @@ class Targets:
     def failed(self, address: str) -> None:
         """Try this address last for a while."""
         self._failed_at[address] = time.monotonic()
+
+    def connected(self) -> None:
+        """Note that a server was chosen just now."""
+        self._connected_at = time.monotonic()
+
+    def may_switch(self) -> bool:
+        """Return whether an error of the chosen server is a reason to try another."""
+        return time.monotonic() >= self._connected_at + KEPT_S and len(self.in_order()) > 1
 
     def _read(self) -> None:
         if self._file is not None:

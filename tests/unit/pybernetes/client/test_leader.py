@@ -1,10 +1,14 @@
 """At most one leads; leaders stop in time and come back."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+import pytest
+
 from pybernetes.api.coordination_v1 import Lease
+from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.leader import Elected
 from pybernetes.client.objects import ObjectsClient
@@ -141,3 +145,12 @@ async def test_who_does_not_lead_has_nothing_left_to_do(
             async with running(second):
                 assert await other.progress.wait(0, 10) == []
                 assert client.progress.left(0) != []
+
+
+async def test_a_leader_that_was_frozen_past_its_term_cannot_write(client: ObjectsClient) -> None:
+    one = Replica(client, "one")
+    async with running(one):
+        await one.leads.wait()
+        time.sleep(0.6)  # the whole process stands still
+        with pytest.raises(errors.Unavailable, match="does not hold the leader election Lease"):
+            await client.create(ConfigMap, {"metadata": {"name": "late"}}, "default")
