@@ -271,6 +271,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         *((f"--extra-listen={endpoint}:{spec.api_port}",) if endpoint != spec.api_address else ()),
         f"--advertise-address={endpoint}",
         f"--advertise-port={spec.api_port}",
+        *(("--endpoint-reconciler-type=lease",) if spec.machine else ()),
         f"--controlled-pod-toleration-s={TOLERATION_S}",
         f"--component-endpoints={components}",
         f"--service-account-key={spec.pki / SIGNING_KEY}",
@@ -292,9 +293,16 @@ def _component(spec: ClusterSpec, name: str, *more: str) -> Process:
         f"--listen={_address(spec, name)}",
         f"--apiserver={_address(spec, 'apiserver-grpc')}",
         *more,
+        *_identity(spec, name),
         *_tls(spec.pki, name),
     )
     return Process(name, f"pybernetes-{name}", flags, _address(spec, name))
+
+
+def _identity(spec: ClusterSpec, name: str) -> tuple[str, ...]:
+    """Return a leader election identity: machines may share a host name and a loopback port."""
+    is_replica = spec.machine and name in ("scheduler", "controller")
+    return (f"--identity={spec.machine}_{spec.api_address}",) if is_replica else ()
 
 
 def _nodes(spec: ClusterSpec) -> Iterator[Process]:

@@ -154,8 +154,25 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     aggregator = Aggregator(local, served, registry, caches, webhooks, clock, rng, tls, documents)
     _housekeep(tasks, "aggregator", aggregator.run)
     _compact(config, etcd, reader, tasks)
-    tasks.create_task(publish(config.components, bootstrap), name="component-services")
-    return Service(partial(_drain, documents.health, caches, http, rpc))
+    withdraw = _advertise(config, etcd, caches, bootstrap, tasks)
+    return Service(partial(_drain, documents.health, withdraw, caches, http, rpc))
+
+
+def _advertise(
+    config: Config, etcd: Etcd, caches: Caches, bootstrap: Bootstrap, tasks: asyncio.TaskGroup
+) -> Callable[[], Awaitable[None]] | None:
+    """Publish endpoints; return what removes this server from them, if it is one of several."""
+    if config.endpoint_reconciler_type != "lease":
+        tasks.create_task(publish(config.components, bootstrap), name="component-services")
+        return None
+    from .endpoint_reconciler import LeaseReconciler
+    from .storage.quorum import watch_quorum
+
+    server = config.advertise_address, config.advertise_port
+    reconciler = LeaseReconciler(etcd, bootstrap, server, config.components)
+    _housekeep(tasks, "endpoints", reconciler.run)
+    tasks.create_task(watch_quorum(etcd, caches), name="quorum")
+    return reconciler.withdraw
 
 
 def _credentials(config: Config) -> tuple[TlsFiles | None, TlsFiles | None]:
@@ -203,9 +220,17 @@ async def _listen(
     resources.push_async_callback(http.drain, 0.0)
 
 
-async def _drain(health: Health, caches: Caches, http: HttpServer, rpc: RpcServer) -> None:
+async def _drain(
+    health: Health,
+    withdraw: Callable[[], Awaitable[None]] | None,
+    caches: Caches,
+    http: HttpServer,
+    rpc: RpcServer,
+) -> None:
     health.stop()
-    caches.cut_all()
+    if withdraw is not None:
+        await withdraw()
+    caches.stop()
     await http.drain(DRAIN_S)  # first: calls of gRPC may be on its connections
     await rpc.drain(DRAIN_S)
 
@@ -285,13 +310,14 @@ def _operations(
 def _bootstrap(
     config: Config, served: ServedResources, registry: Registry, caches: Caches, clock: Clock
 ) -> Bootstrap:
+    is_only_endpoint = config.endpoint_reconciler_type == "master-count"
     return Bootstrap(
         served,
         registry,
         caches,
         clock,
         service_cidr=config.service_cidr,
-        advertise_address=config.advertise_address,
+        advertise_address=config.advertise_address if is_only_endpoint else "",
         advertise_port=config.advertise_port,
     )
 

@@ -1,7 +1,7 @@
 """Creates the objects that every cluster needs at startup, if they are missing."""
 
 import ipaddress
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 import orjson
@@ -15,7 +15,9 @@ from pybernetes.schema.scheme import ResourceType
 
 from .auth.token_uses import TRACKING
 from .core import trees
+from .core.components import Endpoint
 from .core.resources.priorityclasses import SYSTEM_PRIORITIES
+from .core.service_endpoints import SERVICE, is_extra_slice, kubernetes_endpoints, kubernetes_slices
 from .core.watching.selection import Selection
 from .housekeeping import skipped_on_error
 from .served_resources import ServedResources
@@ -25,7 +27,6 @@ from .wire.decode import FieldValidation, normalised
 from .writing.registry import Options, Registry
 
 NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
-SERVICE = "kubernetes"
 
 STORAGE_CLASS: Json = {
     "metadata": {
@@ -39,6 +40,7 @@ STORAGE_CLASS: Json = {
 }
 """For claims that name no class: a directory of the node on which its first pod runs."""
 
+_SLICES = ("discovery.k8s.io", "v1", "endpointslices")
 _OPTIONS = Options(validation=FieldValidation.STRICT)
 
 PRIORITY_CLASSES: Mapping[str, str] = {
@@ -110,9 +112,20 @@ class Bootstrap:
         since = {"metadata": {"name": TRACKING}, "data": {"since": str(self._clock.now().date())}}
         await self.create("", "v1", "configmaps", "kube-system", since)
         if self._address:
-            await self.put("", "v1", "endpoints", "default", self._endpoints())
-            slice_ = self._endpoint_slice()
-            await self.put("discovery.k8s.io", "v1", "endpointslices", "default", slice_)
+            await self.put_endpoints([(self._address, self._port)])
+
+    async def put_endpoints(self, servers: Sequence[Endpoint]) -> None:
+        """Make these servers the endpoints of the `kubernetes` Service."""
+        await self.put("", "v1", "endpoints", "default", kubernetes_endpoints(servers))
+        slices = kubernetes_slices(servers)
+        for each in slices:
+            await self.put(*_SLICES, "default", each)
+        served = self._resources.find(*_SLICES)
+        prefix = paths.key(served.resource, "default", SERVICE)
+        found = {each.name for each in self._caches.of(served.resource).select(prefix, Selection())}
+        for name in filter(is_extra_slice, sorted(found - set(map(trees.name_of, slices)))):
+            with skipped_on_error(f"endpointslices/{name}"):
+                await self._registry.delete_if_there(served, "default", name, {})
 
     async def _create_default_class(self) -> None:
         """Give claims a class, unless those who had to make one themselves did."""
@@ -163,29 +176,4 @@ class Bootstrap:
                     {"name": "https", "port": 443, "protocol": "TCP", "targetPort": self._port}
                 ],
             },
-        }
-
-    def _endpoints(self) -> Json:
-        return {
-            "metadata": {
-                "name": SERVICE,
-                "labels": {"endpointslice.kubernetes.io/skip-mirror": "true"},
-            },
-            "subsets": [
-                {
-                    "addresses": [{"ip": self._address}],
-                    "ports": [{"name": "https", "port": self._port, "protocol": "TCP"}],
-                }
-            ],
-        }
-
-    def _endpoint_slice(self) -> Json:
-        return {
-            "metadata": {
-                "name": SERVICE,
-                "labels": {"kubernetes.io/service-name": SERVICE},
-            },
-            "addressType": f"IPv{ipaddress.ip_address(self._address).version}",
-            "endpoints": [{"addresses": [self._address], "conditions": {"ready": True}}],
-            "ports": [{"name": "https", "port": self._port, "protocol": "TCP"}],
         }

@@ -4,7 +4,7 @@ They have no selector: where a component listens is what our settings say.
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -12,6 +12,7 @@ from pybernetes.machinery.resource import Json
 
 from .bootstrap import Bootstrap
 from .core.components import PORTS, Endpoint
+from .core.service_endpoints import subsets
 from .housekeeping import reconcile_on_wake
 
 NAMESPACE: Final = "kube-system"
@@ -23,16 +24,16 @@ async def publish(components: Mapping[str, Endpoint], bootstrap: Bootstrap) -> N
     """Tell where components listen, as soon as the store takes it."""
     is_due = asyncio.Event()
     is_due.set()
-    await reconcile_on_wake("component-services", is_due, partial(_publish, components, bootstrap))
+    ours = {name: [endpoint] for name, endpoint in components.items()}
+    await reconcile_on_wake("component-services", is_due, partial(put_services, ours, bootstrap))
 
 
-async def _publish(components: Mapping[str, Endpoint], bootstrap: Bootstrap) -> None:
-    """Make the Service of each, and bring its endpoint up to date; slices mirror it."""
-    for name, (address, port) in components.items():
+async def put_services(components: Mapping[str, Sequence[Endpoint]], bootstrap: Bootstrap) -> None:
+    """Make the Service of each, and bring its endpoints up to date; slices mirror them."""
+    for name, replicas in components.items():
         metadata = {"name": name, "labels": {LABEL: name}}
-        ports: list[Json] = [{"name": PORT_NAME, "port": PORTS[name], "targetPort": port}]
+        ports: list[Json] = [{"name": PORT_NAME, "port": PORTS[name], "targetPort": replicas[0][1]}]
         service = {"metadata": metadata, "spec": {"ports": ports}}
         await bootstrap.create("", "v1", "services", NAMESPACE, service)
-        subset = {"addresses": [{"ip": address}], "ports": [{"name": PORT_NAME, "port": port}]}
-        endpoints = {"metadata": metadata, "subsets": [subset]}
+        endpoints = {"metadata": metadata, "subsets": subsets(replicas, PORT_NAME)}
         await bootstrap.put("", "v1", "endpoints", NAMESPACE, endpoints)

@@ -96,6 +96,11 @@ class Config(FlowControlOptions):
     advertise_address: str = option(
         "127.0.0.1", "endpoint IP of the `kubernetes` Service; empty means no endpoint"
     )
+    endpoint_reconciler_type: str = option(
+        "master-count",
+        "endpoints of the `kubernetes` Service: master-count (this server only), lease (all live"
+        " servers; use it when several share a store) or none",
+    )
     default_toleration_s: int = option(
         300, "default tolerationSeconds for the not-ready and unreachable node taints", minimum=0
     )
@@ -137,6 +142,11 @@ class Config(FlowControlOptions):
         if self.advertise_address:
             with checking("--advertise-address", self.advertise_address):
                 ipaddress.ip_address(self.advertise_address)
+        with checking("--endpoint-reconciler-type", self.endpoint_reconciler_type):
+            if self.endpoint_reconciler_type not in ("master-count", "lease", "none"):
+                raise ValueError('supported values: "master-count", "lease", "none"')
+            if self.endpoint_reconciler_type == "lease" and not self.advertise_address:
+                raise ValueError("requires --advertise-address")
         acting(self.enable_admission_plugins, self.disable_admission_plugins)
         endpoints_of(self.component_endpoints)
         if not self.etcd_servers:

@@ -3,12 +3,12 @@
 Source: KEP-1880; Kubernetes pkg/controlplane/controller/defaultservicecidr.
 """
 
-import orjson
+from contextlib import suppress
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import conditions, timestamps
-from pybernetes.machinery.errors import AlreadyExists, StorageReadError
+from pybernetes.machinery.errors import AlreadyExists, Conflict, StorageReadError
 from pybernetes.machinery.resource import Json
 
 from .core import trees
@@ -60,19 +60,21 @@ async def _offer_default_cidr(
 ) -> None:
     """Make sure of the range that the server was started with, and wait until it is in force."""
     served = resources.find(SERVICE_CIDRS.group, SERVICE_CIDRS.version, SERVICE_CIDRS.plural)
-    if caches.of(SERVICE_CIDRS).get(paths.key(SERVICE_CIDRS, "", DEFAULT_CIDR)) is not None:
-        return
-    tree: Json = {
-        "apiVersion": SERVICE_CIDRS.api_version,
-        "kind": SERVICE_CIDRS.kind,
-        "metadata": {"name": DEFAULT_CIDR},
-        "spec": {"cidrs": [cidr]},
-    }
-    try:
-        written = await registry.create(served, "", tree, Options())
-    except AlreadyExists:
-        return
-    made: Json = orjson.loads(written.raw)
+    key = paths.key(SERVICE_CIDRS, "", DEFAULT_CIDR)
+    if key not in caches.of(SERVICE_CIDRS):
+        tree: Json = {
+            "apiVersion": SERVICE_CIDRS.api_version,
+            "kind": SERVICE_CIDRS.kind,
+            "metadata": {"name": DEFAULT_CIDR},
+            "spec": {"cidrs": [cidr]},
+        }
+        with suppress(AlreadyExists):
+            await registry.create(served, "", tree, Options())
+        await caches.fresh()
+    found = caches.of(SERVICE_CIDRS).get(key)
+    made = found.tree() if found else None
+    if made is None or trees.items(made, "status.conditions"):
+        return  # without conditions, its creator may have crashed, or be starting beside us
     made["status"] = {
         "conditions": [
             {
@@ -84,7 +86,8 @@ async def _offer_default_cidr(
             }
         ]
     }
-    await registry.update(served, "", DEFAULT_CIDR, made, Options(), subresource="status")
+    with suppress(Conflict):
+        await registry.update(served, "", DEFAULT_CIDR, made, Options(), subresource="status")
     await caches.fresh()
     log.info("allocating Service IPs", cidr=cidr)
 

@@ -5,7 +5,8 @@ Source: Kubernetes pkg/controlplane/controller/systemnamespaces, .../kubernetess
 
 import asyncio
 
-from .bootstrap import NAMESPACES, SERVICE, Bootstrap
+from .bootstrap import NAMESPACES, Bootstrap
+from .core.service_endpoints import SERVICE
 from .housekeeping import reconcile_on_wake
 from .served_resources import ServedResources
 from .storage import paths

@@ -32,6 +32,8 @@ GROUP: Final = "flowcontrol.apiserver.k8s.io"
 MANAGER: Final = "api-priority-and-fairness-config-producer-v1"
 LATER_S: Final = 1.0
 """A cluster starts with us, and needs the machine more. We go by the same rules all the while."""
+REST_S: Final = 60.0
+"""Servers of different versions may differ in their defaults: each restores its own this often."""
 
 log = get_logger("flow-control")
 
@@ -56,6 +58,7 @@ class ConfigController:
         self._watches = watches
         self._clock = clock
         self._changed = asyncio.Event()
+        self._rests_until_s: dict[tuple[str, str], float] = {}
 
     async def run(self) -> None:
         """Keep them until cancelled."""
@@ -101,7 +104,11 @@ class ConfigController:
                     continue  # the cache will say so
                 log.info("created", resource=served.resource.plural, name=name)
             elif (better := revised(found[name], default)) is not None:
+                key, now_s = (served.resource.plural, name), self._clock.monotonic_s()
+                if _is_from_a_server(found[name]) and now_s < self._rests_until_s.get(key, 0.0):
+                    continue
                 await self._registry.update(served, "", name, better, options)
+                self._rests_until_s[key] = now_s + REST_S
                 log.info("updated", resource=served.resource.plural, name=name)
         return found
 
@@ -132,6 +139,12 @@ class ConfigController:
 
 def _tree(entry: Entry) -> Json:
     return entry.tree()
+
+
+def _is_from_a_server(tree: Json) -> bool:
+    """Return whether only API servers have written an object's spec."""
+    entries = trees.items(tree, "metadata.managedFields")
+    return all(it.get("manager") == MANAGER for it in entries if "f:spec" in it.get("fieldsV1", ()))
 
 
 def _level_of(schema: Json) -> str:

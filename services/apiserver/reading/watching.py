@@ -145,6 +145,8 @@ class Watch:
     def _progress(self) -> Sequence[WatchItem]:
         if not self.options.bookmarks or self.is_cut:
             return ()
+        if self._caches.revision < self._after:  # the client comes from a server that is ahead
+            return ()
         self._known = self._caches.revision
         return (Bookmark(self._known),)
 
@@ -213,6 +215,7 @@ class Watches:
             send_initial_events=options.send_initial_events,
         )
         after, wants_state = await self._beginning(options)
+        self._caches.check_watchable()
         if wants_state:
             stored = versions.stored_as(served)
             self._caches.unreadable.check(stored, selection.namespace, selection.name)

@@ -13,7 +13,7 @@ from typing import Protocol
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.backoff import delay_s
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import ApiError, Timeout
+from pybernetes.machinery.errors import NO_QUORUM, STOPPING, ApiError, Timeout, Unavailable
 from pybernetes.machinery.resource import Resource
 
 from ..core.watching.entry import Entry, FieldsOf, with_version
@@ -41,6 +41,9 @@ PROGRESS_AFTER_S = 0.02
 
 SILENT_S = 2.0
 """A watch that answers no question for so long is abandoned for another one."""
+
+LEFT_SILENT_S = 0.2
+"""The same, if its member has already failed other calls."""
 
 DECRYPT_AGAIN_S = 2.0
 DECRYPT_AGAIN_MAX = 200
@@ -98,7 +101,7 @@ class Caches:
         self._etcd = etcd
         self._layout = layout
         self._versions: dict[Owner, StoredVersions] = {}
-        self._is_outdated = False
+        self._is_outdated = self._is_stopping = False
         self._clock = Clock()
         self._loaded_at = 0
         self._caches = {owner: WatchCache(self._clock) for owner in layout.resources()}
@@ -184,9 +187,19 @@ class Caches:
         return len(cache) if cache is not None else 0
 
     def cut_all(self) -> None:
-        """End every watch: the server is about to stop."""
+        """End every watch."""
         for cache in self._caches.values():
             cache.cut_all()
+
+    def stop(self) -> None:
+        """End every watch, and take no new ones: the server is about to stop."""
+        self._is_stopping = True
+        self.cut_all()
+
+    def check_watchable(self) -> None:
+        """Raise Unavailable if a new watch would get no events."""
+        if self._is_stopping or not self._etcd.has_quorum:
+            raise Unavailable(STOPPING if self._is_stopping else NO_QUORUM)
 
     async def load(self) -> None:
         """Read the whole registry, at first as it was a little while ago; `follow` brings the rest.
@@ -285,7 +298,7 @@ class Caches:
                     silent_s += wait_s
                 if not self._waiters or self._watch is None:
                     continue
-                if silent_s > SILENT_S:
+                if silent_s > (LEFT_SILENT_S if self._watch.is_left_behind else SILENT_S):
                     self._watch.abandon()
                     silent_s = 0.0
                 else:

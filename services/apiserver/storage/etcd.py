@@ -19,7 +19,13 @@ from pybernetes.component.rpc_channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.backoff import delay_s
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import ApiError, Internal, RequestEntityTooLarge, Unavailable
+from pybernetes.machinery.errors import (
+    NO_QUORUM,
+    ApiError,
+    Internal,
+    RequestEntityTooLarge,
+    Unavailable,
+)
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 
@@ -147,6 +153,14 @@ class Member:
         self.watch = pb_grpc.WatchStub(self.channel)
         self.maintenance = pb_grpc.MaintenanceStub(self.channel)
 
+    async def keep_alive(self, request: pb.LeaseKeepAliveRequest, **options: Any) -> bool:
+        """Renew a lease once; return whether it exists. Raises AioRpcError."""
+        call = self.lease.LeaseKeepAlive(iter([request]), **options)
+        try:
+            return any([reply.TTL > 0 async for reply in call])
+        finally:
+            call.cancel()
+
     async def version(self) -> tuple[int, ...]:
         """Return which etcd this is, or says it is like. Raises AioRpcError."""
         status = await self.maintenance.Status(pb.StatusRequest(), timeout=ATTEMPT_S)
@@ -169,6 +183,9 @@ class Etcd:
         self.timings = timings or Timings()
         self.vault = vault
         self._members = [Member(address, tls) for address in servers]
+        self.member_count = len(servers)
+        self.has_quorum = True
+        """While False, calls fail at once; see `quorum`."""
         self._at = 0
         self._rng = rng or random.Random()
 
@@ -236,15 +253,17 @@ class Etcd:
             size = sum([len(item.value) for item in page.items]) + 1
             limit = max(1, min(PAGE_KEYS_MAX, len(page.items) * PAGE_BYTES // size))
 
-    async def current_revision(self) -> int:
+    async def current_revision(self, *, is_probe: bool = False) -> int:
         """Return a revision at least as new as every write acknowledged before the call."""
         request = pb.RangeRequest(key=b"\0", count_only=True)
-        reply = await self._call(lambda member: member.kv.Range, request, ("revision", ""))
+        reply = await self._call(
+            lambda member: member.kv.Range, request, ("revision", ""), is_probe=is_probe
+        )
         return int(reply.header.revision)
 
-    async def touch(self, key: str) -> None:
-        """Write a key for no other reason than that watches of it be told."""
-        request = pb.PutRequest(key=key.encode())
+    async def touch(self, key: str, value: bytes = b"", lease: int = 0) -> None:
+        """Write a key that is no object, whatever stands there. Raises LeaseLostError."""
+        request = pb.PutRequest(key=key.encode(), value=value, lease=lease)
         await self._call(lambda member: member.kv.Put, request, ("update", key))
 
     async def commit(self, transaction: Transaction) -> Committed | Refused:
@@ -293,6 +312,16 @@ class Etcd:
         )
         return int(reply.ID)
 
+    async def keep_alive(self, lease: int) -> bool:
+        """Renew a lease; return False if it has expired."""
+        request = pb.LeaseKeepAliveRequest(ID=lease)
+        return await self._call(lambda member: member.keep_alive, request, ("leaseRenew", ""))
+
+    async def revoke(self, lease: int) -> None:
+        """End a lease, and delete its keys. Raises LeaseLostError."""
+        request = pb.LeaseRevokeRequest(ID=lease)
+        await self._call(lambda member: member.lease.LeaseRevoke, request, ("leaseRevoke", ""))
+
     async def compact(self, revision: int) -> None:
         """Drop the history before a revision; nothing if it is gone already."""
         request = pb.CompactionRequest(revision=revision)
@@ -326,8 +355,11 @@ class Etcd:
         *,
         attempt_s: float = ATTEMPT_S,
         on_retry: Callable[[], None] | None = None,
+        is_probe: bool = False,
     ) -> R:
         """Ask until there is an answer. `what` is the operation and a key, for the figures."""
+        if not self.has_quorum and not is_probe:
+            raise Unavailable(NO_QUORUM)
         loop = asyncio.get_running_loop()
         began = loop.time()
         deadline = began + CALL_S
@@ -347,7 +379,7 @@ class Etcd:
                 wait_s = delay_s(
                     attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng
                 )
-                if loop.time() + wait_s >= deadline:
+                if loop.time() + wait_s >= deadline or not (self.has_quorum or is_probe):
                     raise translated(error) from None
             attempt += 1
             if on_retry is not None:

@@ -97,6 +97,11 @@ class EtcdWatch:
             if self._call is not None:
                 self._call.cancel()
 
+    @property
+    def is_left_behind(self) -> bool:
+        """Whether other calls have left this watch's member, because it failed them."""
+        return self._member is not self._etcd.member
+
     async def ask_progress(self) -> None:
         """Ask for a batch that says how far we are, though nothing changed."""
         if self._call is None:

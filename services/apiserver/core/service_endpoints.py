@@ -1,0 +1,65 @@
+"""The Endpoints and EndpointSlices of the Services that API servers maintain themselves. Pure."""
+
+import ipaddress
+from collections.abc import Callable, Iterable
+from typing import Final, TypeVar
+
+from pybernetes.machinery.resource import Json
+
+from .components import Endpoint
+
+SERVICE: Final = "kubernetes"
+SERVICE_LABEL: Final = "kubernetes.io/service-name"
+PORT_NAME: Final = "https"
+
+K = TypeVar("K", int, tuple[int, int])
+
+
+def subsets(endpoints: Iterable[Endpoint], port_name: str) -> list[Json]:
+    """Return the subsets of an Endpoints object: one for each port."""
+    return [
+        {
+            "addresses": [{"ip": address} for address in addresses],
+            "ports": [{"name": port_name, "port": port, "protocol": "TCP"}],
+        }
+        for port, addresses in _grouped(endpoints, lambda endpoint: endpoint[1])
+    ]
+
+
+def kubernetes_endpoints(servers: Iterable[Endpoint]) -> Json:
+    """Return the Endpoints of the `kubernetes` Service."""
+    labels = {"endpointslice.kubernetes.io/skip-mirror": "true"}
+    return {"metadata": {"name": SERVICE, "labels": labels}, "subsets": subsets(servers, PORT_NAME)}
+
+
+def kubernetes_slices(servers: Iterable[Endpoint]) -> list[Json]:
+    """Return its EndpointSlices: one, unless the servers differ in port or IP family."""
+    groups = _grouped(servers, lambda each: (ipaddress.ip_address(each[0]).version, each[1]))
+    return [
+        {
+            "metadata": {
+                "name": f"{SERVICE}-ipv{family}-{port}" if at else SERVICE,
+                "labels": {SERVICE_LABEL: SERVICE},
+            },
+            "addressType": f"IPv{family}",
+            "endpoints": [
+                {"addresses": [address], "conditions": {"ready": True}} for address in addresses
+            ],
+            "ports": [{"name": PORT_NAME, "port": port, "protocol": "TCP"}],
+        }
+        for at, ((family, port), addresses) in enumerate(groups)
+    ]
+
+
+def is_extra_slice(name: str) -> bool:
+    """Return whether `kubernetes_slices` gives this name to a slice after the first."""
+    return name.startswith(f"{SERVICE}-ipv")
+
+
+def _grouped(
+    endpoints: Iterable[Endpoint], key: Callable[[Endpoint], K]
+) -> list[tuple[K, list[str]]]:
+    groups: dict[K, list[str]] = {}
+    for endpoint in sorted(set(endpoints)):
+        groups.setdefault(key(endpoint), []).append(endpoint[0])
+    return sorted(groups.items())

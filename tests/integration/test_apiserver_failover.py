@@ -1,0 +1,173 @@
+"""Three API servers on three store members: clients and endpoints follow the live ones."""
+
+import asyncio
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from pybernetes.api.core_v1 import ConfigMap
+from pybernetes.client.informer import Informers
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc_pair import Pair
+from pybernetes.machinery import errors
+from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
+from pybernetes.testing.local_etcd import local_etcd
+from pybernetes.testing.local_store import local_store
+
+MAPS = "/api/v1/namespaces/default/configmaps"
+ENDPOINTS = "/api/v1/namespaces/default/endpoints/kubernetes"
+SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
+SCHEDULERS = "/api/v1/namespaces/kube-system/endpoints/kube-scheduler"
+WITHIN_S = 60
+
+pytestmark = pytest.mark.timeout(180)
+
+
+@contextmanager
+def api_servers(directory, stores):
+    """Start a server on each of these --etcd-servers, all at once; the last has another port."""
+    servers = []
+    with ExitStack() as stack:
+        for number, addresses in enumerate(stores, 1):
+            (directory / f"api-{number}").mkdir()
+            server = ApiServerProcess(directory / f"api-{number}", "pybernetes")
+            server.certificates = (servers or [server])[0].certificates
+            server.store_port = int(addresses[0].rpartition(":")[2])
+            server.flags = (
+                *(f"--etcd-servers={each}" for each in addresses[1:]),
+                "--endpoint-reconciler-type=lease",
+                f"--advertise-address=10.0.0.{number}",
+                f"--advertise-port={7443 if number == 3 else 6443}",
+                f"--component-endpoints=kube-scheduler=10.0.0.{number}:10259",
+            )
+            stack.callback(server.stop_all)
+            servers.append(server)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(ApiServerProcess.start_apiserver, servers))
+        yield servers
+
+
+def endpoints(server):
+    """Return the addresses in the Endpoints, the EndpointSlices and the scheduler's Endpoints."""
+
+    def of(path):
+        return sorted(
+            f"{address['ip']}:{subset['ports'][0]['port']}"
+            for subset in server.request("GET", path)[1].get("subsets", ())
+            for address in subset["addresses"]
+        )
+
+    sliced = sorted(
+        f"{endpoint['addresses'][0]}:{each['ports'][0]['port']}"
+        for each in server.request("GET", SLICES)[1].get("items", ())
+        for endpoint in each["endpoints"]
+    )
+    return of(ENDPOINTS), sliced, of(SCHEDULERS)
+
+
+def listing(*numbers):
+    servers = [f"10.0.0.{number}:{7443 if number == 3 else 6443}" for number in numbers]
+    return servers, servers, [f"10.0.0.{number}:10259" for number in numbers]
+
+
+async def eventually(observe, expected):
+    deadline = time.monotonic() + WITHIN_S
+    while (seen := await asyncio.to_thread(observe)) != expected:
+        assert time.monotonic() < deadline, seen
+        await asyncio.sleep(0.1)
+
+
+async def create(client, name):
+    """Create a ConfigMap, and again if the outcome is unknown."""
+    async with asyncio.timeout(WITHIN_S):
+        while True:
+            try:
+                await client.create(ConfigMap, {"metadata": {"name": name}}, "default")
+            except (errors.Unavailable, errors.Timeout):
+                continue
+            except errors.AlreadyExists:
+                pass
+            return
+
+
+@pytest.mark.parametrize("pair", [Pair.H2, pytest.param(Pair.GRPCIO, marks=pytest.mark.long)])
+async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp_path, pair):
+    with (
+        local_store(tmp_path, members=3) as store,
+        api_servers(tmp_path, [[each.listen] for each in store.members]) as servers,
+    ):
+        one, two, three = servers
+        await eventually(lambda: endpoints(two), listing(1, 2, 3))
+        version = two.request("GET", ENDPOINTS)[1]["metadata"]["resourceVersion"]
+        assert one.request("GET", "/api/v1/namespaces/default/services/kubernetes")[0] == 200
+        target = ",".join(f"127.0.0.1:{each.grpc_port}" for each in servers)
+        async with (
+            dial(target, one.certificates[ADMIN], pair=pair) as channel,
+            asyncio.TaskGroup() as tasks,
+        ):
+            client = ObjectsClient(channel, field_manager="test")
+            informers, added = Informers(client, tasks), []
+            informers.of(ConfigMap, namespace="default").add_handler(
+                lambda old, new: added.append(new.metadata.name)
+            )
+            informers.start()
+            await informers.wait_synced()
+            assert two.request("GET", ENDPOINTS)[1]["metadata"]["resourceVersion"] == version
+
+            store.members[0].pause()
+            await eventually(
+                lambda: two.request("POST", MAPS, {"metadata": {"name": "a"}})[0] in (201, 409),
+                True,
+            )
+            await eventually(lambda: added, ["a"])
+            await eventually(
+                lambda: one.request("GET", f"{MAPS}/a")[1]["message"], errors.NO_QUORUM
+            )
+            assert one.request("GET", "/readyz")[0] == 500
+            assert one.request("GET", f"{MAPS}?watch=1&resourceVersion=0")[0] == 503
+            assert one.request("GET", f"{MAPS}?resourceVersion=0")[0] == 200
+            await create(client, "b")
+            await eventually(lambda: endpoints(two), listing(2, 3))
+            store.members[0].resume()
+            await eventually(lambda: endpoints(two), listing(1, 2, 3))
+
+            two.signal("apiserver", signal.SIGSTOP)
+            await create(client, "c")
+            await eventually(lambda: added, ["a", "b", "c"])
+            two.signal("apiserver", signal.SIGCONT)
+            assert await asyncio.to_thread(three.stop, "apiserver") == 0
+            await create(client, "d")
+            await eventually(lambda: added, ["a", "b", "c", "d"])
+            await eventually(lambda: endpoints(one), listing(1, 2))
+            informers.stop()
+
+        ahead = int(one.request("GET", MAPS)[1]["metadata"]["resourceVersion"]) + 1_000
+        query = f"watch=1&allowWatchBookmarks=true&timeoutSeconds=1&resourceVersion={ahead}"
+        with one.watch(f"{MAPS}?{query}") as events:
+            assert list(events) == []  # a bookmark would take the client back in time
+
+
+@pytest.mark.long
+@pytest.mark.needs("etcd")
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP])
+async def test_servers_on_three_etcd_members_outlive_one_of_them(tmp_path, fault):
+    with (
+        local_etcd(tmp_path, members=3) as members,
+        api_servers(tmp_path, [[each.listen for each in members]] * 3) as servers,
+    ):
+        await eventually(lambda: endpoints(servers[0]), listing(1, 2, 3))
+        since = servers[0].request("GET", MAPS)[1]["metadata"]["resourceVersion"]
+        members[0].process.send_signal(fault)
+        for number in range(9):
+            body = {"metadata": {"name": f"m{number}"}}
+            assert servers[number % 3].request("POST", MAPS, body)[0] == 201
+            assert len(servers[(number + 1) % 3].request("GET", MAPS)[1]["items"]) == number + 1
+        with servers[2].watch(f"{MAPS}?watch=1&resourceVersion={since}") as events:
+            names = [next(events)[1]["metadata"]["name"] for _ in range(9)]
+        assert names == [f"m{number}" for number in range(9)]
+        servers[2].kill("apiserver")
+        await eventually(lambda: endpoints(servers[0]), listing(1, 2))
