@@ -194,11 +194,13 @@ def assert_repairs(control, far, pods):
     until(lambda: tunnel_table(PODS) in far.machine.run("nft", "list", "tables"))
     far.machine.run("ip", "link", "delete", DEVICE)
     until(lambda: paths(far.machine), before)
+    index = far.machine.call(socket.if_nametoindex, DEVICE)
     far.stop("proxy", signal.SIGKILL)
     until(lambda: pods[2].reaches(pods[0].address))  # the tunnel outlives the proxy
     far.machine.run("ip", "neighbour", "flush", "dev", DEVICE, "nud", "permanent")
     far.start("proxy")
     until(lambda: pods[2].reaches(pods[0].address))
+    assert far.machine.call(socket.if_nametoindex, DEVICE) == index
 
 
 def test_pods_services_and_policies_work_over_direct_routes_and_vxlan(lab):
