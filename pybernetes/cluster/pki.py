@@ -14,7 +14,10 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.files import replace_file
 from pybernetes.component.trust import TlsFiles
+from pybernetes.machinery import ca_keys
 from pybernetes.machinery.dataclass import dataclass
+
+from .plan import CROSS_SIGNED
 
 AUTHORITY_VALIDITY = timedelta(days=3650)
 CERTIFICATE_VALIDITY = timedelta(days=365)
@@ -34,36 +37,74 @@ class Authority:
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey
     file: Path
+    chain: bytes = b""
+    """PEM that follows each certificate: during a rotation, this CA as signed by the old one."""
 
 
 def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pybernetes") -> Authority:
-    """Load the authority of `directory` (ca.crt, ca.key), or make it."""
+    """Load the CA of `directory`, the first in ca.crt, or make it. Raises ValueError."""
     cert_file, key_file = directory / "ca.crt", directory / "ca.key"
     if cert_file.exists() and key_file.exists():
-        key = serialization.load_pem_private_key(key_file.read_bytes(), None)
+        certificate = x509.load_pem_x509_certificate(cert_file.read_bytes())
+        try:
+            key = ca_keys.key_of(certificate, key_file.read_bytes())
+        except ValueError as error:
+            raise ValueError(f"{key_file}: {error}") from error
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise ValueError(f"{key_file}: not an elliptic-curve key")
-        return Authority(x509.load_pem_x509_certificate(cert_file.read_bytes()), key, cert_file)
-    directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-    now = (clock or SystemClock()).now()
+        return Authority(certificate, key, cert_file, _chain(directory / CROSS_SIGNED, key))
     key = ec.generate_private_key(ec.SECP256R1())
     subject = _name(name, ())
-    certificate = (
-        _builder(subject, subject, key, now, AUTHORITY_VALIDITY)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .add_extension(_key_usage(authority=True), critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .sign(key, hashes.SHA256())
-    )
+    builder = _ca_builder(subject, subject, key, (clock or SystemClock()).now())
+    certificate = builder.sign(key, hashes.SHA256())
     _write(key_file, _pem_of_key(key), 0o600)
     _write(cert_file, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
     return Authority(certificate, key, cert_file)
 
 
+def successor(old: Authority, name: str, now: datetime) -> tuple[bytes, bytes, bytes]:
+    """Return a new CA in PEM: its key, its certificate, and that certificate signed by `old`."""
+    key, subject = ec.generate_private_key(ec.SECP256R1()), _name(name, ())
+    own = _ca_builder(subject, subject, key, now).sign(key, hashes.SHA256())
+    issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(old.key.public_key())
+    cross_signed = (
+        _ca_builder(subject, old.certificate.subject, key, now)
+        .add_extension(issuer, critical=False)
+        .sign(old.key, hashes.SHA256())
+    )
+    pem = serialization.Encoding.PEM
+    return _pem_of_key(key), own.public_bytes(pem), cross_signed.public_bytes(pem)
+
+
+def _ca_builder(
+    subject: x509.Name, issuer: x509.Name, key: Key, now: datetime
+) -> x509.CertificateBuilder:
+    return (
+        _builder(subject, issuer, key, now, AUTHORITY_VALIDITY)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+        .add_extension(_key_usage(authority=True), critical=True)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+    )
+
+
+def _chain(file: Path, key: Key) -> bytes:
+    """Return the cross-signed certificate in `file` if it is that of the signing CA."""
+    try:
+        pem = file.read_bytes()
+    except FileNotFoundError:
+        return b""
+    return pem if x509.load_pem_x509_certificate(pem).public_key() == key.public_key() else b""
+
+
+def new_signing_key() -> bytes:
+    """Return a new key (PEM) that signs service account tokens."""
+    return _pem_of_key(ec.generate_private_key(ec.SECP256R1()))
+
+
 def make_signing_key(file: Path) -> None:
     """Make the key that signs tokens of service accounts, unless it is there."""
     if not file.exists():
-        _write(file, _pem_of_key(ec.generate_private_key(ec.SECP256R1())), 0o600)
+        _write(file, new_signing_key(), 0o600)
 
 
 def issue(
@@ -83,8 +124,9 @@ def issue(
 
     `sans` are host names and IP addresses. An existing certificate for the same hosts is kept until
     it is due for renewal. With `keep_key` only the certificate is replaced, in one rename, so that
-    the two files match at every moment. With `is_rsa` the key is RSA in PKCS#1, as kubeadm writes
-    it: the only form that every version of Java's fabric8 client reads.
+    the two files match at every moment; but a new CA never certifies a key of the old one's, which
+    may have leaked. With `is_rsa` the key is RSA in PKCS#1, as kubeadm writes it: the only form
+    that every version of Java's fabric8 client reads.
     """
     now = (clock or SystemClock()).now()
     stem = file_name or name.replace(":", "-")
@@ -94,6 +136,7 @@ def issue(
         old_key = None
     if old_key is not None and _still_good(files.cert, old_key, authority, sans, now, lifetime):
         return files
+    keep_key = keep_key and is_issued_by(files.cert, authority.certificate)
     key = old_key if keep_key and old_key else _new_key(is_rsa=is_rsa)
     builder = (
         _builder(_name(name, organizations), authority.certificate.subject, key, now, lifetime)
@@ -116,8 +159,19 @@ def issue(
     certificate = builder.sign(authority.key, hashes.SHA256())
     if key is not old_key:
         _write(files.key, _pem_of_key(key), 0o600)
-    _write(files.cert, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
+    _write(
+        files.cert, certificate.public_bytes(serialization.Encoding.PEM) + authority.chain, 0o644
+    )
     return files
+
+
+def is_issued_by(file: Path, ca: x509.Certificate) -> bool:
+    """Say whether a file begins with a certificate that a CA has signed."""
+    try:
+        x509.load_pem_x509_certificate(file.read_bytes()).verify_directly_issued_by(ca)
+    except (FileNotFoundError, ValueError, TypeError, InvalidSignature):
+        return False
+    return True
 
 
 def renewed_from(file: Path, lifetime: timedelta = CERTIFICATE_VALIDITY) -> datetime:
@@ -155,8 +209,10 @@ def _still_good(
     lifetime: timedelta,
 ) -> bool:
     try:
-        certificate = x509.load_pem_x509_certificate(file.read_bytes())
+        certificate, *chain = x509.load_pem_x509_certificates(file.read_bytes())
     except (FileNotFoundError, ValueError):
+        return False
+    if b"".join(each.public_bytes(serialization.Encoding.PEM) for each in chain) != authority.chain:
         return False
     if certificate.public_key() != key.public_key():
         return False

@@ -17,6 +17,9 @@ node agents have none."""
 AUTHORITIES = {"": "pybernetes", STORE_AUTHORITY: "etcd-ca"}
 """Who signs, by the directory below the cluster's own."""
 
+CROSS_SIGNED = "ca-cross.crt"
+"""Beside a ca.crt during a rotation: the new CA's certificate, signed by the old CA."""
+
 SIGNING_KEY = "sa.key"
 """The key that signs tokens of service accounts, among the cluster's certificates."""
 

@@ -1,4 +1,4 @@
-"""A grpc.aio channel that follows a renewed client certificate; a plain one cannot."""
+"""A grpc.aio channel that follows renewed certificates and CAs; a plain one cannot."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,20 +7,21 @@ from typing import Any, Self
 
 import grpc
 
-from pybernetes.transport.key_pairs import KeyPair
-
 KINDS = ("unary_unary", "unary_stream", "stream_unary", "stream_stream")
 
-Pem = tuple[bytes, bytes]
+Pem = tuple[bytes, ...]
+"""The content of the TLS files."""
 
 
 class RenewingChannel:
-    """Opens a new channel when the certificate changes. Calls in flight finish on the old one."""
+    """Opens a new channel when a TLS file changes. Calls in flight finish on the old one."""
 
-    def __init__(self, pair: KeyPair, open_channel: Callable[[Pem], grpc.aio.Channel]) -> None:
-        self._pair = pair
+    def __init__(
+        self, newest: Callable[[], Pem], open_channel: Callable[[Pem], grpc.aio.Channel]
+    ) -> None:
+        self._newest = newest
         self._open = open_channel
-        self._pem = pair.newest()
+        self._pem = newest()
         self._current = open_channel(self._pem)
         self._calls = {self._current: 0}
         """Calls in flight, by open channel."""
@@ -58,7 +59,7 @@ class RenewingChannel:
         return call
 
     def _channel(self) -> grpc.aio.Channel:
-        if not self._is_closed and (pem := self._pair.newest()) != self._pem:
+        if not self._is_closed and (pem := self._newest()) != self._pem:
             old, self._current, self._pem = self._current, self._open(pem), pem
             self._calls[self._current] = 0
             self._close_if_unused(old)

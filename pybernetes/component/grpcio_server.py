@@ -1,16 +1,23 @@
 """A grpc.aio server that behaves like ours: same errors, same identity for relayed callers."""
 
+import asyncio
+import ssl
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
 import grpc
 
+from pybernetes.transport.ca_bundles import CaBundle, certificates_in
 from pybernetes.transport.identity import AuthContext, auth_context, peer_name
+from pybernetes.transport.key_pairs import KeyPair
 from pybernetes.transport.metadata import to_headers
 from pybernetes.transport.peer import Peer
 from pybernetes.transport.relay import Relay
+from pybernetes.transport.revocations import Revocations
 from pybernetes.transport.status import NO_CREDENTIALS
+
+from .trust import TlsFiles
 
 if TYPE_CHECKING:
     from pybernetes.transport.server import Failure
@@ -25,6 +32,8 @@ OPTIONS = (
     ("grpc.http2.max_ping_strikes", 0),
 )
 
+REVOKED = "the CA of the client certificate was removed"
+
 Continuation = Callable[
     [grpc.HandlerCallDetails], "Awaitable[grpc.RpcMethodHandler[Any, Any] | None]"
 ]
@@ -37,6 +46,9 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
         """`failure` gives the status for what a handler raises."""
         self._failure = failure
         self._relay: Relay | None = None
+        self._revocations: Revocations | None = None
+        self._streams: dict[asyncio.Timeout, Any] = {}
+        """The contexts of open streams, by what ends them."""
         options = (
             *OPTIONS,
             ("grpc.max_receive_message_length", receive_max),
@@ -51,8 +63,15 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
             self.server.add_insecure_port(self._relay.address)
         return self._relay
 
+    def follow_ca(self, tls: TlsFiles) -> None:
+        """End the calls of clients whose CA is removed: grpc.aio cannot close a connection."""
+        own = KeyPair(tls.cert, tls.key)
+        self._revocations = Revocations(CaBundle(tls.ca), own, self._end_revoked_streams)
+
     async def stop(self, grace: float) -> None:
         """Take no new calls, let those in flight finish for `grace` seconds, then cancel them."""
+        if self._revocations is not None:
+            self._revocations.close()
         await self.server.stop(grace)
         if self._relay is not None:
             await self._relay.close()
@@ -93,24 +112,47 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
 
     def _guard_stream(self, method: str, behaviour: Any) -> Any:
         async def guarded(request: Any, context: Any) -> None:
+            revocation = asyncio.timeout(None)
             try:
-                answers = behaviour(request, await self._identified(context, method))
-                if hasattr(answers, "__aiter__"):
-                    async with aclosing(answers):  # in this task, also if it is cancelled
-                        async for answer in answers:
-                            await context.write(answer)
-                else:
-                    await answers
+                async with revocation:
+                    self._streams[revocation] = context
+                    answers = behaviour(request, await self._identified(context, method))
+                    if hasattr(answers, "__aiter__"):
+                        async with aclosing(answers):  # in this task, also if it is cancelled
+                            async for answer in answers:
+                                await context.write(answer)
+                    else:
+                        await answers
             except (grpc.RpcError, grpc.aio.AbortError):
                 raise
             except Exception as error:
+                if revocation.expired():  # like a closed connection: the client may reconnect
+                    await context.abort(grpc.StatusCode.UNAVAILABLE, REVOKED)
                 await context.abort(*self._failure(error, method))
+            finally:
+                self._streams.pop(revocation, None)
 
         return guarded
+
+    def _end_revoked_streams(self) -> None:
+        for revocation, context in list(self._streams.items()):
+            if self._is_revoked(context):
+                del self._streams[revocation]
+                revocation.reschedule(asyncio.get_running_loop().time())
+
+    def _is_revoked(self, context: Any) -> bool:
+        if self._revocations is None or not self._revocations.any:
+            return False
+        shown = context.auth_context()
+        pem = b"".join([*shown.get("x509_pem_cert", ()), *shown.get("x509_pem_cert_chain", ())])
+        chain = [ssl.PEM_cert_to_DER_cert(each.decode()) for each in certificates_in(pem)]
+        return bool(chain) and self._revocations.refuses(list(dict.fromkeys(chain)))
 
     async def _identified(self, context: Any, method: str) -> Any:
         """Return a context that names the real caller; abort a call that may not be made."""
         if self._relay is None or (name := context.peer()).startswith(("ipv4:", "ipv6:")):
+            if self._is_revoked(context):
+                return await context.abort(grpc.StatusCode.UNAUTHENTICATED, REVOKED)
             return context  # from a port of grpc.aio's own
         peer = self._relay.peer(name)
         if peer is None:

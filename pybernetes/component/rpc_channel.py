@@ -8,13 +8,13 @@ from typing import cast
 
 import grpc
 
-from pybernetes.transport.key_pairs import KeyPair
+from pybernetes.transport.ca_bundles import CaBundle
 from pybernetes.transport.limits import CLIENT_LIMITS, FAILOVER_LIMITS, Limits
 from pybernetes.transport.targets import Targets, is_list
 
 from .rpc_pair import Pair, chosen_pair
 from .rpc_server import MESSAGE_BYTES_MAX
-from .tls import TlsFiles, rpc_client_ssl_context
+from .tls import TlsFiles, key_pair, rpc_client_ssl_context
 
 RECONNECT_MIN_MS = 100
 RECONNECT_MAX_MS = 1_000
@@ -120,10 +120,11 @@ def _dial_grpcio(
         return grpc.aio.insecure_channel(target, options=options)
     from .grpcio_channel import RenewingChannel
 
-    ca = tls.ca.read_bytes()
+    bundle, pair = CaBundle(tls.ca), key_pair(tls.cert, tls.key)
 
-    def open_channel(pem: tuple[bytes, bytes]) -> grpc.aio.Channel:
-        cert, key = pem
+    def open_channel(pem: tuple[bytes, ...]) -> grpc.aio.Channel:
+        ca, cert, key = pem
         return grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(ca, key, cert), options)
 
-    return cast("grpc.aio.Channel", RenewingChannel(KeyPair(tls.cert, tls.key), open_channel))
+    renewing = RenewingChannel(lambda: (bundle.newest(), *pair.newest()), open_channel)
+    return cast("grpc.aio.Channel", renewing)

@@ -135,9 +135,11 @@ class RpcServer:
         try:
             if self._tls is None:
                 return self.server.add_insecure_port(self.listen)
-            return self.server.add_secure_port(self.listen, server_credentials(self._tls))
+            port = self.server.add_secure_port(self.listen, server_credentials(self._tls))
         except RuntimeError as error:
             raise OSError(f"cannot listen on {self.listen}: {error}") from error
+        cast("GrpcioServer", self._grpcio).follow_ca(self._tls)
+        return port
 
     def set_serving(self, is_serving: bool) -> None:
         """Let the health service say whether calls are worth trying."""

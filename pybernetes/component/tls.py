@@ -1,6 +1,6 @@
 """Mutual TLS (mTLS) with certificates from files, for gRPC and HTTP.
 
-A certificate or key that is replaced on disk is used from the next connection on.
+A certificate, key or CA bundle that is replaced on disk is used from the next connection on.
 """
 
 import ssl
@@ -10,6 +10,7 @@ from typing import Any
 
 import grpc
 
+from pybernetes.transport.ca_bundles import CaBundle
 from pybernetes.transport.client_certificates import Judge
 from pybernetes.transport.key_pairs import KeyPair, ReloadingContext
 
@@ -30,16 +31,16 @@ def tls_files(ca: Path | None, cert: Path | None, key: Path | None) -> TlsFiles 
 
 def server_credentials(files: TlsFiles, *, require_client: bool = True) -> grpc.ServerCredentials:
     """Return credentials of a gRPC server that judges its clients by our authority."""
-    pair, ca = KeyPair(files.cert, files.key), files.ca.read_bytes()
-    served = pair.newest()
+    pair, bundle = KeyPair(files.cert, files.key), CaBundle(files.ca)
+    served = pair.newest(), bundle.newest()
 
     def configuration() -> grpc.ServerCertificateConfiguration:
-        cert, key = served
+        (cert, key), ca = served
         return grpc.ssl_server_certificate_configuration([(key, cert)], ca)
 
     def changed() -> grpc.ServerCertificateConfiguration | None:
         nonlocal served
-        before, served = served, pair.newest()
+        before, served = served, (pair.newest(), bundle.newest())
         return None if served == before else configuration()
 
     fetcher: Any = changed  # the stubs do not know that None means "unchanged"
@@ -60,7 +61,7 @@ def server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     context = ReloadingContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.follow(KeyPair(files.cert, files.key))
-    context.load_verify_locations(files.ca)
+    context.follow_ca(CaBundle(files.ca))
     context.verify_mode = ssl.CERT_OPTIONAL
     return context
 
@@ -70,16 +71,25 @@ def asking_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     Such a certificate names nobody; `Peer.refusal` says why.
     """
-    return Judge(files.ca, files.cert, files.key).asking
+    bundle = CaBundle(files.ca)
+    context = Judge(bundle.newest(), key_pair(files.cert, files.key)).asking
+    context.follow_ca(bundle)
+    return context
 
 
-def client_ssl_context(files: TlsFiles) -> ssl.SSLContext:
+def client_ssl_context(files: TlsFiles) -> ReloadingContext:
     """Return the context of a TLS client that shows its own certificate."""
     context = ReloadingContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags = VERIFY_FLAGS
-    context.load_verify_locations(files.ca)
-    context.follow(KeyPair(files.cert, files.key))
+    context.follow_ca(CaBundle(files.ca))
+    context.follow(key_pair(files.cert, files.key))
     return context
+
+
+@lru_cache(maxsize=100)
+def key_pair(cert: Path, key: Path) -> KeyPair:
+    """Return a pair that the process shares, so that it is usable while its files are replaced."""
+    return KeyPair(cert, key)
 
 
 def rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
@@ -109,18 +119,27 @@ def renew(files: TlsFiles) -> None:
 
 
 class _Loaded:
-    """Certificates and a key, equal to others that are in the same place and hold the same."""
+    """TLS files, equal to others that are in the same place and hold the same.
+
+    An added CA makes no difference: contexts load it themselves, and connections can stay open.
+    """
 
     def __init__(self, files: TlsFiles) -> None:
         paths = [each.parent.resolve() / each.name for each in (files.ca, files.cert, files.key)]
         self.files = TlsFiles(*paths)
-        self._content = tuple((each, each.read_bytes()) for each in paths)
+        pair = key_pair(self.files.cert, self.files.key).newest()
+        self._content = (self.files, pair, _bundle(self.files.ca).removals())
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, _Loaded) and self._content == other._content
 
     def __hash__(self) -> int:
         return hash(self._content)
+
+
+@lru_cache(maxsize=100)
+def _bundle(file: Path) -> CaBundle:
+    return CaBundle(file)
 
 
 @lru_cache(maxsize=100)

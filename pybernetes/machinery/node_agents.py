@@ -13,3 +13,10 @@ ExternalIP, unless a cloud controller manager owns those: only then are these an
 
 NEIGHBORS: Final = "pybernetes.io/neighbors"
 """The CIDR of the machines that the node's machine reaches without VXLAN."""
+
+REFRESH_TOKENS: Final = "pybernetes.io/refresh-tokens"
+"""A new value makes the agent replace the projected ServiceAccount tokens of its pods."""
+TOKENS_REFRESHED: Final = "pybernetes.io/tokens-refreshed"
+"""The agent copies that value here once it has done so."""
+CA: Final = "pybernetes.io/ca"
+"""On a node that joined with a bootstrap kubeconfig: the name of the CA in that kubeconfig."""

@@ -13,16 +13,14 @@ it sends one along whose owner has the signer's name, but another key.
 """
 
 import base64
-import os
 import ssl
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from typing import Any, Final
 
+from .ca_bundles import trust
 from .key_pairs import KeyPair, ReloadingContext, load
-from .memory_files import memory_file
 
 REMEMBERED_MAX: Final = 1_000
 """Certificates whose judgement is kept: clients come again and again."""
@@ -49,22 +47,25 @@ class _Asking(ReloadingContext):
 
     judge: "Judge"
 
+    def successor(self, ca: bytes) -> ReloadingContext:
+        return Judge(ca, self.pair).asking
+
 
 class Judge:
     """Says which certificates of clients are good."""
 
     def __init__(
-        self, ca: Path, cert: Path, key: Path, now_s: Callable[[], float] = time.monotonic
+        self, ca: bytes, own: KeyPair, now_s: Callable[[], float] = time.monotonic
     ) -> None:
-        """Take the authorities of clients, and who the server is, as PEM files."""
-        self._own = KeyPair(cert, key)
+        """Take the CAs of clients (PEM), and the server's own certificate."""
+        self._own = own
         self._now_s = now_s
         self._strict: ssl.SSLContext = self._context(ssl.SSLContext, ca)
         self._strict.maximum_version = ssl.TLSVersion.TLSv1_2  # with it, certificates come in clear
         self._good: ssl.SSLContext = self._context(_Judged, ca)
         self._hello = b""
         self._verdicts: OrderedDict[tuple[bytes, ...], tuple[str, float]] = OrderedDict()
-        self.asking: ssl.SSLContext = self._asking(ca)
+        self.asking: ReloadingContext = self._asking(ca)
         """The context of a server that asks for certificates and serves whoever comes."""
 
     @property
@@ -96,7 +97,7 @@ class Judge:
         _trust(made, chain[0])
         return made
 
-    def _asking(self, ca: Path) -> _Asking:
+    def _asking(self, ca: bytes) -> _Asking:
         made: _Asking = self._context(_Asking, ca)
         made.follow(self._own, self._strict, self._good)
         made.judge = self
@@ -107,10 +108,10 @@ class Judge:
         base._msg_callback.__set__(made, self._told)
         return made
 
-    def _context(self, kind: Any, ca: Path) -> Any:
+    def _context(self, kind: Any, ca: bytes) -> Any:
         made = kind(ssl.PROTOCOL_TLS_SERVER)
         made.minimum_version = ssl.TLSVersion.TLSv1_2
-        made.load_verify_locations(ca)
+        trust(made, ca)
         made.verify_mode = ssl.CERT_OPTIONAL
         made.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
         return made
@@ -157,16 +158,20 @@ def shown_by(tls: ssl.SSLObject | None) -> tuple[bytes | None, bytes | None, str
     return (None, shown, refusal) if refusal else (shown, None, "")
 
 
+def chain_of(tls: ssl.SSLObject) -> list[bytes]:
+    """Return a peer's certificate (DER) and the intermediates that it has sent."""
+    inner: Any = tls._sslobj  # type: ignore[attr-defined]  # public from Python 3.13 on
+    sent = [
+        ssl.PEM_cert_to_DER_cert(it.public_bytes()) for it in inner.get_unverified_chain() or ()
+    ]
+    return sent or [tls.getpeercert(True) or b""]
+
+
 def _trust(context: ssl.SSLContext, certificate: bytes) -> None:
     """Trust one certificate, whatever it is: only a file can say so."""
     text = base64.encodebytes(certificate + _FOR_ANY_USE)
-    file = memory_file("certificate")
-    try:
-        os.write(file, b"-----BEGIN TRUSTED CERTIFICATE-----\n%s" % text)
-        os.write(file, b"-----END TRUSTED CERTIFICATE-----\n")
-        context.load_verify_locations(f"/proc/self/fd/{file}")
-    finally:
-        os.close(file)
+    marker = b"-----%s TRUSTED CERTIFICATE-----\n"
+    trust(context, marker % b"BEGIN" + text + marker % b"END")
 
 
 def _client_hello() -> bytes:

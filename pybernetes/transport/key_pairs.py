@@ -2,11 +2,18 @@
 
 import os
 import ssl
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from .ca_bundles import CaBundle, trust
 from .log import get_logger
 from .memory_files import memory_file
+
+_SETTINGS = (
+    *("check_hostname", "verify_mode", "verify_flags"),
+    *("minimum_version", "maximum_version", "options"),
+)
 
 log = get_logger("tls")
 
@@ -54,27 +61,66 @@ def load(context: ssl.SSLContext, pem: tuple[bytes, bytes]) -> None:
 
 
 class ReloadingContext(ssl.SSLContext):
-    """Presents on each new connection the certificate that is in its files by then."""
+    """Uses on each new connection the certificate and the CAs that are in its files by then.
+
+    OpenSSL cannot remove a CA from a context, so new connections go to a successor once the CAs
+    have changed. It has its own session cache and ticket keys: no earlier session is resumed.
+    """
+
+    bundle: CaBundle | None = None
+    _protocols: tuple[str, ...] = ()
+    _successor: "ReloadingContext | None" = None
 
     def follow(self, pair: KeyPair, *others: ssl.SSLContext) -> None:
         """Load a key pair now and whenever it changes, also into `others`. Raises OSError."""
-        self._pair = pair
+        self.pair = pair
         self._others = others
         self._loaded: tuple[bytes, bytes] | None = None
         self._reload()
 
+    def follow_ca(self, bundle: CaBundle) -> None:
+        """Trust the CAs of a bundle, now and whenever it changes. Raises OSError."""
+        self.bundle, self._trusted = bundle, bundle.newest()
+        trust(self, self._trusted)
+
+    def version(self) -> object:
+        """Return a value that changes when a client should replace its open connections."""
+        return self.pair.newest(), self.bundle and self.bundle.removals()
+
+    def set_alpn_protocols(self, alpn_protocols: Iterable[str]) -> None:
+        """Set the protocols, for successors too."""
+        self._protocols = tuple(alpn_protocols)
+        super().set_alpn_protocols(self._protocols)
+        if self._successor is not None:
+            self._successor.set_alpn_protocols(self._protocols)
+
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
         """Begin a connection of an event loop."""
-        self._reload()
-        return super().wrap_bio(*arguments, **options)
+        return ssl.SSLContext.wrap_bio(self._current(), *arguments, **options)
 
     def wrap_socket(self, *arguments: Any, **options: Any) -> ssl.SSLSocket:
         """Begin a blocking connection."""
-        self._reload()
-        return super().wrap_socket(*arguments, **options)
+        return ssl.SSLContext.wrap_socket(self._current(), *arguments, **options)
+
+    def successor(self, ca: bytes) -> "ReloadingContext":
+        """Return a context like this one that trusts other CAs."""
+        made = ReloadingContext(self.protocol)
+        for name in _SETTINGS:
+            setattr(made, name, getattr(self, name))
+        trust(made, ca)
+        made.follow(self.pair)
+        return made
+
+    def _current(self) -> "ReloadingContext":
+        if self.bundle is not None and (ca := self.bundle.newest()) != self._trusted:
+            self._successor, self._trusted = self.successor(ca), ca
+            self._successor.set_alpn_protocols(self._protocols)
+        current = self._successor or self
+        current._reload()
+        return current
 
     def _reload(self) -> None:
-        pem = self._pair.newest()
+        pem = self.pair.newest()
         if pem != self._loaded:
             for context in (self, *self._others):
                 load(context, pem)

@@ -1,6 +1,7 @@
 """A TCP listener whose unfinished TLS handshakes count as anonymous connections.
 
 An event loop's own server hides a connection until its handshake is done, so with TLS we accept.
+A connection is closed when the CA of its client's certificate is removed from the bundle.
 """
 
 import asyncio
@@ -11,10 +12,14 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Any, Final, Protocol
+from weakref import WeakKeyDictionary
 
 from . import activation
 from .anonymous import AnonymousConnections
+from .client_certificates import chain_of, shown_by
+from .key_pairs import ReloadingContext
 from .log import get_logger
+from .revocations import Revocations
 
 BACKLOG: Final = 1_024
 HANDSHAKE_TIMEOUT_S: Final = 10.0
@@ -97,6 +102,10 @@ class _TlsListener:
         )
         self._anonymous = anonymous
         self._handshakes: dict[asyncio.Task[Any], socket.socket] = {}
+        self._open: WeakKeyDictionary[ssl.SSLObject, socket.socket] = WeakKeyDictionary()
+        self._revocations: Revocations | None = None
+        if isinstance(tls, ReloadingContext) and tls.bundle is not None:
+            self._revocations = Revocations(tls.bundle, tls.pair, self._close_revoked)
 
     async def start_serving(self) -> None:
         for listening in self.sockets:
@@ -104,6 +113,8 @@ class _TlsListener:
             self._resume(listening)
 
     def close(self) -> None:
+        if self._revocations is not None:
+            self._revocations.close()
         while self.sockets:
             with self.sockets.pop() as listening:
                 self._loop.remove_reader(listening.fileno())
@@ -139,10 +150,26 @@ class _TlsListener:
             handshake.add_done_callback(self._finished)
 
     def _finished(self, handshake: "asyncio.Task[Any]") -> None:
-        self._anonymous.discard(self._handshakes.pop(handshake))
-        error = None if handshake.cancelled() else handshake.exception()
-        if error is not None and not isinstance(error, OSError):  # OSError: the client's failure
-            log.error("TLS handshake failed", exc_info=error)
+        self._anonymous.discard(connection := self._handshakes.pop(handshake))
+        if handshake.cancelled():
+            return
+        if (error := handshake.exception()) is not None:
+            if not isinstance(error, OSError):  # OSError: the client's failure
+                log.error("TLS handshake failed", exc_info=error)
+        elif self._revocations is not None and not (made := handshake.result()[0]).is_closing():
+            self._open[tls := made.get_extra_info("ssl_object")] = connection
+            if self._revocations.any:  # the handshake may have begun before the removal
+                self._close_if_revoked(tls, connection)
+
+    def _close_revoked(self) -> None:
+        for tls, connection in list(self._open.items()):
+            self._close_if_revoked(tls, connection)
+
+    def _close_if_revoked(self, tls: ssl.SSLObject, connection: socket.socket) -> None:
+        assert self._revocations is not None
+        if shown_by(tls)[0] is not None and self._revocations.refuses(chain_of(tls)):
+            log.info("closing a connection: the CA of its client certificate was removed")
+            _hang_up(connection)
 
 
 def _hang_up(connection: socket.socket) -> None:

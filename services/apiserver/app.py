@@ -32,7 +32,7 @@ from .admission.webhooks import MUTATING, VALIDATING
 from .aggregation.aggregator import Aggregator
 from .aggregation.local_services import LocalServices
 from .auth.authz import Authorizers
-from .auth.cluster_trust import ClusterTrust, said_by
+from .auth.cluster_trust import ClusterTrust
 from .auth.identity import Identity, identity_of
 from .auth.modes import authorizers_of
 from .auth.rbac import Rbac
@@ -148,7 +148,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
-        trust = ClusterTrust(served, own, reader, watches, clock, said_by(tls, config))
+        trust = ClusterTrust(served, own, reader, watches, clock, tls, config)
         _housekeep(tasks, "cluster-trust", trust.run)
     local = LocalServices(served, registry, transactor, caches, clock, ids)
     aggregator = Aggregator(local, served, registry, caches, webhooks, clock, rng, tls, documents)

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import AsyncExitStack
 from functools import partial
 
-from pybernetes.api.core_v1 import Pod, Service
+from pybernetes.api.core_v1 import Node, Pod, Service
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
@@ -78,7 +78,7 @@ async def start(
         config=config,
         runtime=runtime,
         prober=NoProber(runtime) if runtime.name == "fake" else Prober(runtime),
-        references=ReferenceReader(client, services, Tokens(client, clock), sources),
+        references=ReferenceReader(client, services, tokens := Tokens(client, clock), sources),
         volumes=PodVolumes(config, client, runtime, recorder),
         devices=PodDevices(client, config),
         recorder=recorder,
@@ -113,7 +113,7 @@ async def start(
         host_ports.fixed = extension.host_ports
         tasks.create_task(extension.run(pods, MirrorReporter(actions, client)), name="extension")
     heartbeat = Heartbeat(client, config, settings, runtime, clock, recorder, host_ports, evictions)
-    _connect(heartbeat, manager, devices, gate)
+    _connect(heartbeat, manager, devices, gate, tokens, credentials.annotations())
     tasks.create_task(evictions.run(), name="evictions")
     tasks.create_task(groups.run(manager.pods), name="cgroups")
     tasks.create_task(heartbeat.run(), name="heartbeat")
@@ -122,9 +122,19 @@ async def start(
 
 
 def _connect(
-    heartbeat: Heartbeat, manager: PodManager, devices: PodDevices, gate: PolicyGate
+    heartbeat: Heartbeat,
+    manager: PodManager,
+    devices: PodDevices,
+    gate: PolicyGate,
+    tokens: Tokens,
+    annotations: dict[str, str],
 ) -> None:
-    heartbeat.annotations = gate.annotations
+    def refresh_tokens(node: Node) -> None:
+        for uid in tokens.follow(node, manager.running):
+            manager.on_provided(uid)
+
+    heartbeat.on_node, tokens.on_refreshed = refresh_tokens, heartbeat.poke
+    heartbeat.annotations = lambda: {**annotations, **gate.annotations(), **tokens.annotations()}
     heartbeat.on_known = manager.tell_of_static
     heartbeat.devices, devices.plugins.on_capacity = devices.plugins.counts, heartbeat.poke
 

@@ -1,7 +1,9 @@
 """Certificates that are replaced on disk are used without a restart, on both transports."""
 
 import asyncio
+import socket
 import ssl
+from dataclasses import replace
 from pathlib import Path
 
 import grpc
@@ -9,6 +11,7 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.component.files import replace_file
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_pair import Pair
 from pybernetes.component.rpc_server import RpcServer
@@ -89,5 +92,80 @@ async def test_a_stream_ends_when_its_client_certificate_is_replaced_twice(tmp_p
                 with pytest.raises(grpc.aio.AioRpcError) as raised:
                     await watch.read()
             assert raised.value.code() == grpc.StatusCode.UNAVAILABLE
+    finally:
+        await server.drain(0)
+
+
+async def refuses(channel: grpc.aio.Channel) -> bool:
+    try:
+        await channel.unary_unary("/t/Who")(b"")
+    except grpc.aio.AioRpcError as error:
+        return error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNAUTHENTICATED)
+    return False
+
+
+def resumes(port: int, context: ssl.SSLContext, session: ssl.SSLSession | None):
+    """Return whether a session was resumed, and the new one. Raises OSError if refused."""
+    with (
+        socket.create_connection(("127.0.0.1", port), WAIT_S) as plain,
+        context.wrap_socket(plain, server_hostname="127.0.0.1", session=session) as secure,
+    ):
+        secure.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
+        if not secure.recv(1):
+            raise ConnectionResetError
+        return secure.session_reused, secure.session
+
+
+@pytest.mark.parametrize("pair", list(Pair))
+async def test_a_removed_ca_is_refused_on_open_connections_and_in_resumed_sessions(
+    pair: Pair, tmp_path: Path
+) -> None:
+    old_ca, new_ca = make_ca(tmp_path / "old"), make_ca(tmp_path / "new", name="new")
+    old_pem, new_pem = old_ca.file.read_bytes(), new_ca.file.read_bytes()
+    bundle, known = tmp_path / "bundle.crt", tmp_path / "known.crt"
+    for file in (bundle, known):
+        replace_file(file, old_pem)
+    serving = replace(certificate(tmp_path / "new", "server"), ca=bundle)
+    old = replace(certificate(tmp_path / "old", "client"), ca=known)
+    new = certificate(tmp_path / "new", "client")
+    server = RpcServer("127.0.0.1:0", serving, pair=pair)
+    handlers = {"Who": grpc.unary_unary_rpc_method_handler(client_certificate)}
+    server.server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("t", handlers)])
+    port = await server.start()
+    target, request = f"127.0.0.1:{port}", health_pb2.HealthCheckRequest()
+    try:
+        async with (
+            asyncio.timeout(WAIT_S),
+            dial(target, old, pair=pair) as of_old,
+            dial(target, new, pair=pair) as of_new,
+        ):
+            assert await refuses(of_old), "the client does not trust the server yet"
+            assert await refuses(of_new), "the server does not trust the client yet"
+            for file in (bundle, known):
+                replace_file(file, old_pem + new_pem)
+            watches = [
+                health_pb2_grpc.HealthStub(each).Watch(request, wait_for_ready=True)
+                for each in (of_old, of_new)
+            ]
+            for watch in watches:
+                await watch.read()
+            context = client_ssl_context(old)
+            context.set_alpn_protocols(["h2"])
+            _, session = await asyncio.to_thread(resumes, port, context, None)
+            was_resumed, session = await asyncio.to_thread(resumes, port, context, session)
+            assert was_resumed
+
+            replace_file(bundle, b"damaged")
+            assert (await asyncio.to_thread(resumes, port, context, session))[0]
+            replace_file(bundle, new_pem)
+            with pytest.raises(OSError):  # noqa: PT011
+                await asyncio.to_thread(resumes, port, context, session)
+            with pytest.raises(grpc.aio.AioRpcError) as raised:
+                await watches[0].read()
+            assert raised.value.code() == grpc.StatusCode.UNAVAILABLE
+            assert await refuses(of_old)
+            assert await of_new.unary_unary("/t/Who")(b"") == der(new)
+            server.set_serving(False)
+            assert (await watches[1].read()).status == health_pb2.HealthCheckResponse.NOT_SERVING
     finally:
         await server.drain(0)

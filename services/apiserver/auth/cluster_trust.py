@@ -5,7 +5,7 @@ Source: Kubernetes pkg/controlplane/controller/clusterauthenticationtrust.
 
 import asyncio
 import ssl
-from collections.abc import Mapping
+from collections.abc import Callable
 from contextlib import aclosing
 
 from pybernetes.component.clock import Clock
@@ -13,6 +13,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.machinery.resource import Json
+from pybernetes.transport.ca_bundles import CHECK_S, CaBundle
 from pybernetes.transport.subjects import end_of, names_of
 
 from ..bootstrap import whole
@@ -42,17 +43,35 @@ class ClusterTrust:
         reader: Reader,
         watches: Watches,
         clock: Clock,
-        ours: Mapping[str, str],
+        tls: TlsFiles,
+        options: AuthenticationOptions,
     ) -> None:
         self._served = resources.find("", "v1", "configmaps")
         self._registry = registry
         self._reader = reader
         self._watches = watches
         self._clock = clock
-        self._ours = ours
+        self._bundle = CaBundle(tls.ca)
+        self._ours = said_by(tls, options)
 
     async def run(self) -> None:
         """Keep it until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._follow_bundle(), name="cluster-trust-bundle")
+            await self._follow_config_map()
+
+    async def _follow_bundle(self) -> None:
+        published = self._bundle.newest()
+        while True:
+            await asyncio.sleep(CHECK_S)
+            if (ca := self._bundle.newest()) != published:
+                try:
+                    await self.settle()
+                    published = ca
+                except ApiError as error:
+                    log.info("reconcile failed", why=error.message)
+
+    async def _follow_config_map(self) -> None:
         selection = Selection(NAMESPACE, NAME)
         while True:
             try:
@@ -71,7 +90,7 @@ class ClusterTrust:
         except NotFound:
             there = {}
         said = trees.members(there, "data")
-        wanted = trust.combined(said, self._ours, self._is_good)
+        wanted = trust.combined(said, self._ours(self._bundle.newest().decode()), self._is_good)
         if there and said == wanted:
             return
         metadata: Json = {**there.get("metadata", {}), "name": NAME, "namespace": NAMESPACE}
@@ -89,17 +108,17 @@ class ClusterTrust:
             return False
 
 
-def said_by(tls: TlsFiles, options: AuthenticationOptions) -> dict[str, str]:
-    """Return what a server with these files and settings says of itself."""
+def said_by(tls: TlsFiles, options: AuthenticationOptions) -> Callable[[str], dict[str, str]]:
+    """Return what a server with these files and settings publishes, given its client CAs."""
     own = trust.certificates(tls.cert.read_text())[0]
     name = names_of(ssl.PEM_cert_to_DER_cert(own)).common_name
-    said = trust.of_server(tls.ca.read_text(), name)
     if options.requestheader_client_ca_file is None:
-        return said
+        return lambda ca: trust.of_server(ca, name)
     lists = {
         "requestheader-allowed-names": options.requestheader_allowed_names,
         "requestheader-extra-headers-prefix": options.requestheader_extra_headers_prefix,
         "requestheader-group-headers": options.requestheader_group_headers,
         "requestheader-username-headers": options.requestheader_username_headers,
     }
-    return trust.with_proxies(said, options.requestheader_client_ca_file.read_text(), lists)
+    proxies = options.requestheader_client_ca_file.read_text()
+    return lambda ca: trust.with_proxies(trust.of_server(ca, name), proxies, lists)

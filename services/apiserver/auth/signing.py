@@ -11,8 +11,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import orjson
 
-from pybernetes.machinery.cached import cached_property
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+
+from ..settings_file import state_of
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.ec import (
@@ -32,17 +35,36 @@ _P256: Final = re.compile(
 )
 """One P-256 key in PKCS#8, without whitespace: what `pybernetes up` generates."""
 
+log = get_logger("signing")
+
 
 class Signer:
     """Signs with one private key: ES256 with one on the curve P-256, RS256 with an RSA key.
 
-    It is the first of a file. Tokens signed by any other key there, private or public, are good,
-    too: so keys are changed by putting the new one in front, and dropping the old one a day later.
-    Without a file the key is this process' own, and its tokens end with it.
+    It is the first of a file. Tokens signed by any other key there, private or public, are valid
+    too. The file is reloaded when it changes. Without a file the key is this process' own, and its
+    tokens end with it.
     """
 
     def __init__(self, file: Path | None = None) -> None:
         self._file = file
+        self._state: object = None
+        self._keys: _Keys | None = None
+
+    def keys(self) -> "_Keys":
+        """Return the keys that are in the file now; the previous ones while it is unusable."""
+        state = self._file and state_of(self._file)
+        if self._keys is None:
+            self._keys = _Keys.read(self._file)
+        elif state != self._state:
+            try:
+                self._keys = _Keys.read(self._file)
+            except (ValueError, FileNotFoundError) as error:
+                log.error("keeping the previous keys", file=str(self._file), why=str(error))
+            except OSError:  # out of descriptors, for example: try again next time
+                return self._keys
+        self._state = state
+        return self._keys
 
     def check(self) -> None:
         """Raise ValueError if the file is unusable. Only an unusual one loads the libraries."""
@@ -56,8 +78,8 @@ class Signer:
         """Return a token with these claims."""
         import jwt
 
-        key = self._private
-        headers = {"kid": self.key_id}
+        keys = self.keys()
+        key, headers = keys.private, {"kid": keys.key_id}
         return jwt.encode(claims, key, algorithm=_algorithm(key.public_key()), headers=headers)
 
     def verify(self, token: str) -> Json:
@@ -67,7 +89,8 @@ class Signer:
         nothing_else = {f"verify_{each}": False for each in ("exp", "nbf", "iat", "aud", "sub")}
         options: Any = {**nothing_else, "verify_jti": False}
         try:
-            key = self._public.get(jwt.get_unverified_header(token).get("kid", self.key_id))
+            keys = self.keys()
+            key = keys.public.get(jwt.get_unverified_header(token).get("kid", keys.key_id))
             if key is None:
                 raise ValueError("Signature verification failed: no such key")
             claims: Json = jwt.decode(token, key, algorithms=[_algorithm(key)], options=options)
@@ -75,40 +98,41 @@ class Signer:
             raise ValueError(str(error)) from error
         return claims
 
-    @cached_property
+    @property
     def key_id(self) -> str:
         """A name of the key that signs, made from it."""
-        return _name_of(self._private.public_key())
+        return self.keys().key_id
 
     def algorithms(self) -> list[str]:
         """Return the names of the signatures that good tokens have, in JOSE."""
-        return sorted({_algorithm(key) for key in self._public.values()})
+        return sorted({_algorithm(key) for key in self.keys().public.values()})
 
     def public_keys(self) -> Json:
         """Return the JSON Web Key Set with which anybody can check tokens."""
-        return {"keys": [_published(name, key) for name, key in self._public.items()]}
+        return {"keys": [_published(name, key) for name, key in self.keys().public.items()]}
 
-    @cached_property
-    def _private(self) -> "PrivateKey":
+
+@dataclass(frozen=True, slots=True)
+class _Keys:
+    private: "PrivateKey"
+    key_id: str
+    public: "dict[str, PublicKey]"
+
+    @classmethod
+    def read(cls, file: Path | None) -> "_Keys":
+        from cryptography.hazmat.primitives import serialization
         from cryptography.hazmat.primitives.asymmetric import ec
 
-        if self._file is None:
-            return ec.generate_private_key(ec.SECP256R1())
-        return _private_key(self._file.read_bytes())
-
-    @cached_property
-    def _public(self) -> "dict[str, PublicKey]":
-        from cryptography.hazmat.primitives import serialization
-
-        keys = [self._private.public_key()]
-        found = list(_PEM.finditer(self._file.read_bytes())) if self._file is not None else []
-        for each in found[1:]:
+        pem = b"" if file is None else file.read_bytes()
+        private = ec.generate_private_key(ec.SECP256R1()) if file is None else _private_key(pem)
+        keys = [private.public_key()]
+        for each in list(_PEM.finditer(pem))[1:]:
             if each[1] == b"PUBLIC KEY":
                 other: Any = serialization.load_pem_public_key(each[0])
                 keys.append(other)
             else:
                 keys.append(_private_key(each[0]).public_key())
-        return {_name_of(key): key for key in keys}
+        return cls(private, _name_of(keys[0]), {_name_of(key): key for key in keys})
 
 
 def _private_key(pem: bytes) -> "PrivateKey":

@@ -38,6 +38,8 @@ EXTENDED_S = 365 * 24 * 3600
 """How long a pod's own token is good, since there are programs that read it only once."""
 KNOWN_MAX = 10_000
 """Tokens whose signature we remember to be good."""
+KEYS_CHECK_S = 1.0
+"""Such a token outlives the removal of its key by at most this."""
 
 REQUEST = Resource("authentication.k8s.io", "v1", "TokenRequest", "tokenrequests", True)
 _INVALIDATED = "service account token has been invalidated"
@@ -180,9 +182,14 @@ class ServiceAccountTokens:
         self._uses = uses
         self._issuer = issuer
         self._known: dict[str, tuple[Claims, User]] = {}
+        self._keys: object = None
+        """Those that verified the known tokens."""
+        self._check_at_s = 0.0
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         """Return whose token this is. Raises Unauthorized for one that is not good any more."""
+        if self._known and self._clock.monotonic_s() >= self._check_at_s:
+            self._forget_if_keys_changed()
         known = self._known.get(token) or self._verified(token)
         if known is None:
             return None
@@ -204,9 +211,16 @@ class ServiceAccountTokens:
                 await self._uses.note(found, claims.account.name)
         return Identified(user, meant)
 
+    def _forget_if_keys_changed(self) -> None:
+        self._check_at_s = self._clock.monotonic_s() + KEYS_CHECK_S
+        if (keys := self._signer.keys()) is not self._keys:
+            self._keys = keys
+            self._known.clear()
+
     def _verified(self, token: str) -> tuple[Claims, User] | None:
         if issuer_of(token) != self._issuer:
             return None
+        self._forget_if_keys_changed()
         try:
             claims = tokens.read(self._signer.verify(token))
         except ValueError as error:

@@ -12,10 +12,11 @@ from urllib.parse import quote
 
 import orjson
 
-from pybernetes.component.tls import TlsFiles
+from pybernetes.component.tls import TlsFiles, key_pair
 from pybernetes.component.trust import client_context
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
+from pybernetes.transport import key_pairs
 from pybernetes.transport.http.reply import Disconnected
 
 from ..auth.authn import User
@@ -142,7 +143,7 @@ def _context(spec: Json, tls: TlsFiles | None) -> ssl.SSLContext:
     else:
         context = client_context(ca_pem=base64.b64decode(bundle).decode() if bundle else "")
     if tls is not None:
-        context.load_cert_chain(tls.cert, tls.key)
+        key_pairs.load(context, key_pair(tls.cert, tls.key).newest())
     return context
 
 

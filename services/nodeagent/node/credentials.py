@@ -4,6 +4,7 @@ Most nodes are given theirs; `joining` is loaded by the others only.
 """
 
 import socket
+import ssl
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,7 +14,10 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.config import ConfigError, overlaid
 from pybernetes.component.tls import TlsFiles, tls_files
+from pybernetes.machinery import node_agents
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport.ca_bundles import certificates_in
+from pybernetes.transport.subjects import names_of
 
 from ..config import Config
 
@@ -29,6 +33,13 @@ class Credentials:
     """For those who call the node."""
     directory: Path | None = None
     """Where those are that it asks for itself; None: it was given them."""
+
+    def annotations(self) -> dict[str, str]:
+        """Return the Node annotation that names a joined node's own copy of the CA."""
+        if self.directory is None or self.client is None:
+            return {}
+        first = certificates_in(self.client.ca.read_bytes())[0].decode()
+        return {node_agents.CA: names_of(ssl.PEM_cert_to_DER_cert(first)).common_name}
 
     def applied(self, config: Config) -> Config:
         """Return settings that name these."""

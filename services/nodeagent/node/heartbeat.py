@@ -97,6 +97,8 @@ class Heartbeat:
         self._is_known = False
         self.on_known: Callable[[], None] = lambda: None
         """Called when the API server knows of the node, at first and after it was away."""
+        self.on_node: Callable[[Node], None] = lambda _: None
+        """Called with the Node at each heartbeat."""
         self.devices: Callable[[], Mapping[str, tuple[int, int]]] = dict
         """Returns capacity and allocatable of the resources of device plugins."""
         self.annotations: Callable[[], Mapping[str, str]] = dict
@@ -248,6 +250,7 @@ class Heartbeat:
                 log.info("node registered", node=name)
             except AlreadyExists:
                 node = await self._client.get(Node, name)
+        self.on_node(node)
         changing = {**self._host_ports.annotations(), **self.annotations(), **neighbors}
         correction = self._registration.correction(node, changing)
         if correction:

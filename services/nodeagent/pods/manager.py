@@ -183,6 +183,10 @@ class PodManager:
         """Yield the pods of this node, each in its newest state."""
         return (worker.pod for worker in self._workers.values() if worker.pod.metadata.name)
 
+    def running(self) -> Iterator[Pod]:
+        """Yield the pods that had a running container when they were last observed."""
+        return (it.pod for it in self._workers.values() if it.observed and it.observed.running())
+
     def observed(self, uid: str) -> Observed | None:
         """Return what was last seen of a pod; it is looked at whenever something changes."""
         worker = self._workers.get(uid)

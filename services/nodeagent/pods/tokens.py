@@ -3,16 +3,17 @@
 Source: kubelet, pkg/kubelet/token/token_manager.go.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime, timedelta
 
-from pybernetes.api.core_v1 import Pod, ServiceAccount
+from pybernetes.api.core_v1 import Node, Pod, ServiceAccount
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.node_agents import REFRESH_TOKENS, TOKENS_REFRESHED
 from pybernetes.machinery.resource import Json
 
 from ..core.pods.environment import TokenKey
@@ -31,6 +32,8 @@ class _Held:
     token: str
     refresh_at: datetime
     expires_at: datetime
+    generation: str
+    """The value of the Node's annotation REFRESH_TOKENS when it was requested."""
 
 
 class Tokens:
@@ -40,6 +43,24 @@ class Tokens:
         self._client = client
         self._clock = clock
         self._held: dict[str, dict[TokenKey, _Held]] = {}
+        self._generation = ""
+        self._outdated: set[str] = set()
+        """The uids of running pods that still need tokens of this generation."""
+        self.on_refreshed: Callable[[], None] = lambda: None
+
+    def follow(self, node: Node, running: Callable[[], Iterable[Pod]]) -> set[str]:
+        """Take note of a request to replace all tokens; return the uids of the pods to sync."""
+        generation = node.metadata.annotations.get(REFRESH_TOKENS, "")
+        is_new, self._generation = generation != self._generation, generation
+        if is_new or self._outdated:
+            uids = {pod.metadata.uid for pod in running() if token_keys(pod)}
+            self._outdated = uids if is_new else self._outdated & uids
+        return set(self._outdated)
+
+    def annotations(self) -> dict[str, str]:
+        """Return the Node annotation that reports such a request as done."""
+        is_done = self._generation and not self._outdated
+        return {TOKENS_REFRESHED: self._generation} if is_done else {}
 
     async def of(self, pod: Pod) -> Mapping[TokenKey, str]:
         """Return every token that a pod's volumes want. Raises ApiError if there is none."""
@@ -49,7 +70,7 @@ class Tokens:
         held = self._held.setdefault(pod.metadata.uid, {})
         for key in wanted:
             known, now = held.get(key), self._clock.now()
-            if known is not None and now < known.refresh_at:
+            if known is not None and now < known.refresh_at and self._is_current(known):
                 continue
             try:
                 held[key] = await self._request(pod, key, now)
@@ -57,17 +78,25 @@ class Tokens:
                 if known is None or now >= known.expires_at:
                     raise
                 log.warning("token not renewed", pod=pod.metadata.name, why=error.message)
+        if pod.metadata.uid in self._outdated and all(map(self._is_current, held.values())):
+            self._outdated.remove(pod.metadata.uid)
+            if not self._outdated:
+                self.on_refreshed()
         return {key: held[key].token for key in wanted}
 
     def forget(self, uid: str) -> None:
         """Drop the tokens of a pod that is gone."""
         self._held.pop(uid, None)
 
+    def _is_current(self, token: _Held) -> bool:
+        return token.generation == self._generation
+
     async def _request(self, pod: Pod, key: TokenKey, asked: datetime) -> _Held:
+        generation = self._generation
         status = await request(self._client, pod, key)
         expires_at = timestamps.parse(status["expirationTimestamp"])
         refresh_in = min((expires_at - asked) * REFRESH_AT, AGE_MAX)
-        return _Held(status["token"], asked + refresh_in, expires_at)
+        return _Held(status["token"], asked + refresh_in, expires_at, generation)
 
 
 async def request(client: ObjectsClient, pod: Pod, key: TokenKey) -> Json:

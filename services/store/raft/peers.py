@@ -14,6 +14,8 @@ from typing import Protocol
 from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles, client_ssl_context, server_ssl_context
 from pybernetes.transport.anonymous import AnonymousConnections
+from pybernetes.transport.ca_bundles import CHECK_S
+from pybernetes.transport.key_pairs import ReloadingContext
 from pybernetes.transport.listener import Listener as Socket
 from pybernetes.transport.listener import listen as listen_on
 from pybernetes.transport.tcp import end_when_unacknowledged
@@ -30,6 +32,8 @@ from .messages import (
     MalformedFrame,
     MembersAre,
     Message,
+    Propose,
+    Refused,
     Removed,
 )
 
@@ -45,6 +49,9 @@ REDIAL_S = 0.1
 SILENT_S = 3
 """A connection ends when the peer's kernel acknowledges nothing for so long. Otherwise a peer that
 vanished would count as connected, and TCP's backoff would outlast a partition by minutes."""
+
+OVERLAP_S = 1.0
+"""A replaced connection is read this much longer, so that no forwarded write is lost."""
 
 UNSENT_BYTES_MAX = 64 << 20
 """What may wait for one peer; beyond, it is cut off and catches up later."""
@@ -191,8 +198,14 @@ class Peers:
         return peer in self._writers
 
     async def _keep_dialing(self, peer: str, at: str) -> None:
+        async with asyncio.TaskGroup() as talks:
+            await self._redial(peer, at, talks)
+
+    async def _redial(self, peer: str, at: str, talks: asyncio.TaskGroup) -> None:
         host, _, port = at.rpartition(":")
+        loop = asyncio.get_running_loop()
         while True:
+            version = self._client_tls and self._client_tls.version()
             try:
                 async with asyncio.timeout(CONNECT_S):
                     reader, writer = await asyncio.open_connection(
@@ -201,8 +214,17 @@ class Peers:
             except (OSError, TimeoutError) as error:
                 log.debug("peer does not answer", peer=peer, error=str(error))
             else:
-                await self._talk(reader, writer, peer)
+                talk = talks.create_task(self._talk(reader, writer, peer))
+                if await self._is_outdated(talk, version):
+                    loop.call_later(CONNECT_S + OVERLAP_S, writer.transport.abort)
             await asyncio.sleep(REDIAL_S)
+
+    async def _is_outdated(self, talk: asyncio.Task[None], version: object) -> bool:
+        """Wait until a connection ends, or our TLS files change: then another must replace it."""
+        tls = self._client_tls
+        while not talk.done() and version == (tls and tls.version()):
+            await asyncio.wait([talk], timeout=CHECK_S if tls else None)
+        return not talk.done()
 
     async def _talk(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, dialed: str | None
@@ -307,7 +329,7 @@ class Peers:
         assert self._listener is not None
         before = self._writers.pop(peer, None)
         if before is not None:
-            before.transport.abort()
+            asyncio.get_running_loop().call_later(OVERLAP_S, before.transport.abort)
             self._listener.on_disconnected(peer)
         self._writers[peer] = writer
         log.info("peer connected", peer=peer)
@@ -326,7 +348,9 @@ class Peers:
             self._listener.on_removed()
         elif isinstance(message, AskMembers):
             _write(writer, self._members_are())
-        elif self._writers.get(peer) is writer:  # a superseded connection has nothing to say
+        elif self._writers.get(peer) is writer or (
+            isinstance(message, Propose | Refused) and peer in self._writers
+        ):  # nothing else of a superseded connection counts: it is sent again
             if isinstance(message, Append | Heard) or (
                 isinstance(message, Ack) and message.is_success
             ):
@@ -371,7 +395,7 @@ async def _some(reader: asyncio.StreamReader, frames: Frames) -> list[Message]:
             return found
 
 
-def _contexts(tls: TlsFiles | None) -> tuple[ssl.SSLContext | None, ssl.SSLContext | None]:
+def _contexts(tls: TlsFiles | None) -> tuple[ssl.SSLContext | None, ReloadingContext | None]:
     if tls is None:
         return None, None
     server = server_ssl_context(tls)

@@ -66,7 +66,7 @@ def is_open(request: CertificateSigningRequest) -> bool:
 def rights(request: CertificateSigningRequest, ca: bytes = b"") -> tuple[str, ...]:
     """Return the rights of which each would be enough: subresources that one may create.
 
-    `ca` is the signer's certificate, in PEM.
+    `ca` is the signer's certificate in PEM; during a rotation, the other CA follows it.
     """
     signer, names = request.spec.signer_name, requests.names_of(requests.read(request))
     if requests.fault(signer, names, request.spec.usages):
@@ -89,7 +89,10 @@ def _was_granted(request: CertificateSigningRequest, ca: bytes) -> bool:
     pem = request.metadata.annotations.get(signers.PREVIOUS_CERTIFICATE, "")
     try:
         previous = x509.load_pem_x509_certificate(pem.encode())
-        previous.verify_directly_issued_by(x509.load_pem_x509_certificate(ca))
+        issuers = {each.subject: each for each in x509.load_pem_x509_certificates(ca)}
+        if previous.issuer not in issuers:
+            return False
+        previous.verify_directly_issued_by(issuers[previous.issuer])
         granted = previous.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (ValueError, TypeError, InvalidSignature, x509.InvalidVersion, x509.ExtensionNotFound):
         return False

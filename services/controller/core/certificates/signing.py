@@ -6,10 +6,10 @@ Source: Kubernetes pkg/controller/certificates/signer/signer.go, authority/polic
 import base64
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
-from pybernetes.machinery import timestamps
+from pybernetes.machinery import ca_keys, timestamps
 from pybernetes.machinery.dataclass import dataclass
 
 from ..actions import Action, Patch, tree_of
@@ -114,7 +114,7 @@ def signed(seen: Observed, asked: "x509.CertificateSigningRequest") -> bytes:
     from cryptography.hazmat.primitives import hashes, serialization
 
     issuer = x509.load_pem_x509_certificate(seen.authority.certificate)
-    key: Any = serialization.load_pem_private_key(seen.authority.key, None)
+    key = ca_keys.key_of(issuer, seen.authority.key)
     begins, ends = _validity(seen, issuer.not_valid_after_utc)
     builder = (
         x509.CertificateBuilder()

@@ -8,6 +8,7 @@ from ...config import Config
 from ...core.certificates import account_tokens
 from ...shell import Controller
 from ..parts import Loop, Parts
+from .cluster_ca import ClusterCa
 
 
 class AccountToken(Secret, frozen=True):
@@ -20,7 +21,7 @@ def token_secrets(parts: Parts, config: Config) -> Loop:
     held = parts.caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
     held.add_index("account", lambda found: (_account_of(found),))
     accounts.add_index("secret", _secrets_of)
-    authority = config.cluster_ca.read_text() if config.cluster_ca else ""
+    ca = ClusterCa(config.cluster_ca)
 
     async def observe(key: Key) -> account_tokens.Seen | None:
         namespace, name = key
@@ -28,7 +29,7 @@ def token_secrets(parts: Parts, config: Config) -> Loop:
         if found is None:
             naming = accounts.by_index("secret", f"{namespace}/{name}")
             return account_tokens.Gone(name, naming[0]) if naming else None
-        account = await account_of(found)
+        account = await _find_account(parts, found)
         token = ""
         if account is not None and account_tokens.needs_token(found):
             issued = await parts.client.create_raw(
@@ -39,21 +40,7 @@ def token_secrets(parts: Parts, config: Config) -> Loop:
                 name=account.metadata.name,
             )
             token = issued["status"]["token"]
-        return account_tokens.Observed(found, account, token, authority)
-
-    async def account_of(found: Secret) -> ServiceAccount | None:
-        """Return the account that a Secret names; before saying no, ask the server."""
-        meta = found.metadata
-        name, uid = (
-            meta.annotations.get(key, "") for key in (account_tokens.NAME, account_tokens.UID)
-        )
-        account = accounts.get(meta.namespace, name)
-        if account is None or uid not in ("", account.metadata.uid):
-            try:
-                account = await parts.client.get(ServiceAccount, name, meta.namespace)
-            except errors.NotFound:
-                return None
-        return account if uid in ("", account.metadata.uid) else None
+        return account_tokens.Observed(found, account, token, ca.pem)
 
     loop: Controller[Key, account_tokens.Seen] = parts.controller(
         "serviceaccount-token",
@@ -73,9 +60,27 @@ def token_secrets(parts: Parts, config: Config) -> Loop:
             for found in held.by_index("account", "/".join(key_of(old))):
                 loop.queue.add(key_of(found))
 
+    def ca_changed() -> None:
+        for found in held.list():
+            loop.queue.add(key_of(found))
+
+    ca.follow(parts.tasks, ca_changed)
     held.add_handler(token_changed)
     accounts.add_handler(account_changed)
     return loop
+
+
+async def _find_account(parts: Parts, found: Secret) -> ServiceAccount | None:
+    """Return the account that a Secret names; before saying no, ask the server."""
+    meta = found.metadata
+    name, uid = (meta.annotations.get(key, "") for key in (account_tokens.NAME, account_tokens.UID))
+    account = parts.caches.accounts.get(meta.namespace, name)
+    if account is None or uid not in ("", account.metadata.uid):
+        try:
+            account = await parts.client.get(ServiceAccount, name, meta.namespace)
+        except errors.NotFound:
+            return None
+    return account if uid in ("", account.metadata.uid) else None
 
 
 def _account_of(found: Secret) -> str:

@@ -5,18 +5,19 @@ from pybernetes.api.core_v1 import ConfigMap, Namespace
 from ...config import Config
 from ...core.certificates import root_ca
 from ..parts import Loop, Parts
+from .cluster_ca import ClusterCa
 
 
 def root_ca_publisher(parts: Parts, config: Config) -> Loop:
     """Tell the pods of every namespace whom to trust."""
     caches = parts.caches
-    authority = config.cluster_ca.read_text() if config.cluster_ca else ""
+    ca = ClusterCa(config.cluster_ca)
 
     async def observe(name: str) -> root_ca.Observed | None:
         found = caches.namespaces.get("", name)
         if found is None:
             return None
-        return root_ca.Observed(found, caches.root_cas.get(name, root_ca.NAME), authority)
+        return root_ca.Observed(found, caches.root_cas.get(name, root_ca.NAME), ca.pem)
 
     loop = parts.controller(
         "root-ca-certificate-publisher",
@@ -34,6 +35,11 @@ def root_ca_publisher(parts: Parts, config: Config) -> Loop:
         if old is not None:
             loop.queue.add(old.metadata.namespace)
 
+    def ca_changed() -> None:
+        for found in caches.namespaces.list():
+            loop.queue.add(found.metadata.name)
+
+    ca.follow(parts.tasks, ca_changed)
     caches.namespaces.add_handler(namespace_changed)
     caches.root_cas.add_handler(root_ca_changed)
     return loop

@@ -12,6 +12,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.transport.client_certificates import JUDGED_S, Judge, shown_by
+from pybernetes.transport.key_pairs import KeyPair
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 NOW = datetime.now(UTC)
@@ -95,7 +96,7 @@ class Server:
         self.clock = FakeClock()
         self.authority = Authority(directory, "kubernetes")
         own = self.authority.issue("server", SERVER)
-        self.judge = Judge(self.authority.file, *own, now_s=self.clock.monotonic_s)
+        self.judge = Judge(self.authority.file.read_bytes(), KeyPair(*own), self.clock.monotonic_s)
 
     def meet(
         self,
