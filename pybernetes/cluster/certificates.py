@@ -38,7 +38,7 @@ class Issuing:
         self._spec = spec
         self._pid = 0
         self._pipe: int | None = None
-        if _is_good(spec):
+        if spec.worker or _is_good(spec):
             return
         self._pipe, theirs = os.pipe()
         self._pid = forks.fork(
@@ -85,7 +85,7 @@ def make(
 
 def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
     """Raise ClusterError where a new CA would silently replace one that clients trust."""
-    for directory in AUTHORITIES:
+    for directory in () if spec.worker else AUTHORITIES:
         cert, key = spec.pki / directory / "ca.crt", spec.pki / directory / "ca.key"
         if (is_running or cert.exists()) and not (cert.exists() and key.exists()):
             raise ClusterError(

@@ -25,11 +25,20 @@ HUNG_IDLE_CHECKS = 5
 HUNG_BUSY_CHECKS = 120
 """The same for one that uses the CPU or the disk, as when it loads gigabytes."""
 
-START_ORDER = ("store-", "apiserver", "node-", "simulated", "proxy", "controller", "scheduler")
+START_ORDER = (
+    "store-",
+    "apiserver",
+    "machine",
+    "node-",
+    "simulated",
+    "proxy",
+    "controller",
+    "scheduler",
+)
 """By name: those with the longest way to being ready first."""
 
 STOP_ORDER = (
-    ("node-", "simulated", "proxy", "controller", "scheduler"),
+    ("machine", "node-", "simulated", "proxy", "controller", "scheduler"),
     ("apiserver",),
     ("store-",),
 )
@@ -42,7 +51,7 @@ class Child:
 
     plan: Process
     state: str = "starting"
-    """starting, ready, waiting (to be started again), stopped."""
+    """starting, ready, waiting (to be started, usually again), stopped."""
     pid: int = 0
     restarts: int = 0
     detail: str = ""
@@ -118,11 +127,12 @@ class Processes:
     @classmethod
     def of(cls, plan: Iterable[Process]) -> "Processes":
         """Return them before any is started."""
-        return cls({each.name: Child(each) for each in plan})
+        return cls({it.name: Child(it, "waiting" if it.after else "starting") for it in plan})
 
     def to_start(self) -> list[Child]:
-        """Return all in the order in which they start."""
-        return sorted(self.children.values(), key=lambda child: _start_rank(child.plan))
+        """Return those that start at once, in their order; the others are `due` later."""
+        first = (child for child in self.children.values() if not child.plan.after)
+        return sorted(first, key=lambda child: _start_rank(child.plan))
 
     def due(self, now_s: float) -> list[Child]:
         """Return those that are to be started again now."""
@@ -161,7 +171,11 @@ class Processes:
         if self.stopping:
             return []
         waiting = [each for each in self.children.values() if each.state == "waiting"]
-        return [each for each in waiting if not each.is_leaving]
+        return [each for each in waiting if not each.is_leaving and self._may_start(each)]
+
+    def _may_start(self, child: Child) -> bool:
+        after = self.children.get(child.plan.after)
+        return after is None or after.state == "ready" or child.started_s > 0
 
 
 def _start_rank(process: Process) -> int:

@@ -12,11 +12,12 @@ from typing import Any
 import orjson
 
 import pybernetes
-from pybernetes.machinery.errors import ApiError
 
 from . import control, forks, leftovers, places, plan, renewal, status, up_command
 from .backup import commands as backup_commands
-from .commands import Commands, data_dir, existing, running
+from .commands import Commands, control_plane, data_dir, existing, require_control_plane, running
+from .machines import cli as machines_cli
+from .machines import local
 from .spec import ClusterError, load
 from .table import table
 from .up import prepare, purge, stop, supervise
@@ -104,7 +105,7 @@ def build_parser() -> argparse.ArgumentParser:
     for sub in (showing, listing):
         sub.add_argument("--json", action="store_true", help="print JSON")
     of_one("kubeconfig", _kubeconfig, "Print the admin kubeconfig.")
-    of_one("token", _token, "Print a bootstrap kubeconfig for joining a node, valid for 24 hours.")
+    machines_cli.add_commands(commands)
     env = of_one("env", _env, "Print shell exports for kubectl, envtest and gRPC clients.")
     env.add_argument("--store", action="store_true", help="print those for etcdctl and snapshots")
     protos = command("protos", _protos, "Write the .proto files of the gRPC APIs to a directory.")
@@ -152,6 +153,8 @@ def _down(arguments: argparse.Namespace) -> int:
     spec = existing(arguments)
     stop(spec, leftovers.locked_by(spec.run))
     if arguments.purge:
+        if spec.machine and not (spec.data_dir / local.REMOVED).exists():
+            print(f"If other machines remain, run `pybernetes remove {spec.machine}` on one.")
         purge(spec.data_dir)
     print("The cluster is down." + ("" if arguments.purge else f" Data directory: {spec.data_dir}"))
     return 0
@@ -184,27 +187,40 @@ def _status(arguments: argparse.Namespace) -> int:
     found = status.observe(spec)
     if found is None:
         print("The cluster is down.")
+        local.require_member(spec)
         return 1
     from .backup import history
 
     backups = history.read(spec)
-    expiry, grpc = renewal.expiry(spec), plan.grpc_access(spec)
-    urls, reports = status.urls(spec), {}
+    expiry, urls, reports, machines = renewal.expiry(spec), status.urls(spec), {}, {}
+    grpc = {} if spec.worker else plan.grpc_access(spec)
     if arguments.verbose:
         from . import details
 
-        reports = details.observe(spec)
+        reports = details.observe(require_control_plane(spec))
+    if spec.machine:
+        from .machines import listing
+
+        machines = listing.observe(spec)
     if arguments.json:
         more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport, "urls": urls}
-        print(orjson.dumps({**found, **more, **reports, "backup": asdict(backups)}).decode())
+        print(
+            orjson.dumps(
+                {**found, **more, **machines, **reports, "backup": asdict(backups)}
+            ).decode()
+        )
         return 0
     print(status.format_status(found), renewal.format_expiry(expiry), sep="\n")
-    print(*history.format_history(spec, backups), sep="\n")
-    print(status.format_grpc(grpc), *status.format_urls(urls), sep="\n")
+    backup_lines = () if spec.worker else history.format_history(spec, backups)
+    for line in (*backup_lines, *status.format_grpc(grpc).splitlines(), *status.format_urls(urls)):
+        print(line)
+    if machines:
+        print("", *listing.lines(machines), sep="\n")
     if arguments.verbose:
         print(details.format_details(reports))
     is_silent = any("error" in each for each in reports.values())
-    return 1 if control.unready(spec, found) or renewal.has_expired(expiry) or is_silent else 0
+    is_degraded = is_silent or (machines and not listing.is_healthy(machines))
+    return 1 if control.unready(spec, found) or renewal.has_expired(expiry) or is_degraded else 0
 
 
 def _chaos(arguments: argparse.Namespace) -> int:
@@ -231,11 +247,11 @@ def _why(arguments: argparse.Namespace) -> int:
 
         if arguments.to_namespace or arguments.port or arguments.kubeconfig:
             raise ClusterError("--to-namespace, --port and --kubeconfig need --to")
-        print(explain(running(arguments), arguments.namespace, name, arguments.node))
+        print(explain(control_plane(arguments), arguments.namespace, name, arguments.node))
         return 0
     from . import why_connection
 
-    spec, target = running(arguments), (arguments.to, arguments.to_namespace, arguments.port)
+    spec, target = control_plane(arguments), (arguments.to, arguments.to_namespace, arguments.port)
     question = why_connection.Question(arguments.namespace, name, *target)
     print(why_connection.explain(spec, arguments.kubeconfig or spec.kubeconfig, question))
     return 0
@@ -268,31 +284,13 @@ def _list(arguments: argparse.Namespace) -> int:
 def _kubeconfig(arguments: argparse.Namespace) -> int:
     from .kubeconfig import render
 
-    print(render(existing(arguments)), end="")
-    return 0
-
-
-def _token(arguments: argparse.Namespace) -> int:
-    import asyncio
-
-    from pybernetes.client import KubeconfigError
-
-    from .joining import invite
-
-    spec = running(arguments)
-    try:
-        invitation = asyncio.run(invite(spec))
-    except ApiError as error:
-        raise ClusterError(error.message) from error
-    except KubeconfigError as error:
-        raise ClusterError(f"{error}; `pybernetes kubeconfig` prints a new one") from error
-    print(invitation, end="")
+    print(render(require_control_plane(existing(arguments))), end="")
     return 0
 
 
 def _env(arguments: argparse.Namespace) -> int:
     """Print what kubectl, client libraries, controller-runtime's envtest and gRPC clients read."""
-    spec = existing(arguments)
+    spec = require_control_plane(existing(arguments))
     variables = {"KUBECONFIG": str(spec.kubeconfig), "USE_EXISTING_CLUSTER": "true"}
     for name, value in plan.grpc_access(spec).items():
         variables[f"PYBERNETES_GRPC_{name.upper()}"] = value

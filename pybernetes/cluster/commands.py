@@ -105,6 +105,19 @@ def existing(arguments: argparse.Namespace) -> ClusterSpec:
     return spec
 
 
+def control_plane(arguments: argparse.Namespace) -> ClusterSpec:
+    """Return the selected cluster if it is up, and this is no worker. Raises ClusterError."""
+    require_control_plane(existing(arguments))
+    return running(arguments)
+
+
+def require_control_plane(spec: ClusterSpec) -> ClusterSpec:
+    """Return a cluster. Raises ClusterError on a worker, which has no admin credentials."""
+    if spec.worker:
+        raise ClusterError(f"{spec.machine} is a worker; run this on a control-plane machine")
+    return spec
+
+
 def running(arguments: argparse.Namespace) -> ClusterSpec:
     """Return the selected cluster if it is up. Raises ClusterError."""
     spec = existing(arguments)

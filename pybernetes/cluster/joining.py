@@ -51,9 +51,9 @@ BINDINGS: Final = {
     ),
 }
 PROXY_LABEL: Final = "pybernetes.io/proxy"
-"""On the bindings of one joined machine's proxy: the ID of its token."""
+"""On the bindings of one joined machine's proxy: the ID of its token, or of the machine."""
 PROXY_RENEWER: Final = "pybernetes:proxy-certificate-renewer"
-PROXY_ROLES: Final = ("system:node-proxier", "system:auth-delegator", PROXY_RENEWER)
+PROXY_ROLES: Final = ("system:node-proxier", "system:auth-delegator")
 
 
 async def invite(spec: ClusterSpec) -> str:
@@ -61,7 +61,7 @@ async def invite(spec: ClusterSpec) -> str:
 
     It says also which addresses the node has. Raises ApiError, ClusterError.
     """
-    token_id, secret = _random(TOKEN_ID_CHARACTERS), _random(TOKEN_SECRET_CHARACTERS)
+    token_id, secret = random_text(TOKEN_ID_CHARACTERS), random_text(TOKEN_SECRET_CHARACTERS)
     async with connect(spec.kubeconfig) as client:
         for name, (role, group) in BINDINGS.items():
             with suppress(AlreadyExists):
@@ -79,24 +79,26 @@ async def invite(spec: ClusterSpec) -> str:
         metadata = {"name": f"bootstrap-token-{token_id}"}
         tree = {"metadata": metadata, "type": TOKEN_TYPE, "stringData": held}
         await client.create(Secret, tree, NAMESPACE)
-        await _authorize_proxy(client, token_id)
+        await authorize_proxy(client, token_id, can_renew=True)
     return kubeconfig.for_node(spec, f"{token_id}.{secret}", node_settings(spec, pod_cidr))
 
 
-async def _authorize_proxy(client: ObjectsClient, token_id: str) -> None:
+async def authorize_proxy(client: ObjectsClient, id: str, *, can_renew: bool) -> None:
     """Bind one machine's proxy to its roles: deleting these bindings revokes its certificate."""
-    csrs = "certificatesigningrequests"
-    verbs = {csrs: ["create", "get", "watch"], f"{csrs}/{PROXY_RENEWAL}": ["create"]}
-    rules = [
-        {"apiGroups": ["certificates.k8s.io"], "resources": [resource], "verbs": allowed}
-        for resource, allowed in verbs.items()
-    ]
-    with suppress(AlreadyExists):
-        await client.create(ClusterRole, {"metadata": {"name": PROXY_RENEWER}, "rules": rules})
-    for role in PROXY_ROLES:
-        tree = _binding(f"{role}:{token_id}", role, PROXY_USER + token_id, "User")
-        tree["metadata"]["labels"] = {PROXY_LABEL: token_id}
-        await client.create(ClusterRoleBinding, tree)
+    if can_renew:
+        csrs = "certificatesigningrequests"
+        verbs = {csrs: ["create", "get", "watch"], f"{csrs}/{PROXY_RENEWAL}": ["create"]}
+        rules = [
+            {"apiGroups": ["certificates.k8s.io"], "resources": [resource], "verbs": allowed}
+            for resource, allowed in verbs.items()
+        ]
+        with suppress(AlreadyExists):
+            await client.create(ClusterRole, {"metadata": {"name": PROXY_RENEWER}, "rules": rules})
+    for role in (*PROXY_ROLES, PROXY_RENEWER) if can_renew else PROXY_ROLES:
+        tree = _binding(f"{role}:{id}", role, PROXY_USER + id, "User")
+        tree["metadata"]["labels"] = {PROXY_LABEL: id}
+        with suppress(AlreadyExists):
+            await client.create(ClusterRoleBinding, tree)
 
 
 def free_cidr(spec: ClusterSpec, taken: Container[str]) -> str:
@@ -105,8 +107,8 @@ def free_cidr(spec: ClusterSpec, taken: Container[str]) -> str:
     Raises ClusterError when all are taken.
     """
     for number in range(NODES_MAX + 1, SUBNETS):
-        if spec.node_cidr(number) not in taken:
-            return spec.node_cidr(number)
+        if spec.subnet(number) not in taken:
+            return spec.subnet(number)
     raise ClusterError(f"no pod CIDR is left for another node in {spec.pod_cidr}")
 
 
@@ -137,5 +139,6 @@ def _binding(name: str, role: str, subject: str, kind: str = "Group") -> Json:
     }
 
 
-def _random(length: int) -> str:
+def random_text(length: int) -> str:
+    """Return a part of a token."""
     return "".join(secrets.choice(ALPHABET) for _ in range(length))

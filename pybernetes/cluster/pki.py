@@ -28,6 +28,7 @@ BACKDATE = timedelta(minutes=5)
 RSA_BITS = 2048
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
+PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +81,7 @@ def _ca_builder(
     subject: x509.Name, issuer: x509.Name, key: Key, now: datetime
 ) -> x509.CertificateBuilder:
     return (
-        _builder(subject, issuer, key, now, AUTHORITY_VALIDITY)
+        _builder(subject, issuer, key.public_key(), now, AUTHORITY_VALIDITY)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .add_extension(_key_usage(authority=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -138,16 +139,62 @@ def issue(
         return files
     keep_key = keep_key and is_issued_by(files.cert, authority.certificate)
     key = old_key if keep_key and old_key else _new_key(is_rsa=is_rsa)
+    pem = _sign(authority, _name(name, organizations), sans, key.public_key(), now, lifetime)
+    if key is not old_key:
+        _write(files.key, _pem_of_key(key), 0o600)
+    _write(files.cert, pem, 0o644)
+    return files
+
+
+def public_key(file: Path) -> bytes:
+    """Return the public half (PEM) of the private key in a file, which is generated if missing."""
+    key = _key_in(file)
+    if key is None:
+        key = _new_key(is_rsa=False)
+        _write(file, _pem_of_key(key), 0o600)
+    form = serialization.PublicFormat.SubjectPublicKeyInfo
+    return key.public_key().public_bytes(serialization.Encoding.PEM, form)
+
+
+def reissue(
+    authority: Authority,
+    name: str,
+    organizations: Sequence[str],
+    sans: Sequence[str],
+    pem: bytes,
+    lifetime: timedelta,
+) -> bytes | None:
+    """Return a certificate for the key of a certificate or a public key. Raises ValueError.
+
+    None means that `pem` is such a certificate already, and is not due for renewal.
+    """
+    now, subject = SystemClock().now(), _name(name, organizations)
+    if b"CERTIFICATE" in pem:
+        old = x509.load_pem_x509_certificates(pem)
+        if old[0].subject == subject and _is_current(old, authority, sans, now, lifetime):
+            return None
+        key: object = old[0].public_key()
+    else:
+        key = serialization.load_pem_public_key(pem)
+    if not isinstance(key, ec.EllipticCurvePublicKey):
+        raise ValueError("not an elliptic-curve key")
+    return _sign(authority, subject, sans, key, now, lifetime)
+
+
+def _sign(
+    authority: Authority,
+    subject: x509.Name,
+    sans: Sequence[str],
+    key: PublicKey,
+    now: datetime,
+    lifetime: timedelta,
+) -> bytes:
+    usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     builder = (
-        _builder(_name(name, organizations), authority.certificate.subject, key, now, lifetime)
+        _builder(subject, authority.certificate.subject, key, now, lifetime)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(authority=False), critical=True)
-        .add_extension(
-            x509.ExtendedKeyUsage(
-                [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
-            ),
-            critical=False,
-        )
+        .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         .add_extension(
             x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key()),
             critical=False,
@@ -157,12 +204,7 @@ def issue(
         names = [_general_name(san) for san in sans]
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     certificate = builder.sign(authority.key, hashes.SHA256())
-    if key is not old_key:
-        _write(files.key, _pem_of_key(key), 0o600)
-    _write(
-        files.cert, certificate.public_bytes(serialization.Encoding.PEM) + authority.chain, 0o644
-    )
-    return files
+    return certificate.public_bytes(serialization.Encoding.PEM) + authority.chain
 
 
 def is_issued_by(file: Path, ca: x509.Certificate) -> bool:
@@ -209,12 +251,22 @@ def _still_good(
     lifetime: timedelta,
 ) -> bool:
     try:
-        certificate, *chain = x509.load_pem_x509_certificates(file.read_bytes())
+        chain = x509.load_pem_x509_certificates(file.read_bytes())
     except (FileNotFoundError, ValueError):
         return False
-    if b"".join(each.public_bytes(serialization.Encoding.PEM) for each in chain) != authority.chain:
-        return False
-    if certificate.public_key() != key.public_key():
+    is_ours = chain[0].public_key() == key.public_key()
+    return is_ours and _is_current(chain, authority, sans, now, lifetime)
+
+
+def _is_current(
+    chain: Sequence[x509.Certificate],
+    authority: Authority,
+    sans: Sequence[str],
+    now: datetime,
+    lifetime: timedelta,
+) -> bool:
+    certificate, *rest = chain
+    if b"".join(each.public_bytes(serialization.Encoding.PEM) for each in rest) != authority.chain:
         return False
     there: set[x509.GeneralName] = set()
     try:
@@ -235,7 +287,7 @@ def _still_good(
 def _builder(
     subject: x509.Name,
     issuer: x509.Name,
-    key: Key,
+    key: PublicKey,
     now: datetime,
     validity: timedelta,
 ) -> x509.CertificateBuilder:
@@ -243,7 +295,7 @@ def _builder(
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
-        .public_key(key.public_key())
+        .public_key(key)
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - BACKDATE)
         .not_valid_after(now + validity)

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
 
 from .spec import LOOPBACK, ClusterSpec
 
@@ -38,6 +39,11 @@ NETWORK = "network"
 NETWORK_FLAG = "--rootless-network"
 """Of the services that use it."""
 
+MACHINE = "machine"
+"""The agent on each machine of a multi-machine cluster."""
+MACHINES_NAME = "machines.pybernetes.internal"
+"""In the certificate of the Machines service, and in no other."""
+
 STORE_CLIENT = "apiserver-etcd-client"
 STORE_PROBE = "healthcheck-client"
 TOLERATION_S = 5
@@ -67,6 +73,8 @@ class Process:
     """Address of its gRPC health service."""
     authority: str = ""
     """Whose certificates it trusts."""
+    after: str = ""
+    """A process that must be ready before this one first starts."""
 
 
 def listeners(spec: ClusterSpec) -> list[str]:
@@ -74,12 +82,30 @@ def listeners(spec: ClusterSpec) -> list[str]:
     stores = [f"store-{i}{kind}" for i in _count(spec.stores) for kind in ("", "-peer")]
     nodes = [f"node-{i}" for i in _count(spec.nodes)]
     simulated = [SIMULATED] if spec.has_simulated else []
-    return [*stores, "apiserver-grpc", "scheduler", "controller", "proxy", *nodes, *simulated]
+    control_plane = ["apiserver-grpc", "scheduler", "controller", *[MACHINE] * bool(spec.machine)]
+    return [*stores, *([] if spec.worker else control_plane), "proxy", *nodes, *simulated]
+
+
+def host_of(spec: ClusterSpec, listener: str) -> str:
+    """Return the IP address of a listener that is no node's."""
+    is_for_others = spec.machine and (listener == MACHINE or listener.endswith("-peer"))
+    return spec.api_address if is_for_others else LOOPBACK
+
+
+def worker_certificates(spec: ClusterSpec, machine_id: str) -> list[Certificate]:
+    """Return a worker's certificates. They have no name or address that the worker chose."""
+    return [
+        Certificate("node-1", f"system:node:{spec.machine}", ("system:nodes",), (spec.node_ip(1),)),
+        Certificate("proxy", PROXY_USER + machine_id, hosts=PROXY_HOSTS),
+    ]
 
 
 def certificates(spec: ClusterSpec) -> list[Certificate]:
-    """Return every certificate of the cluster."""
+    """Return every certificate on this machine."""
+    if spec.worker:
+        return worker_certificates(spec, "")
     local = (LOOPBACK, "localhost")
+    machine = (spec.api_address,) if spec.machine else ()
     service_names = ("kubernetes", "kubernetes.default", "kubernetes.default.svc")
     apiserver_hosts = (
         *local,
@@ -88,13 +114,17 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
         spec.kubernetes_address,
         spec.node_ip(1),
         *((spec.api_address,) if spec.api_address != LOOPBACK else ()),
+        *filter(None, spec.tls_sans.split(",")),
     )
     return [
         # Differs: kubeadm binds its admin through RBAC; docs/security.md says why we do not.
         Certificate("admin", "kubernetes-admin", ("system:masters",)),
         *(
             Certificate(
-                f"store-{i}", f"store-{i}", (), (*local, f"store-{i}"), authority=STORE_AUTHORITY
+                f"store-{i}",
+                _member(spec, i),
+                hosts=(*local, f"store-{i}", *machine),
+                authority=STORE_AUTHORITY,
             )
             for i in _count(spec.stores)
         ),
@@ -119,43 +149,66 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
             if spec.has_simulated
             else []
         ),
+        *(
+            [Certificate(MACHINE, "pybernetes:machine", ("system:masters",), (MACHINES_NAME,))]
+            if spec.machine
+            else []
+        ),
     ]
 
 
 def processes(spec: ClusterSpec) -> list[Process]:
-    """Return every process of the cluster, in the order of their dependence."""
-    return [
-        *_stores(spec),
-        _apiserver(spec),
-        _component(spec, "scheduler", *_scheduler(spec)),
-        _component(
-            spec,
-            "controller",
-            f"--node-monitor-grace-s={NODE_MONITOR_GRACE_S}",
-            f"--controlled-pod-toleration-s={TOLERATION_S}",
-            f"--cluster-ca={spec.pki / 'ca.crt'}",
-            f"--cluster-signing-cert={spec.pki / 'ca.crt'}",
-            f"--cluster-signing-key={spec.pki / 'ca.key'}",
-            f"--cluster-signing-duration-s={spec.certificate_lifetime_s}",
-            f"--controllers={spec.controllers}",
-            f"--load-balancer-cidr={spec.load_balancer_range}",
+    """Return every process on this machine, in the order of their dependence."""
+    control_plane = [] if spec.worker else _control_plane(spec)
+    agent = [Process(MACHINE, "pybernetes-machine", (), "")] if spec.machine else []
+    return [*control_plane, *agent, _proxy(spec), *_nodes(spec), *_simulated(spec)]
+
+
+def _control_plane(spec: ClusterSpec) -> list[Process]:
+    controller = _component(
+        spec,
+        "controller",
+        *_if_local(spec, f"--node-monitor-grace-s={NODE_MONITOR_GRACE_S}"),
+        *_if_local(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
+        f"--cluster-ca={spec.pki / 'ca.crt'}",
+        f"--cluster-signing-cert={spec.pki / 'ca.crt'}",
+        f"--cluster-signing-key={spec.pki / 'ca.key'}",
+        f"--cluster-signing-duration-s={spec.certificate_lifetime_s}",
+        f"--controllers={spec.controllers}",
+        f"--load-balancer-cidr={spec.load_balancer_range}",
+    )
+    scheduler = _component(spec, "scheduler", *_scheduler(spec))
+    return [*_stores(spec), _apiserver(spec), scheduler, controller]
+
+
+def _proxy(spec: ClusterSpec) -> Process:
+    return _component(
+        spec,
+        "proxy",
+        *proxy_flags(spec),
+        *_network(spec),
+        f"--load-balancer-cidr={spec.load_balancer_range}",
+        f"--reserved-addresses={spec.api_address}:{spec.api_port}",
+        f"--reserved-addresses={spec.node_ip(1)}:{spec.api_port}",
+        *(
+            f"--reserved-addresses={_address(spec, each)}"
+            for each in listeners(spec)
+            if host_of(spec, each) != LOOPBACK
         ),
-        _component(
-            spec,
-            "proxy",
-            *proxy_flags(spec),
-            *_network(spec),
-            f"--load-balancer-cidr={spec.load_balancer_range}",
-            f"--reserved-addresses={spec.api_address}:{spec.api_port}",
-            f"--reserved-addresses={spec.node_ip(1)}:{spec.api_port}",
-            *_ingress(spec),
-            f"--dns-address={spec.dns_address}",
-            f"--cluster-domain={spec.cluster_domain}",
-            *((f"--no-masquerade={spec.no_masquerade}",) if spec.no_masquerade else ()),
-        ),
-        *_nodes(spec),
-        *_simulated(spec),
-    ]
+        *_ingress(spec),
+        f"--dns-address={spec.dns_address}",
+        f"--cluster-domain={spec.cluster_domain}",
+        *((f"--no-masquerade={spec.no_masquerade}",) if spec.no_masquerade else ()),
+    )
+
+
+def _if_local(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
+    """Return a short timeout, except for several machines: they get Kubernetes' defaults."""
+    return () if spec.machine else (flag,)
+
+
+def _api_servers(spec: ClusterSpec) -> str:
+    return f"file:{spec.api_servers_file}" if spec.machine else _address(spec, "apiserver-grpc")
 
 
 def node_flags(spec: ClusterSpec, number: int) -> tuple[str, ...]:
@@ -190,8 +243,6 @@ def _ingress(spec: ClusterSpec) -> Iterator[str]:
         yield f"--ingress={mode}"
     if spec.machine and mode != "off":
         yield f"--ingress-address={spec.api_address}"
-        for port in sorted(spec.ports.values()):  # or a Gateway takes one during a restart
-            yield f"--reserved-addresses={spec.api_address}:{port}"
 
 
 def uses_network(process: Process) -> bool:
@@ -208,7 +259,7 @@ def _count(number: int) -> range:
 
 
 def _address(spec: ClusterSpec, listener: str) -> str:
-    return f"{LOOPBACK}:{spec.ports[listener]}"
+    return f"{host_of(spec, listener)}:{spec.ports[listener]}"
 
 
 def _tls(pki: Path, certificate: str, prefix: str = "tls") -> tuple[str, ...]:
@@ -231,6 +282,10 @@ def grpc_access(spec: ClusterSpec) -> dict[str, str]:
 
 def store_environment(spec: ClusterSpec) -> dict[str, str]:
     """Return the variables with which etcdctl and `pybernetes-store snapshot` reach the store."""
+    if spec.etcd_servers:
+        names = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
+        files = (each.partition("=")[2] for each in _store_tls(spec))
+        return {"ETCDCTL_ENDPOINTS": spec.etcd_servers, **dict(zip(names, files, strict=False))}
     pki = spec.pki / STORE_AUTHORITY
     return {
         "ETCDCTL_ENDPOINTS": _store_endpoints(spec),
@@ -245,18 +300,30 @@ def _store_endpoints(spec: ClusterSpec) -> str:
     return ",".join(_address(spec, f"store-{i}") for i in _count(spec.stores))
 
 
+def _store_tls(spec: ClusterSpec) -> tuple[str, ...]:
+    if not spec.etcd_servers:
+        return _tls(spec.pki / STORE_AUTHORITY, STORE_CLIENT, "etcd")
+    return _tls(spec.etcd_pki, "client", "etcd") if spec.etcd_servers.startswith("https:") else ()
+
+
+def _member(spec: ClusterSpec, number: int) -> str:
+    return spec.store_member or f"store-{number}"
+
+
 def _members(spec: ClusterSpec) -> str:
-    return ",".join(f"store-{i}={_address(spec, f'store-{i}-peer')}" for i in _count(spec.stores))
+    own = (f"{_member(spec, i)}={_address(spec, f'store-{i}-peer')}" for i in _count(spec.stores))
+    return ",".join(filter(None, (*own, spec.store_peers)))
 
 
 def _stores(spec: ClusterSpec) -> Iterator[Process]:
     for i in _count(spec.stores):
         name = f"store-{i}"
         flags = (
-            f"--name={name}",
+            f"--name={_member(spec, i)}",
             f"--listen={_address(spec, name)}",
             f"--peer-listen={_address(spec, name + '-peer')}",
             f"--initial-cluster={_members(spec)}",
+            *(("--initial-cluster-state=existing",) if spec.store_peers else ()),
             f"--data-dir={spec.data_dir / name}",
             *_tls(spec.pki / STORE_AUTHORITY, name),
         )
@@ -269,19 +336,19 @@ def _apiserver(spec: ClusterSpec) -> Process:
     flags = (
         f"--listen={spec.api_address}:{spec.api_port}",
         f"--grpc-listen={_address(spec, 'apiserver-grpc')}",
-        f"--etcd-servers={_store_endpoints(spec)}",
+        f"--etcd-servers={spec.etcd_servers or _store_endpoints(spec)}",
         f"--service-cidr={spec.service_cidr}",
         *((f"--extra-listen={endpoint}:{spec.api_port}",) if endpoint != spec.api_address else ()),
         f"--advertise-address={endpoint}",
         f"--advertise-port={spec.api_port}",
         *(("--endpoint-reconciler-type=lease",) if spec.machine else ()),
-        f"--controlled-pod-toleration-s={TOLERATION_S}",
+        *_if_local(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
         f"--component-endpoints={components}",
         f"--service-account-key={spec.pki / SIGNING_KEY}",
         f"--service-account-issuer=https://kubernetes.default.svc.{spec.cluster_domain}",
         *(("--resource-metrics-discovery=false",) if spec.kind_nodes else ()),  # kind has none
         *_tls(spec.pki, "apiserver"),
-        *_tls(spec.pki / STORE_AUTHORITY, STORE_CLIENT, "etcd"),
+        *_store_tls(spec),
     )
     health = _address(spec, "apiserver-grpc")
     return Process("apiserver", "pybernetes-apiserver", flags, health)
@@ -294,7 +361,7 @@ def _scheduler(spec: ClusterSpec) -> tuple[str, ...]:
 def _component(spec: ClusterSpec, name: str, *more: str) -> Process:
     flags = (
         f"--listen={_address(spec, name)}",
-        f"--apiserver={_address(spec, 'apiserver-grpc')}",
+        f"--apiserver={_api_servers(spec)}",
         *more,
         *_identity(spec, name),
         *_tls(spec.pki, name),
@@ -318,15 +385,18 @@ def _nodes(spec: ClusterSpec) -> Iterator[Process]:
             f"--service-cidr={spec.service_cidr}",
             f"--dns-address={spec.dns_address}",
             f"--cluster-domain={spec.cluster_domain}",
-            f"--apiserver={_address(spec, 'apiserver-grpc')}",
+            f"--apiserver={_api_servers(spec)}",
             f"--listen={listen}",
-            f"--heartbeat-s={HEARTBEAT_S}",
+            *_if_local(spec, f"--heartbeat-s={HEARTBEAT_S}"),
+            *((f"--cloud-provider={spec.cloud_provider}",) if spec.cloud_provider else ()),
+            *((f"--provider-id={spec.provider_id}",) if spec.provider_id else ()),
             *((f"--external-ip={spec.api_address}",) if spec.api_address != LOOPBACK else ()),
             *((f"--vxlan={spec.vxlan}",) if spec.vxlan != "auto" else ()),
             *_tls(spec.pki, name),
         )
         program = "pybernetes-kind-node" if i <= len(spec.kind_nodes) else "pybernetes-nodeagent"
-        yield Process(name, program, flags, listen)
+        # A machine that was removed while it was off must not act as its replacement's node.
+        yield Process(name, program, flags, listen, after=MACHINE if spec.machine else "")
 
 
 def _simulated(spec: ClusterSpec) -> Iterator[Process]:

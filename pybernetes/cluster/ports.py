@@ -14,11 +14,15 @@ from functools import cache
 from itertools import count, islice
 from pathlib import Path
 
-from .plan import listeners
+from .plan import MACHINE, listeners
 from .spec import ClusterSpec
 
 KUBELET_PORT = 10_250
 """Where monitoring looks for a node's own API."""
+
+MACHINES_PORT = 6_445
+WELL_KNOWN = {MACHINE: MACHINES_PORT, "store-1-peer": 2_380}
+"""In a multi-machine cluster, unless they are taken."""
 
 LENT_PORTS = Path("/proc/sys/net/ipv4/ip_local_port_range")
 IP_FREEBIND = 15
@@ -34,14 +38,19 @@ def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]
 
     Those that are `listening` keep theirs.
 
-    Stores keep theirs whoever has it now: the others know them by it. Nodes listen where kubelets
-    do, if nobody else does at their addresses.
+    Stores and the Machines service keep theirs in any case: others know them by it.
+    Nodes listen where kubelets do, if nobody else does at their addresses.
     """
     found = {}
     for name in listeners(spec):
         had = spec.ports.get(name, 0)
-        is_kept = had and (name in listening or name.startswith("store-") or is_free(had))
-        found[name] = had if is_kept else free_port()
+        is_kept = had and (
+            name in listening or name.startswith(("store-", MACHINE)) or is_free(had)
+        )
+        usual = WELL_KNOWN.get(name, 0) if spec.machine else 0
+        if not is_kept:
+            had = usual if usual and is_free(usual, spec.api_address) else free_port()
+        found[name] = had
     for number in range(1, spec.nodes + 1):
         name = f"node-{number}"
         if name in listening:

@@ -14,7 +14,8 @@ from pybernetes.component.config import ConfigError
 from pybernetes.component.netlink import Netlink
 
 from .networks import load_balancer_problems, routed_networks
-from .spec import LOOPBACK, ClusterError, ClusterSpec
+from .plan import host_of
+from .spec import ClusterError, ClusterSpec
 
 CAP_NET_ADMIN = 12
 CAP_SYS_ADMIN = 21
@@ -62,6 +63,16 @@ def check_flags(spec: ClusterSpec, given: Collection[str]) -> None:
             raise ClusterError(f"no container runtime at --cri-socket {spec.cri_socket}")
 
 
+def check_address(spec: ClusterSpec, flag: str) -> None:
+    """Raise ClusterError unless this machine has the cluster's address, which `flag` gives."""
+    with socket.socket() as probe:
+        try:
+            probe.bind((spec.api_address, 0))
+        except OSError as error:
+            text = f"{flag}: {spec.api_address} is not an address of this machine"
+            raise ClusterError(text) from error
+
+
 def _loopback() -> list[str]:
     if sys.platform != "linux":
         return []
@@ -94,19 +105,18 @@ def _directory(spec: ClusterSpec) -> list[str]:
 
 def _ports(spec: ClusterSpec, listening: Collection[str]) -> list[str]:
     problems = []
-    wanted = {"--api-port": spec.api_port, **spec.ports}
+    wanted = {"--api-port": 0 if spec.worker else spec.api_port, **spec.ports}
     for name, port in wanted.items():
         if name.startswith("node-") or name in listening:
             continue
-        address = spec.api_address if name == "--api-port" else LOOPBACK
+        address = spec.api_address if name == "--api-port" else host_of(spec, name)
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
                 probe.bind((address, port))
             except OSError as error:
                 if error.errno == errno.EADDRNOTAVAIL:
-                    problems.append(f"--api-address: {address} is not an address of this machine")
-                    continue
+                    return [f"--api-address: {address} is not an address of this machine"]
                 problems.append(
                     f"{name}: cannot listen on {address}:{port}: {error.strerror}"
                     + ("; use a different --api-port" if name == "--api-port" else "")

@@ -20,7 +20,10 @@ MODULES = {
     for service in ("store", "apiserver", "scheduler", "controller", "nodeagent", "proxy")
 } | {"pybernetes-simulated-nodes": "pybernetes.services.nodeagent.simulated.__main__"}
 """The same as the console scripts of pyproject.toml."""
-ON_DEMAND = {"pybernetes-kind-node": "pybernetes.cluster.kind.node"}
+ON_DEMAND = {
+    "pybernetes-kind-node": "pybernetes.cluster.kind.node",
+    "pybernetes-machine": "pybernetes.cluster.machines.agent",
+}
 """Programs that only the clusters that run them load."""
 
 

@@ -28,6 +28,8 @@ class Renewal:
 
     def poll(self, spec: ClusterSpec, let_go: Callable[[], None]) -> None:
         """Start or reap the worker; never blocks. `let_go` closes the caller's files in a fork."""
+        if spec.worker:  # its agent gets them from the control plane
+            return
         if self._worker:
             pid, status = os.waitpid(self._worker, os.WNOHANG)
             if pid == 0:
@@ -65,7 +67,9 @@ class Renewal:
 def expiry(spec: ClusterSpec) -> dict[str, str]:
     """Return when the first certificate and the first CA expire; "" where one is unreadable."""
     leaves = (spec.pki / it.authority / f"{it.file_name}.crt" for it in plan.certificates(spec))
-    cas = (spec.pki / directory / "ca.crt" for directory in plan.AUTHORITIES)
+    cas = (
+        spec.pki / directory / "ca.crt" for directory in ([""] if spec.worker else plan.AUTHORITIES)
+    )
     return {"expires": _earliest(leaves), "ca_expires": _earliest(cas)}
 
 

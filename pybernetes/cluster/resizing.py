@@ -5,12 +5,16 @@ import signal
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from pybernetes.machinery.errors import ApiError, NotFound
 
 from . import certificates, cleaning, ports
 from .plan import listeners
 from .spec import ClusterError, ClusterSpec, save
+
+if TYPE_CHECKING:
+    from pybernetes.client.objects import ObjectsClient
 
 
 def resize(spec: ClusterSpec, running: int, supervisor: int) -> ClusterSpec:
@@ -48,15 +52,20 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
 
 
 async def _forget(spec: ClusterSpec, names: Sequence[str]) -> None:
-    from pybernetes.api.core_v1 import Node, Pod
     from pybernetes.client.connect import connect
 
     async with connect(spec.kubeconfig) as client:
-        for name in names:
+        await delete_nodes(client, names)
+
+
+async def delete_nodes(client: "ObjectsClient", names: Sequence[str]) -> None:
+    """Delete Nodes, and their pods without waiting for an agent. Raises ApiError."""
+    from pybernetes.api.core_v1 import Node, Pod
+
+    for name in names:
+        with suppress(NotFound):
+            await client.delete(Node, name)  # first, so that no new pod is scheduled there
+        pods = await client.list(Pod, field_selector=f"spec.nodeName={name}")
+        for meta in (pod.metadata for pod in pods.items):
             with suppress(NotFound):
-                await client.delete(Node, name)  # first: nothing new is to come there
-            pods = await client.list(Pod, field_selector=f"spec.nodeName={name}")
-            for pod in pods.items:
-                meta = pod.metadata
-                with suppress(NotFound):
-                    await client.delete(Pod, meta.name, meta.namespace, grace_period_s=0)
+                await client.delete(Pod, meta.name, meta.namespace, grace_period_s=0)

@@ -10,11 +10,14 @@ from typing import Any
 
 from pybernetes.component.files import replace_file
 from pybernetes.component.rpc_pair import Pair
-from pybernetes.machinery import durations, ingress_ports
+from pybernetes.machinery import durations, ingress_ports, names
 from pybernetes.machinery.dataclass import dataclass
 
 FORMAT = 1
-"""Version of cluster.json; another one is refused."""
+"""Version of cluster.json."""
+FORMAT_WITHOUT_OWN_STORE = 2
+"""With several machines or an external etcd. Earlier releases refuse it, and must: they would start
+a store of their own."""
 
 STORES_ALLOWED = (1, 3, 5)
 NODES_MAX = 200
@@ -26,6 +29,8 @@ CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
 """As long as the CA lives."""
 LOAD_BALANCER_BITS = 4
 """By default, load balancers use the last sixteenth of the Service network."""
+MACHINE_NAME_MAX = 52
+"""With `system:node:` it must fit a certificate's common name."""
 LOOPBACK = "127.0.0.1"
 CONTEXT = "pybernetes"
 EXTERNAL_ETCD = "external-etcd"
@@ -43,7 +48,7 @@ CHANGEABLE = (
     *("nodes", "rootless_network", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
     *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
-    *("ingress", "vxlan"),
+    *("ingress", "vxlan", "machine", "tls_sans", "etcd_servers", "cloud_provider", "provider_id"),
 )
 """What `up` may change of a cluster that there is; while it is up, `nodes` and backups only."""
 
@@ -135,7 +140,7 @@ class ClusterSpec:
     @property
     def load_balancer_range(self) -> str:
         """The CIDR of load balancer addresses; empty if there are none."""
-        if not self.load_balancer:
+        if not self.load_balancer or (self.cloud_provider and not self.load_balancer_cidr):
             return ""
         services = ipaddress.IPv4Network(self.service_cidr)
         default = services[-(services.num_addresses >> LOAD_BALANCER_BITS)]
@@ -197,10 +202,13 @@ class ClusterSpec:
         is_kind = number <= len(self.kind_nodes)
         return str(self.kind_nodes[number - 1]["name"]) if is_kind else f"node-{number}"
 
+    def subnet(self, index: int) -> str:
+        """Return a /24 of the pod network."""
+        return f"{ipaddress.ip_network(self.pod_cidr).network_address + index * 256}/24"
+
     def node_cidr(self, number: int) -> str:
-        """Return the pod addresses of node `number`, which counts from 1."""
-        first = ipaddress.ip_network(self.pod_cidr).network_address
-        return f"{first + (self.first_subnet + number - 1) * 256}/24"
+        """Return the pod addresses of this machine's node `number`, which counts from 1."""
+        return self.subnet(self.first_subnet + number - 1)
 
     def node_ip(self, number: int) -> str:
         """Return the InternalIP of node `number`: the gateway of its pods."""
@@ -291,8 +299,48 @@ def validate(spec: ClusterSpec) -> None:
     _validate_load_balancer(spec)
     _validate_ingress(spec)
     _validate_backups(spec)
+    _validate_machine(spec)
     if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
         raise ClusterError(f"--rootless-network: {ISOLATED} needs --runtime process")
+
+
+def machine_name_problems(name: str) -> list[str]:
+    """Return why a machine cannot have a name."""
+    too_long = f"must be no more than {MACHINE_NAME_MAX} characters"
+    return [too_long] if len(name) > MACHINE_NAME_MAX else list(names.dns1123_subdomain(name))
+
+
+def _validate_machine(spec: ClusterSpec) -> None:
+    for name in filter(None, spec.tls_sans.split(",")):
+        if names.dns1123_subdomain(name.removeprefix("*.")) and not _is_ip(name):
+            raise ClusterError(f"--tls-san: Invalid value: {name!r}: must be a DNS name or an IP")
+    if spec.cloud_provider not in ("", "external"):
+        raise ClusterError(
+            f'--cloud-provider: Unsupported value: "{spec.cloud_provider}": supported values:'
+            ' "external"'
+        )
+    if spec.provider_id and spec.nodes != 1:
+        raise ClusterError("--provider-id identifies one node, so it needs --nodes 1")
+    if not spec.machine:
+        return
+    if problems := machine_name_problems(spec.machine):
+        raise ClusterError(f"--machine-name: Invalid value: {spec.machine!r}: {problems[0]}")
+    for is_wrong, text in (
+        (not spec.privileged, "needs root, and a cluster that root created"),
+        (spec.api_address.startswith("127."), "needs an address that other machines can reach"),
+        (spec.stores > 1, "has one store member on each machine; use --stores 1"),
+        (spec.has_simulated or bool(spec.kind_nodes), "cannot have simulated or kind nodes"),
+    ):
+        if is_wrong:
+            raise ClusterError(f"a multi-machine cluster {text}")
+
+
+def _is_ip(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return True
 
 
 def _validate_no_masquerade(spec: ClusterSpec) -> None:
@@ -364,7 +412,7 @@ def load(data_dir: Path) -> ClusterSpec | None:
         content: Any = json.loads(path.read_text())
         found = content["format"]
         known: Any = {each.name: each.type for each in fields(ClusterSpec)}
-        if found == FORMAT:
+        if found in (FORMAT, FORMAT_WITHOUT_OWN_STORE):
             values = {key: value for key, value in content.items() if key in known}
             values["data_dir"] = data_dir
             for key, value in values.items():
@@ -375,13 +423,14 @@ def load(data_dir: Path) -> ClusterSpec | None:
         raise ClusterError(
             f"{path} is damaged ({error}); repair it, or remove {data_dir} to start over"
         ) from error
-    raise ClusterError(f"{path} has format {found}, this version reads format {FORMAT}")
+    raise ClusterError(f"{path} has format {found}, this version reads format 1 or 2")
 
 
 def save(spec: ClusterSpec) -> None:
     """Write cluster.json whole or not at all."""
     spec.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
-    content = {"format": FORMAT, **asdict(spec), "data_dir": str(spec.data_dir)}
+    version = FORMAT_WITHOUT_OWN_STORE if spec.machine or spec.etcd_servers else FORMAT
+    content = {"format": version, **asdict(spec), "data_dir": str(spec.data_dir)}
     replace_file(spec.data_dir / "cluster.json", json.dumps(content, indent=2).encode(), 0o666)
 
 
@@ -392,13 +441,16 @@ def reconcile(saved: ClusterSpec | None, wanted: ClusterSpec, given: frozenset[s
     """
     if saved is None:
         return wanted
-    for name in ("stores", "pod_cidr", "service_cidr"):
+    for name in ("stores", "pod_cidr", "service_cidr", *(("nodes",) if saved.machine else ())):
         old, new = getattr(saved, name), getattr(wanted, name)
         if name in given and new != old:
             flag = name.replace("_", "-")
+            advice = "delete the cluster with `pybernetes down --purge`"
+            if name == "nodes":
+                advice = "add machines with `pybernetes join`"
             raise ClusterError(
                 f"--{flag}: Invalid value: {new}: this cluster was created with {old}, which"
-                " cannot be changed; delete the cluster with `pybernetes down --purge`"
+                f" cannot be changed; {advice}"
             )
     changes = {name: getattr(wanted, name) for name in CHANGEABLE}
     return replace(saved, **{name: changes[name] for name in changes if name in given})

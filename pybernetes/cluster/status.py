@@ -71,7 +71,7 @@ def format_status(status: Status) -> str:
 def format_grpc(access: Mapping[str, str]) -> str:
     """Return where gRPC clients connect, and with which credentials."""
     labels = {"address": "gRPC address", "ca": "CA", "cert": "Certificate", "key": "Key"}
-    return "\n".join(f"{label + ':':<14}{access[name]}" for name, label in labels.items())
+    return "\n".join(f"{labels[name] + ':':<14}{access[name]}" for name in access)
 
 
 def urls(spec: ClusterSpec) -> dict[str, list[str]]:

@@ -10,7 +10,7 @@ disk space.
 
 Crash-only: a supervisor that was killed leaves its processes behind; the next one replaces them.
 Everybody who connects to the control socket gets a status line (JSON) now and at every change.
-SIGUSR1 means: read cluster.json again, nodes may have been added or removed.
+SIGUSR1 means: read cluster.json again, and start, stop or restart processes to match it.
 """
 
 import gc
@@ -88,7 +88,7 @@ class Supervisor:
         # single store the API server's bootstrap.
         count = max(self._spec.stores, 2)
         early, rest = others[:count], others[count:]
-        for group, loaded in ((early, early), (rest, [*rest, last])):
+        for group, loaded in ((early, early), (rest, self._processes.children.values())):
             shared.load(child.plan.program for child in loaded)
             issuing.wait_for_services()
             shared.prepare_fork(self._spec.pki / "ca.crt")
@@ -306,7 +306,7 @@ class Supervisor:
         os.close(descriptor)
 
     def _resize(self) -> None:
-        """Start the nodes that cluster.json has by now, and end those that it has no more."""
+        """Make the processes match cluster.json as it is now."""
         try:
             spec = load(self._spec.data_dir)
         except ClusterError as error:
@@ -316,10 +316,13 @@ class Supervisor:
             return
         self._spec = spec
         children, wanted = self._processes.children, {each.name: each for each in processes(spec)}
-        if children["apiserver"].plan != wanted["apiserver"]:  # its endpoint is on the first node
-            self._stop([children["apiserver"]])
-            children["apiserver"] = Child(wanted["apiserver"])
-            self._start(children["apiserver"])
+        changed = [
+            each for name, each in children.items() if wanted.get(name, each.plan) != each.plan
+        ]
+        self._stop(changed)
+        for name in (child.plan.name for child in changed):
+            children[name] = Child(wanted[name])
+            self._start(children[name])
         leaving = [child for name, child in children.items() if name not in wanted]
         for name in wanted.keys() - children.keys():
             children[name] = Child(wanted[name])

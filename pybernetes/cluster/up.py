@@ -17,6 +17,7 @@ from . import (
     certificates,
     cleaning,
     control,
+    external_etcd,
     forks,
     launch,
     leftovers,
@@ -31,6 +32,7 @@ from . import (
 )
 from .backup import progress
 from .log_file import last_line
+from .machines import local
 from .plan import NETWORK
 from .spec import (
     BACKUP_SCHEDULE,
@@ -47,6 +49,8 @@ from .spec import (
 STOP_TIMEOUT_S = 60
 TAKEOVER_GRACE_S = 2.0
 """How long the services of a previous supervisor may drain."""
+FLAGS = {"tls_sans": "tls-san"}
+"""Those that are not named like their field of ClusterSpec."""
 ATTEMPTS_MAX = 3
 """`up` gives up when a process exits so often, even if it was ready in between."""
 
@@ -57,23 +61,26 @@ def bring_up(
     given: Mapping[str, Any],
     timeout_s: float,
     owner: int | None = None,
+    etcd_files: Mapping[str, Path] = {},
 ) -> ClusterSpec:
     """Bring a cluster up, or find it up; return once all is ready, and say so on the way.
 
     `given` are the fields of ClusterSpec that the user asked for; `owner` is the pid of a process
-    with which a cluster that is started now ends. Raises ClusterError.
+    with which a cluster that is started now ends; `etcd_files` replace those in
+    `ClusterSpec.etcd_pki`. Raises ClusterError.
     """
     started_s = time.monotonic()
     if owner is not None and not 0 < owner < 2**31:
         raise ClusterError(f"--owner: Invalid value: {owner}: there is no such process")
     saved = load(directory)
     spec = _wanted(directory, name, given, saved)
+    etcd_content = external_etcd.check(spec, saved, etcd_files)
     supervisor = leftovers.locked_by(spec.run)
     if saved and saved.has_rootless_network != spec.has_rootless_network and launch.exists(spec):
         _refuse_too_late(spec, saved)  # also without a supervisor: pods keep their networks
     if supervisor is None or saved is None:
         was_down = not (launch.exists(spec) or leftovers.living(spec.run))
-        spec, supervisor = _start(spec, saved, given, owner)
+        spec, supervisor = _start(spec, saved, given, owner, etcd_content)
         _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
         return spec
     _refuse_too_late(spec, saved)
@@ -84,6 +91,7 @@ def bring_up(
         _save_backup_credentials(saved, given)
         save(saved)
         os.kill(supervisor, signal.SIGUSR1)
+    external_etcd.install(spec, etcd_content)
     if launch.read(spec).code != launch.code_version():
         _end_outdated(saved, supervisor)
         saved, supervisor = _start(saved, saved, {}, owner)
@@ -108,24 +116,36 @@ def _end_outdated(spec: ClusterSpec, supervisor: int) -> None:
 
 
 def _start(
-    spec: ClusterSpec, saved: ClusterSpec | None, given: Mapping[str, Any], owner: int | None
+    spec: ClusterSpec,
+    saved: ClusterSpec | None,
+    given: Mapping[str, Any],
+    owner: int | None,
+    etcd_content: Mapping[str, bytes] = {},
 ) -> tuple[ClusterSpec, int]:
     """Start a supervisor; return the cluster and its pid."""
     owner = launch.read(spec).living_owner if owner is None else owner
     spec, held = prepare(spec, saved, given, owner)
+    external_etcd.install(spec, etcd_content)
     return spec, _fork(spec, held, owner)
 
 
 def _refuse_too_late(spec: ClusterSpec, saved: ClusterSpec) -> None:
     """Raise ClusterError for what a cluster that is up would not heed."""
+    if spec.machine != saved.machine:
+        raise ClusterError("--multi-machine: run `pybernetes down`, then `up` with this flag")
     for name in CHANGEABLE:
         old, new = getattr(saved, name), getattr(spec, name)
         is_moot = name == "rootless_network" and spec.privileged
         if name not in ("nodes", *BACKUP_SCHEDULE) and new != old and not is_moot:
             raise ClusterError(
-                f"--{name.replace('_', '-')}: Invalid value: {new}: this cluster is running with"
+                f"{flag_of(name)}: Invalid value: {new}: this cluster is running with"
                 f" {old or 'none'}; run `pybernetes down`, then `up` with this flag"
             )
+
+
+def flag_of(field: str) -> str:
+    """Return the flag of `up` that sets a field of ClusterSpec."""
+    return "--" + FLAGS.get(field, field).replace("_", "-")
 
 
 def _wanted(
@@ -135,6 +155,11 @@ def _wanted(
     context = places.context_of(directory)
     shape = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
     spec = reconcile(saved, replace(shape, **given), frozenset(given))
+    if saved is None and spec.etcd_servers and "stores" not in given:
+        spec = replace(spec, stores=0)
+    if spec.machine and not (saved and saved.machine):  # its peer port moves off the loopback
+        own = {name: port for name, port in spec.ports.items() if name not in ports.WELL_KNOWN}
+        spec = replace(spec, ports=own, store_member="" if saved else spec.machine)
     if spec.has_rootless_network and spec.runtime == "auto":
         spec = replace(spec, runtime="process")
     validate(spec)
@@ -165,9 +190,13 @@ def prepare(
     a cluster that was not taken down. Raises ClusterError.
     """
     progress.refuse_half_restored(spec.data_dir)
+    local.require_member(spec)
     kept = {**spec.environment, **launch.read(spec).settings}
     os.environ.update({**kept, **launch.settings_of(os.environ)})
     spec = _with_transport(spec, given)
+    if spec.machine:  # the machines of a cluster must not drift apart because one was restarted
+        settings = launch.settings_of(os.environ)
+        spec = replace(spec, environment={it: settings[it] for it in settings if it != VARIABLE})
     is_new = saved is None or not spec.pki.exists()
     if not is_new:
         store_data.check(spec)
@@ -197,6 +226,8 @@ def prepare(
     for directory in (spec.run, spec.logs, spec.pki):
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     _save_backup_credentials(spec, given)
+    if spec.machine:
+        local.prepare(spec)
     launch.record(spec, owner)
     return spec, held
 
@@ -287,13 +318,16 @@ def _wait_ready(
             if process["state"] == "ready":
                 tell(name, f"{name} is ready")
             elif attempts >= ATTEMPTS_MAX:
+                local.require_member(spec)
                 raise _failure(spec, process, started)
         for node in status["nodes_ready"]:
-            tell(f"Node {node}", f"node {node} is Ready")
+            shown = spec.machine if spec.machine and node == "node-1" else node
+            tell(f"Node {node}", f"node {shown} is Ready")
         if not control.unready(spec, status):
             return
     if started is not None and not leftovers.living(spec.run):
         launch.forget(spec)
+    local.require_member(spec)
     log = spec.logs / "supervisor.log"
     line = last_line(log)
     if line.startswith("pybernetes: "):

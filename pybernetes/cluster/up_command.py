@@ -7,17 +7,27 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from . import leftovers, places, rootless
+from . import external_etcd, leftovers, places, rootless
 from .backup.commands import add_schedule_flags
 from .commands import Commands, CommaSeparated, absolute_path, add_timeout, data_dir
-from .spec import BACKUP_SCHEDULE, CONTAINERD, load
-from .up import bring_up
+from .machines import local
+from .spec import BACKUP_SCHEDULE, CONTAINERD, LOOPBACK, ClusterError, ClusterSpec, load
+from .up import bring_up, flag_of
 
 SHAPE = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
-    *("load_balancer", "load_balancer_cidr", "ingress", "vxlan"),
+    *("load_balancer", "load_balancer_cidr", "ingress", "vxlan", "tls_sans", "etcd_servers"),
+    *("cloud_provider", "provider_id", *BACKUP_SCHEDULE),
+)
+
+CONTROL_PLANE_ONLY = (
+    "api_port",
+    "scheduler_config",
+    "ingress",
+    "tls_sans",
+    "etcd_servers",
     *BACKUP_SCHEDULE,
 )
 
@@ -29,6 +39,7 @@ def add_commands(commands: Commands) -> None:
     )
     _add_shape(up)
     add_schedule_flags(up)
+    _add_machines(up)
 
 
 def _add_shape(up: argparse.ArgumentParser) -> None:
@@ -100,14 +111,61 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
     flag("--owner", "PID", "stop the cluster when this process exits", int)
 
 
+def _add_machines(up: argparse.ArgumentParser) -> None:
+    add = up.add_argument
+    help = (
+        "let machines join; implies --images always and Kubernetes' node timeouts, and"
+        " --api-address defaults to this machine's address"
+    )
+    add("--multi-machine", action="store_true", help=help)
+    help = "with --multi-machine: name of this machine and its Node (default: the host name)"
+    add("--machine-name", metavar="NAME", help=help)
+    help = "extra name or IP in the API server's certificate; repeatable; '' unsets it"
+    add("--tls-san", dest="tls_sans", metavar="NAME", action=CommaSeparated, help=help)
+    help = "external: a cloud controller manager initializes nodes and provides load balancers"
+    add("--cloud-provider", metavar="NAME", help=help)
+    add("--provider-id", metavar="ID", help="spec.providerID of the Node")
+    help = "comma-separated URLs of an etcd cluster to use instead of the built-in store"
+    add("--etcd-servers", metavar="URLS", action=CommaSeparated, help=help)
+    for name, flag in external_etcd.FLAGS.items():
+        help = f"{external_etcd.HELP[name]}; it is copied into the data directory"
+        add(flag, dest=name, metavar="FILE", type=places.resolve, help=help)
+
+
+def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) -> dict[str, Any]:
+    """Return the defaults of a cluster that becomes a multi-machine one. Raises ClusterError."""
+    name = arguments.machine_name
+    current = saved.node_name(1) if saved else None
+    if name is not None and current not in (None, name):
+        raise ClusterError(
+            f"--machine-name: this machine's Node is {current}; it cannot be renamed"
+        )
+    if saved and saved.worker:
+        for field in CONTROL_PLANE_ONLY:
+            if getattr(arguments, field) is not None:
+                raise ClusterError(f"{flag_of(field)} has no effect on a worker")
+    if saved and saved.machine:
+        return {}
+    if not arguments.multi_machine:
+        if name is not None:
+            raise ClusterError("--machine-name needs --multi-machine")
+        return {}
+    fields = {"machine": current or name or local.default_name(), "images": "always"}
+    if arguments.api_address is None and (saved is None or saved.api_address == LOOPBACK):
+        fields["api_address"] = local.default_address()
+    return fields
+
+
 def _up(arguments: argparse.Namespace) -> int:
     started_s = time.monotonic()
     given = {name: getattr(arguments, name) for name in SHAPE}
     given = {name: value for name, value in given.items() if value is not None}
     name = "" if arguments.name == places.DEFAULT else arguments.name or ""
     directory = data_dir(arguments)
+    given = {**_machine_fields(arguments, load(directory)), **given}
+    etcd_files = {name: it for name in external_etcd.FLAGS if (it := getattr(arguments, name))}
     try:
-        spec = bring_up(directory, name, given, arguments.timeout, arguments.owner)
+        spec = bring_up(directory, name, given, arguments.timeout, arguments.owner, etcd_files)
     except KeyboardInterrupt:
         saved = load(directory)
         if saved is not None and leftovers.locked_by(saved.run) is not None:
@@ -117,6 +175,11 @@ def _up(arguments: argparse.Namespace) -> int:
         raise
     if note := rootless.note(spec):
         print(note)
+    if spec.worker:
+        print(f"The worker {spec.machine} is up ({time.monotonic() - started_s:.2f} s).")
+        return 0
     print(f"The cluster is up ({time.monotonic() - started_s:.2f} s). Use it with:\n")
     print(f"  export KUBECONFIG={shlex.quote(str(spec.kubeconfig))}\n  kubectl get nodes\n")
+    if arguments.multi_machine:
+        print("To add a machine: pybernetes token create [--control-plane]")
     return 0

@@ -90,7 +90,7 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
         if text is not None:
             values[field.name] = _convert(field.type, text, source)
             _check_range(values[field.name], field.metadata["range"], source)
-            if field.name.endswith("listen") or field.name == "apiserver":
+            if field.name.endswith("listen"):
                 check_address(text, source)
         elif field.default is dataclasses.MISSING:
             raise ConfigError(f"--{field.name.replace('_', '-')}: Required value")

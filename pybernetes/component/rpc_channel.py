@@ -4,6 +4,7 @@ import ssl
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import cast
 
 import grpc
@@ -23,7 +24,7 @@ RECONNECT_MAX_MS = 1_000
 
 def dial(
     target: str,
-    tls: TlsFiles | None,
+    tls: TlsFiles | Path | None,
     *,
     server_name: str | None = None,
     pair: Pair | None = None,
@@ -33,6 +34,8 @@ def dial(
 
     Several are comma-separated, or in a file, `file:PATH`: one on each line, preferred first. The
     file is read at each connection; while it is missing or damaged, the last list is used.
+
+    `tls` may be a CA file alone, for a client without a certificate.
 
     `server_name` is what the server's certificate must say instead of the host. A certificate that
     is replaced on disk is used for new calls within a second. The caller closes the channel.
@@ -71,7 +74,7 @@ def fail_over(channel: grpc.aio.Channel) -> None:
         method()
 
 
-def _newest(tls: TlsFiles) -> Callable[[], ssl.SSLContext]:
+def _newest(tls: TlsFiles | Path) -> Callable[[], ssl.SSLContext]:
     """Return a function that reads the files anew; while it cannot, what they held is good."""
     held = [rpc_client_ssl_context(tls)]
 
@@ -84,7 +87,7 @@ def _newest(tls: TlsFiles) -> Callable[[], ssl.SSLContext]:
 
 
 def _dial_grpcio(
-    target: str, tls: TlsFiles | None, server_name: str | None, limits: Limits
+    target: str, tls: TlsFiles | Path | None, server_name: str | None, limits: Limits
 ) -> grpc.aio.Channel:
     if is_list(target):
         from .grpcio_failover import KEEPALIVE_S, KEEPALIVE_TIMEOUT_S, FailoverChannel
@@ -120,11 +123,14 @@ def _dial_grpcio(
         return grpc.aio.insecure_channel(target, options=options)
     from .grpcio_channel import RenewingChannel
 
-    bundle, pair = CaBundle(tls.ca), key_pair(tls.cert, tls.key)
+    bundle = CaBundle(tls if isinstance(tls, Path) else tls.ca)
+    pair = None if isinstance(tls, Path) else key_pair(tls.cert, tls.key)
+
+    def read() -> tuple[bytes, ...]:
+        return (bundle.newest(), *reversed(pair.newest() if pair else ()))  # CA, key, certificate
 
     def open_channel(pem: tuple[bytes, ...]) -> grpc.aio.Channel:
-        ca, cert, key = pem
-        return grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(ca, key, cert), options)
+        return grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(*pem), options)
 
-    renewing = RenewingChannel(lambda: (bundle.newest(), *pair.newest()), open_channel)
+    renewing = RenewingChannel(read, open_channel)
     return cast("grpc.aio.Channel", renewing)

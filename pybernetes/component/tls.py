@@ -108,8 +108,13 @@ def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     return _status_ssl_context(_Loaded(files))
 
 
-def rpc_client_ssl_context(files: TlsFiles) -> ssl.SSLContext:
-    """Return the context of a gRPC client, HTTP/2 only; shared as that of servers."""
+def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
+    """Return the context of a gRPC client, HTTP/2 only; shared as that of servers.
+
+    With a CA file alone, the client has no certificate.
+    """
+    if isinstance(files, Path):
+        return _anonymous_ssl_context(files.read_text())
     return _rpc_client_ssl_context(_Loaded(files))
 
 
@@ -153,6 +158,15 @@ def _rpc_server_ssl_context(loaded: _Loaded) -> ssl.SSLContext:
 @lru_cache(maxsize=100)
 def _status_ssl_context(loaded: _Loaded) -> ssl.SSLContext:
     return server_ssl_context(loaded.files)
+
+
+@lru_cache(maxsize=100)
+def _anonymous_ssl_context(ca_pem: str) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags = VERIFY_FLAGS
+    context.load_verify_locations(cadata=ca_pem)
+    context.set_alpn_protocols(["h2"])
+    return context
 
 
 @lru_cache(maxsize=100)

@@ -1,0 +1,102 @@
+"""Checks the flags for an external etcd, and copies its certificates into the data directory."""
+
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from pybernetes.component.files import replace_file
+
+from . import forks
+from .spec import ClusterError, ClusterSpec
+
+FLAGS = {"ca.crt": "--etcd-cafile", "client.crt": "--etcd-certfile", "client.key": "--etcd-keyfile"}
+"""By the name of the copy."""
+HELP = {
+    "ca.crt": "CA certificate that verifies etcd",
+    "client.crt": "client certificate for etcd",
+    "client.key": "private key for --etcd-certfile",
+}
+PREFIX = b"/registry/"
+TIMEOUT_S = 10.0
+
+
+def check(
+    spec: ClusterSpec, saved: ClusterSpec | None, files: Mapping[str, Path]
+) -> dict[str, bytes]:
+    """Return the content of `files`, for `install`. Raises ClusterError, OSError."""
+    if saved is not None and bool(saved.etcd_servers) != bool(spec.etcd_servers):
+        raise ClusterError(
+            "--etcd-servers: the cluster's data would stay behind; move it with `pybernetes backup`"
+            " and `pybernetes restore` (docs/backup.md)"
+        )
+    is_tls = bool(spec.etcd_servers) and _is_tls(spec.etcd_servers)
+    if files and not is_tls:
+        raise ClusterError(f"{FLAGS[next(iter(files))]} needs --etcd-servers with https URLs")
+    if not spec.etcd_servers:
+        return {}
+    if spec.stores:
+        raise ClusterError("--stores cannot be used with --etcd-servers")
+    paths = {name: files.get(name, spec.etcd_pki / name) for name in FLAGS if is_tls}
+    if missing := [FLAGS[name] for name in paths if name not in files and not paths[name].exists()]:
+        raise ClusterError(f"--etcd-servers with https URLs needs {', '.join(missing)}")
+    content = {name: path.read_bytes() for name, path in files.items()}
+    is_changed = saved is None or bool(files) or saved.etcd_servers != spec.etcd_servers
+    if is_changed and forks.wait(forks.fork(lambda: _probe(spec, paths, is_new=saved is None))):
+        raise ClusterError("--etcd-servers cannot be used; nothing was changed")
+    return content
+
+
+def install(spec: ClusterSpec, content: Mapping[str, bytes]) -> None:
+    """Write what `check` returned. The API server reloads it. Raises OSError."""
+    for name, pem in content.items():
+        spec.etcd_pki.mkdir(exist_ok=True, mode=0o700)
+        replace_file(spec.etcd_pki / name, pem)
+
+
+def _is_tls(servers: str) -> bool:
+    schemes = set()
+    for text in servers.split(","):
+        try:
+            url = urlsplit(text)
+            if url.scheme not in ("http", "https") or not url.port or url.path or url.username:
+                raise ValueError("must be https://HOST:PORT or http://HOST:PORT")
+        except ValueError as error:
+            raise ClusterError(f"--etcd-servers: Invalid value: {text!r}: {error}") from error
+        schemes.add(url.scheme)
+    if len(schemes) > 1:
+        raise ClusterError("--etcd-servers: cannot mix http and https")
+    return schemes == {"https"}
+
+
+def _probe(spec: ClusterSpec, paths: Mapping[str, Path], *, is_new: bool) -> int:
+    """Read from etcd, in a fork: the supervisor must not inherit gRPC. Return the exit code."""
+    import asyncio
+
+    import grpc
+
+    from pybernetes.component.rpc_channel import dial
+    from pybernetes.component.trust import TlsFiles
+    from pybernetes.rpc.etcd.rpc_pb2 import RangeRequest
+    from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
+
+    async def count() -> int:
+        target = ",".join(urlsplit(each).netloc for each in spec.etcd_servers.split(","))
+        async with dial(
+            target, TlsFiles(*paths.values()) if paths else None, keepalive=False
+        ) as it:
+            request = RangeRequest(key=PREFIX, range_end=PREFIX[:-1] + b"0", count_only=True)
+            return int((await KVStub(it).Range(request, timeout=TIMEOUT_S)).count)
+
+    try:
+        is_taken = asyncio.run(count()) > 0 and is_new
+        taken = "it holds another cluster; to add a machine to that, use `pybernetes join`"
+        problem = taken if is_taken else ""
+
+    except grpc.aio.AioRpcError as error:
+        problem = error.details() or error.code().name
+    except OSError as error:
+        problem = f"check {', '.join(FLAGS.values())}: {error}"
+    if problem:
+        print(f"pybernetes: etcd at {spec.etcd_servers}: {problem}", file=sys.stderr)
+    return int(bool(problem))

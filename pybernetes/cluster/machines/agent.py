@@ -1,0 +1,88 @@
+"""The process `machine`: keeps a machine's list of API servers and its certificates current.
+
+On a control-plane machine it also serves the Machines service.
+"""
+
+import asyncio
+import os
+import signal
+from contextlib import AsyncExitStack
+from pathlib import Path
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+from pybernetes.component.run import Service, run
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import ApiError
+from pybernetes.rpc.machines import v1_pb2 as pb
+from pybernetes.transport import activation
+
+from .. import leftovers
+from ..spec import ClusterError, ClusterSpec, load
+from . import client as calls
+from . import local
+
+WAIT_S: Final = 20.0
+"""Between two reports; a tenth of the certificates' lifetime if that is shorter."""
+RETRY_S: Final = 10.0
+"""How long a call is retried before its error is logged."""
+
+log = get_logger("machine")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Config:
+    """The agent has no flags: it reads cluster.json in its working directory."""
+
+
+def main() -> int:
+    """Run until SIGTERM; return the exit code."""
+    return run("pybernetes-machine", Config, _start)
+
+
+async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
+    spec = load(Path.cwd())
+    if spec is None:
+        raise ClusterError(f"there is no cluster in {Path.cwd()}")
+    service = Service()
+    if not spec.worker:
+        from . import server
+
+        service = await server.start(spec, tasks, resources)
+    client = await resources.enter_async_context(
+        calls.connect(calls.all_servers(spec), spec.pki / calls.CA)
+    )
+    tasks.create_task(_sync(spec, client), name="sync")
+    return service
+
+
+async def _sync(spec: ClusterSpec, client: calls.Client) -> None:
+    servers: list[pb.Server] = []  # unknown, so the first call returns at once
+    wait_s = min(WAIT_S, spec.certificate_lifetime_s / 10)
+    while True:
+        try:
+            request = pb.SyncRequest(
+                secret=local.secret(spec),
+                report=calls.report(spec),
+                servers=servers,
+                certificates=calls.certificates(spec),
+                wait_seconds=wait_s,
+            )
+            reply = await client.call(client.stub.Sync, request, RETRY_S, wait_s)
+            if reply.removed:
+                return _stop(spec)
+            calls.save(spec, request, reply)
+        except (ApiError, OSError) as error:
+            log.warning("cannot sync with the control plane", error=str(error))
+            await asyncio.sleep(calls.RETRY_MAX_S)
+            continue
+        servers = list(reply.servers)
+        activation.notify(activation.SERVING)
+
+
+def _stop(spec: ClusterSpec) -> None:
+    """Stop the whole machine: the cluster may have started its pods elsewhere."""
+    log.error("this machine was removed from the cluster; stopping it and its pods")
+    (spec.data_dir / local.REMOVED).touch()
+    if supervisor := leftovers.locked_by(spec.run):
+        os.kill(supervisor, signal.SIGTERM)

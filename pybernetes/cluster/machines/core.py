@@ -1,0 +1,171 @@
+"""The machines of a cluster, and the rules for adding and removing one. Pure."""
+
+import hashlib
+import ipaddress
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
+
+from ..spec import NODES_MAX, machine_name_problems
+
+JOINING, MEMBER, LEAVING, REMOVED = "Joining", "Member", "Leaving", "Removed"
+REMOVED_MAX: Final = 500
+"""How many removed machines are remembered, so that they stop if they come back."""
+TEXT_MAX: Final = 64
+PORT_MAX: Final = 65_535
+
+
+class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What a machine says about itself; see protos/pybernetes/rpc/machines/v1.proto."""
+
+    address: str = ""
+    api_port: int = 0
+    port: int = 0
+    peer_port: int = 0
+    version: str = ""
+    certificates_expire: str = ""
+    last_backup: str = ""
+
+
+class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The cluster's record of one machine."""
+
+    name: str
+    state: str
+    is_control_plane: bool = False
+    subnet: int = 0
+    """The /24 of the pod network that its first node has."""
+    nodes: int = 1
+    """More than one only on a machine that had them before others joined."""
+    report: Report = Report()
+    removed_at: str = ""
+
+    @property
+    def role(self) -> str:
+        """Its role as users see it."""
+        return "control-plane" if self.is_control_plane else "worker"
+
+    @property
+    def node_names(self) -> list[str]:
+        """The names of its Nodes."""
+        return [self.name, *(f"node-{number}" for number in range(2, self.nodes + 1))]
+
+    @property
+    def peer(self) -> str:
+        """The address of its store member; empty if it has none."""
+        report = self.report
+        has_member = self.is_control_plane and report.peer_port
+        return f"{report.address}:{report.peer_port}" if has_member else ""
+
+
+Machines = Mapping[str, Machine]
+"""By ID."""
+Changes = Mapping[str, Machine | None]
+"""By ID; None deletes a record."""
+
+
+def id_of(secret: str) -> str:
+    """Return the ID of the machine that has a secret. The secret itself is never stored."""
+    return hashlib.sha256(secret.encode()).hexdigest()[:32]
+
+
+def present(machines: Machines) -> dict[str, Machine]:
+    """Return those that have not been removed, by ID, in the order of their names."""
+    found = ((id, each) for id, each in machines.items() if each.state != REMOVED)
+    return dict(sorted(found, key=lambda item: item[1].name))
+
+
+def servers(machines: Machines) -> list[Machine]:
+    """Return the control-plane machines that clients should use, by name."""
+    members = (each for each in present(machines).values() if each.state == MEMBER)
+    return [each for each in members if each.is_control_plane]
+
+
+def check_report(report: Report, *, is_control_plane: bool) -> None:
+    """Raise BadRequest for a report that must not be stored or shown."""
+    try:
+        address = ipaddress.IPv4Address(report.address)
+    except ValueError as error:
+        raise BadRequest(f"address: Invalid value: {error}") from None
+    if address.is_loopback or address.is_unspecified or address.is_multicast:
+        raise BadRequest(f"address: Invalid value: other machines cannot reach {address}")
+    ports = (report.api_port, report.port, report.peer_port)
+    if not all(0 <= each <= PORT_MAX for each in ports) or (is_control_plane and 0 in ports[:2]):
+        raise BadRequest(f"ports: Invalid value: {ports}: must be 1 to {PORT_MAX}")
+    for text in (report.version, report.certificates_expire, report.last_backup):
+        if len(text) > TEXT_MAX or not text.isprintable():
+            raise BadRequest(f"a report's texts must be printable, and at most {TEXT_MAX} long")
+
+
+def admit(machines: Machines, id: str, wanted: Machine, nodes: Mapping[str, int]) -> Machine:
+    """Return the record of a machine that joins, perhaps again. Raises ApiError.
+
+    `nodes` has the subnet of every Node by its name; 0 if it has none in the pod network.
+    """
+    if problems := machine_name_problems(wanted.name):
+        raise BadRequest(f"--machine-name: Invalid value: {wanted.name!r}: {problems[0]}")
+    check_report(wanted.report, is_control_plane=wanted.is_control_plane)
+    others = [each for other, each in present(machines).items() if other != id]
+    for other in others:
+        if wanted.name in other.node_names or other.report.address == wanted.report.address:
+            raise Conflict(
+                f"the cluster already has the machine {other.name} at {other.report.address}; if"
+                f" this one replaces it, first run `pybernetes remove {other.name}` on a"
+                " control-plane machine; otherwise use another --machine-name and --address"
+            )
+    if (known := machines.get(id)) is not None:
+        return _readmit(known, wanted)
+    if wanted.name in nodes:
+        raise Conflict(
+            f"the cluster already has a Node named {wanted.name}; delete it if this machine"
+            " replaces it, or use another --machine-name"
+        )
+    taken = {*nodes.values(), *(each.subnet + i for each in others for i in range(each.nodes))}
+    return replace(wanted, state=JOINING, subnet=_free_subnet(wanted.subnet, taken))
+
+
+def _readmit(known: Machine, wanted: Machine) -> Machine:
+    if known.state in (LEAVING, REMOVED):
+        raise Forbidden(f"{known.name} is leaving or was removed; run `pybernetes leave` first")
+    if (known.name, known.role) != (wanted.name, wanted.role):
+        raise Conflict(
+            f"this machine has joined as the {known.role} machine {known.name}; to change its name"
+            " or role, run `pybernetes leave` first"
+        )
+    if known.peer and known.peer != wanted.peer:
+        raise Conflict(
+            f"this machine's store member is at {known.peer}; to change its address, run"
+            " `pybernetes leave` first"
+        )
+    return replace(known, report=wanted.report)
+
+
+def _free_subnet(preferred: int, taken: Iterable[int]) -> int:
+    """Higher subnets are for nodes that join with a bootstrap kubeconfig."""
+    free = set(range(1, NODES_MAX + 1)).difference(taken)
+    if not free:
+        raise Forbidden(f"the cluster is full: it can have {NODES_MAX} machines")
+    return preferred if preferred in free else min(free)
+
+
+def begin_leaving(machines: Machines, id: str) -> Changes:
+    """Return the change that takes a machine out of service. Raises Forbidden for the last one."""
+    machine = machines[id]
+    if servers(machines) == [machine]:
+        raise Forbidden(
+            f"{machine.name} is the only control-plane machine; to delete the cluster, run"
+            " `pybernetes down --purge` on every machine"
+        )
+    return {} if machine.state == REMOVED else {id: replace(machine, state=LEAVING)}
+
+
+def forget(machines: Machines, id: str, now: str) -> Changes:
+    """Return the changes that leave only a note that a machine was removed."""
+    removed = [other for other, each in machines.items() if each.state == REMOVED and other != id]
+    removed.sort(key=lambda other: machines[other].removed_at, reverse=True)
+    note = Machine(name=machines[id].name, state=REMOVED, removed_at=now)
+    return {**dict.fromkeys(removed[REMOVED_MAX - 1 :]), id: note}

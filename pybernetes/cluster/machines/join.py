@@ -1,0 +1,139 @@
+"""`pybernetes join`: registers this machine, and fills its data directory.
+
+Every step can be repeated. The secret is saved before the first call, so the cluster recognizes a
+machine whose join was interrupted.
+"""
+
+import asyncio
+import http.client
+import ssl
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import orjson
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
+from pybernetes.rpc.machines import v1_pb2 as pb
+
+from .. import control_plane_files, pki, plan, store_data
+from ..spec import ClusterError, ClusterSpec, save
+from . import client as calls
+from . import local, token_text
+from .token_text import Token
+
+CA_BYTES_MAX: Final = 64 << 10
+CONNECT_TIMEOUT_S: Final = 5.0
+
+
+class RefusedError(ClusterError):
+    """The cluster has not recorded this machine."""
+
+
+@dataclass(frozen=True, slots=True)
+class Invitation:
+    """Where and how a machine joins."""
+
+    host: str
+    port: int
+    token: Token | None
+    """None for a machine that the cluster knows."""
+    timeout_s: float
+
+
+def join(spec: ClusterSpec, invitation: Invitation, given: frozenset[str]) -> None:
+    """Register, and save all that `up` needs. The fields in `given` override the cluster's.
+
+    Raises ClusterError, OSError.
+    """
+    target = f"{invitation.host}:{invitation.port}"
+    with TemporaryDirectory(prefix="pybernetes-join-") as scratch:
+        ca = spec.pki / calls.CA
+        if invitation.token is not None:
+            ca = Path(scratch, calls.CA)
+            ca.write_bytes(_pinned_ca(invitation, invitation.token))
+        try:
+            asyncio.run(_join(spec, invitation, given, target, ca))
+        except ApiError as error:
+            raise ClusterError(f"{target}: {error.message}") from error
+
+
+def _pinned_ca(invitation: Invitation, token: Token) -> bytes:
+    """Download the CA without trusting the server; the token's fingerprint verifies it."""
+    target = f"{invitation.host}:{invitation.port}"
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    connection = http.client.HTTPSConnection(
+        invitation.host, invitation.port, timeout=CONNECT_TIMEOUT_S, context=context
+    )
+    hint = "`pybernetes token create` prints the address and port"
+    try:
+        connection.request("GET", f"/{calls.CA}")
+        response = connection.getresponse()
+        bundle = response.read(CA_BYTES_MAX)
+    except (OSError, http.client.HTTPException) as error:
+        raise RefusedError(f"cannot reach a cluster at {target}: {error}; {hint}") from error
+    finally:
+        connection.close()
+    if response.status != http.HTTPStatus.OK:
+        raise RefusedError(
+            f"{target} is not a cluster's join port (HTTP {response.status}); {hint}"
+        )
+    if (ca := token_text.by_fingerprint(bundle).get(token.fingerprint)) is None:
+        raise RefusedError(
+            f"the CA at {target} does not match the token's fingerprint: that is another cluster,"
+            " or its CA was rotated after the token was created"
+        )
+    return ca
+
+
+async def _join(
+    spec: ClusterSpec, invitation: Invitation, given: frozenset[str], target: str, ca: Path
+) -> None:
+    is_new = (spec.data_dir / local.JOINING).exists()
+    request = pb.JoinRequest(
+        secret=local.secret(spec),
+        token=str(invitation.token or ""),
+        name=spec.machine,
+        control_plane=not spec.worker,
+        report=calls.report(spec),
+        subnet=0 if is_new else spec.first_subnet,
+    )
+    async with calls.connect(target, ca) as client:
+        try:
+            reply = await client.call(client.stub.Join, request, invitation.timeout_s)
+        except (Unavailable, Timeout):
+            raise
+        except ApiError as error:
+            raise RefusedError(f"{target}: {error.message}") from error
+        spec = _install(spec, reply, given)
+        calls.save_servers(spec, reply.servers)
+        if spec.worker:
+            keys = {
+                f"{each.file_name}.crt": pki.public_key(spec.pki / f"{each.file_name}.key")
+                for each in plan.certificates(spec)
+            }
+            sync = pb.SyncRequest(
+                secret=request.secret, report=request.report, certificates={calls.CA: b"", **keys}
+            )
+            calls.save(spec, sync, await client.call(client.stub.Sync, sync, invitation.timeout_s))
+    save(spec)
+    (spec.data_dir / local.JOINING).unlink(missing_ok=True)
+
+
+def _install(spec: ClusterSpec, reply: pb.JoinReply, given: frozenset[str]) -> ClusterSpec:
+    settings = {name: it for name, it in orjson.loads(reply.settings).items() if name not in given}
+    shared = control_plane_files.Shared(settings, dict(reply.environment), dict(reply.files))
+    installed = control_plane_files.install(spec, shared)
+    spec = replace(
+        installed,
+        environment={**spec.environment, **installed.environment},
+        first_subnet=reply.subnet,
+        stores=0 if installed.etcd_servers else spec.stores,
+    )
+    if reply.store_peers:
+        spec = replace(spec, store_peers=",".join(reply.store_peers))
+        store_data.allow_first_start(spec)
+    return spec

@@ -1,0 +1,111 @@
+"""A machine's own files: its secret, the control-plane machines it knows, and markers."""
+
+import ipaddress
+import secrets
+import socket
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from pybernetes.component.files import replace_file
+
+from ..spec import LOOPBACK, ClusterError, ClusterSpec
+
+JOINING: Final = "join.partial"
+"""Marks an incomplete join. With this suffix, a directory that has only it counts as empty."""
+REMOVED: Final = "removed"
+"""Marks a machine that has left or was removed."""
+ROUTES: Final = Path("/proc/net/route")
+
+
+def secret_file(spec: ClusterSpec) -> Path:
+    """Return the file with which the machine authenticates to the Machines service."""
+    return spec.pki / "machine.secret"
+
+
+def secret(spec: ClusterSpec) -> str:
+    """Return the machine's secret. Raises OSError."""
+    return secret_file(spec).read_text().strip()
+
+
+def make_secret(spec: ClusterSpec) -> None:
+    """Generate the machine's secret unless it has one. Raises OSError."""
+    if not secret_file(spec).exists():
+        spec.pki.mkdir(parents=True, exist_ok=True, mode=0o700)
+        replace_file(secret_file(spec), secrets.token_hex().encode())
+
+
+def servers_file(spec: ClusterSpec) -> Path:
+    """Return the file that lists the addresses of the Machines service."""
+    return spec.data_dir / "machine-servers"
+
+
+def own_server(spec: ClusterSpec) -> str:
+    """Return the address of a control-plane machine's own Machines service."""
+    return f"{spec.api_address}:{spec.ports['machine']}"
+
+
+def save_servers(spec: ClusterSpec, servers: Iterable[tuple[str, str]]) -> None:
+    """Save each server's API and Machines address, this machine's first. Raises OSError."""
+    own = "" if spec.worker else own_server(spec)
+    # Workers start at different servers, which spreads the load.
+    ordered = sorted(servers)
+    first = spec.first_subnet % max(1, len(ordered))
+    ordered = sorted(ordered[first:] + ordered[:first], key=lambda each: each[1] != own)
+    api = [each for each, machines in ordered if machines != own]
+    if not spec.worker:
+        api.insert(0, f"{LOOPBACK}:{spec.ports['apiserver-grpc']}")
+    _save(spec.api_servers_file, api)
+    _save(servers_file(spec), [machines for _, machines in ordered])
+
+
+def _save(file: Path, addresses: list[str]) -> None:
+    content = "".join(f"{each}\n" for each in addresses).encode()
+    if addresses and not (file.exists() and file.read_bytes() == content):
+        replace_file(file, content)
+
+
+def prepare(spec: ClusterSpec) -> None:
+    """Create or update the files of a control-plane machine, whose ports may have changed."""
+    if spec.worker:
+        return
+    make_secret(spec)
+    api, machines = (
+        file.read_text().split()[1:] if file.exists() else []
+        for file in (spec.api_servers_file, servers_file(spec))
+    )
+    _save(spec.api_servers_file, [f"{LOOPBACK}:{spec.ports['apiserver-grpc']}", *api])
+    if not machines and not spec.store_peers:
+        _save(servers_file(spec), [own_server(spec)])
+
+
+def require_member(spec: ClusterSpec) -> None:
+    """Raise ClusterError for a machine that must not start."""
+    if (spec.data_dir / JOINING).exists():
+        raise ClusterError("this machine has not finished joining; run `pybernetes join` again")
+    if (spec.data_dir / REMOVED).exists():
+        raise ClusterError(
+            "this machine is no longer in its cluster. `pybernetes join` adds it again;"
+            " `pybernetes down --purge` deletes its images and volumes"
+        )
+
+
+def default_name() -> str:
+    """Return the name of a machine whose user gives none."""
+    return socket.gethostname().lower()
+
+
+def address_towards(host: str) -> str:
+    """Return the address from which this machine reaches a host. Sends nothing. Raises OSError."""
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        probe.connect((host, 1))
+        return str(probe.getsockname()[0])
+
+
+def default_address() -> str:
+    """Return this machine's address on its default route. Raises ClusterError."""
+    for line in ROUTES.read_text().splitlines()[1:]:
+        _, destination, gateway, *_ = line.split()
+        if int(destination, 16) == 0 and int(gateway, 16):
+            return address_towards(str(ipaddress.IPv4Address(bytes.fromhex(gateway)[::-1])))
+    raise ClusterError("--api-address: Required value: this machine has no default gateway")

@@ -1,0 +1,40 @@
+"""Removes a machine from the cluster. Both steps can be repeated, and raise ApiError."""
+
+from contextlib import suppress
+
+from pybernetes.api.core_v1 import Node
+from pybernetes.api.rbac_v1 import ClusterRoleBinding
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery import timestamps
+from pybernetes.machinery.errors import NotFound
+
+from ..joining import PROXY_LABEL
+from ..resizing import delete_nodes
+from . import core, roster
+from .store_members import StoreMembers
+
+
+async def begin(client: ObjectsClient, store: StoreMembers | None, id: str) -> core.Machine:
+    """Cordon its Nodes and remove its store member; return its record.
+
+    A live member must still run: with two members, the removal needs its vote.
+    """
+    machine = (await roster.change(client, lambda found: core.begin_leaving(found, id)))[id]
+    if machine.state != core.REMOVED:  # otherwise its name may be another machine's by now
+        for name in machine.node_names:
+            with suppress(NotFound):
+                await client.patch(Node, name, {"spec": {"unschedulable": True}})
+        if store is not None and machine.peer:
+            await store.remove(machine.peer)
+    return machine
+
+
+async def complete(client: ObjectsClient, store: StoreMembers | None, id: str) -> None:
+    """Also delete its Nodes and their pods, and revoke its access. Its pods must have stopped."""
+    machine = await begin(client, store, id)
+    if machine.state != core.REMOVED:
+        await delete_nodes(client, machine.node_names)
+        await client.delete_collection(ClusterRoleBinding, label_selector=f"{PROXY_LABEL}={id}")
+        now = timestamps.format(SystemClock().now())
+        await roster.change(client, lambda found: core.forget(found, id, now))

@@ -1,0 +1,222 @@
+"""pybernetes.machines.v1.Machines, which every control-plane machine serves."""
+
+import asyncio
+import ipaddress
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+import msgspec
+import orjson
+
+from pybernetes.api.core_v1 import Node, Secret
+from pybernetes.client.informer import Informer
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.logs import get_logger
+from pybernetes.component.rpc_server import Context
+from pybernetes.machinery.errors import BadRequest, Unauthorized, Unavailable
+from pybernetes.rpc.machines import v1_pb2 as pb
+from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
+
+from .. import control_plane_files, joining
+from ..spec import ClusterSpec
+from . import client as calls
+from . import core, local, removal, roster, tokens
+from .core import Changes, Machine, Machines
+from .store_members import StoreMembers
+
+WAIT_MAX_S: Final = 20.0
+SECRET_CHARACTERS_MIN: Final = 32
+
+log = get_logger("machines")
+
+
+class Service(MachinesServicer):
+    """Handlers raise ApiError."""
+
+    def __init__(
+        self,
+        spec: ClusterSpec,
+        client: ObjectsClient,
+        store: StoreMembers | None,
+        records: Informer[Secret],
+    ) -> None:
+        """`records` follows the roster's Secret."""
+        self._spec = spec
+        self._client = client
+        self._store = store
+        self._machines: Machines = {}
+        """The roster, which may be stale."""
+        self._servers: list[pb.Server] = []
+        self._changed = asyncio.Event()
+        self._is_registered = False
+        records.add_handler(lambda _old, new: self._update(roster.decode(new)))
+
+    async def register(self) -> None:
+        """Prepare to serve. The first machine, and one whose record was lost, adds itself."""
+        spec, id = self._spec, core.id_of(local.secret(self._spec))
+        own = Machine(
+            name=spec.machine,
+            state=core.MEMBER,
+            is_control_plane=True,
+            subnet=spec.first_subnet,
+            nodes=spec.nodes,
+            report=_report(calls.report(spec)),
+        )
+        if self._store is not None:
+            await self._store.advertise(own.peer)
+        await roster.change(self._client, lambda found: {} if id in found else {id: own})
+        self._is_registered = True
+
+    def wake(self) -> None:
+        """Let waiting Sync calls look for news."""
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    def _update(self, machines: Machines) -> None:
+        def states(found: Machines) -> dict[str, str]:
+            return {id: each.state for id, each in found.items()}
+
+        before = self._servers, states(self._machines)
+        self._machines, self._servers = machines, _servers(machines)
+        if before != (self._servers, states(machines)):
+            self.wake()
+
+    async def Join(self, request: pb.JoinRequest, context: Context) -> pb.JoinReply:
+        """Add a machine."""
+        self._require_registered()
+        if len(request.secret) < SECRET_CHARACTERS_MIN:
+            raise BadRequest(f"secret: must have at least {SECRET_CHARACTERS_MIN} characters")
+        spec, client, id = self._spec, self._client, core.id_of(request.secret)
+        if request.token:
+            await tokens.check(client, request.token, is_control_plane=request.control_plane)
+        elif id not in await roster.read(client):
+            raise Unauthorized("the cluster does not know this machine: it needs a --token")
+        report = _report(request.report)
+        wanted = Machine(
+            name=request.name,
+            state=core.JOINING,
+            is_control_plane=request.control_plane,
+            subnet=request.subnet,
+            report=report if self._store else msgspec.structs.replace(report, peer_port=0),
+        )
+        listed = await client.list(Node)
+        nodes = {each.metadata.name: _subnet(spec, each.spec.pod_cidr) for each in listed.items}
+        machines = await roster.change(client, lambda it: {id: core.admit(it, id, wanted, nodes)})
+        machine = machines[id]
+        log.info("machine joins", name=machine.name, role=machine.role, address=report.address)
+        reply = pb.JoinReply(subnet=machine.subnet, servers=_servers(machines))
+        settings = control_plane_files.settings_of(spec, control_plane_files.WORKER_SETTINGS)
+        if not machine.is_control_plane:
+            await joining.authorize_proxy(client, id, can_renew=False)
+        elif request.token:  # the roster alone never gives access to keys
+            shared = control_plane_files.collect(spec)
+            settings = shared.settings
+            reply.environment.update(shared.environment)
+            reply.files.update(shared.files)
+        if self._store is not None and machine.peer and machine.state == core.JOINING:
+            reply.store_peers.extend(await self._store.add_learner(machine.peer))
+        reply.settings = orjson.dumps(settings)
+        return reply
+
+    async def Sync(self, request: pb.SyncRequest, context: Context) -> pb.SyncReply:
+        """Record a report, and wait until there is something new for the machine."""
+        id, machines = await self._authenticate(request.secret)
+        report = _report(request.report)
+        core.check_report(report, is_control_plane=machines[id].is_control_plane)
+        if machines[id].state == core.JOINING and self._store and machines[id].peer:
+            await self._store.promote(machines[id].peer)
+        if _reported(machines, id, report) != {id: machines[id]}:
+            machines = await roster.change(self._client, lambda found: _reported(found, id, report))
+        changed, reply = self._changed, self._news(id, machines, request)
+        if reply == pb.SyncReply(servers=request.servers) and request.wait_seconds > 0:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(changed.wait(), min(request.wait_seconds, WAIT_MAX_S))
+            if id in self._machines:
+                reply = self._news(id, self._machines, request)
+        return reply
+
+    def _news(self, id: str, machines: Machines, request: pb.SyncRequest) -> pb.SyncReply:
+        machine = machines[id]
+        if machine.state == core.REMOVED:
+            return pb.SyncReply(removed=True)
+        servers = self._servers if machines is self._machines else _servers(machines)
+        reply = pb.SyncReply(servers=servers)
+        if not machine.is_control_plane:
+            from . import worker_certificates  # loads the cryptography package
+
+            worker = replace(self._spec, machine=machine.name, first_subnet=machine.subnet)
+            reply.certificates.update(worker_certificates.renew(worker, id, request.certificates))
+        return reply
+
+    async def Leave(self, request: pb.LeaveRequest, context: Context) -> pb.LeaveReply:
+        """Remove the calling machine."""
+        id, machines = await self._authenticate(request.secret)
+        step = removal.complete if request.has_stopped else removal.begin
+        await step(self._client, self._store, id)
+        log.info("machine leaves", name=machines[id].name, has_stopped=request.has_stopped)
+        return pb.LeaveReply()
+
+    async def List(self, request: pb.ListMachinesRequest, context: Context) -> pb.ListMachinesReply:
+        """List the machines."""
+        id, _ = await self._authenticate(request.secret)
+        machines = core.present(await roster.read(self._client))
+        if id not in machines:
+            raise Unauthorized("this machine was removed from the cluster")
+        ready = {
+            node.metadata.name
+            for node in (await self._client.list(Node)).items
+            if any((it.type, it.status) == ("Ready", "True") for it in node.status.conditions)
+        }
+        leader = await self._store.leader() if self._store else ""
+        reply = pb.ListMachinesReply()
+        for each in machines.values():
+            readiness = "Ready" if each.name in ready else "NotReady"
+            reply.machines.add(
+                name=each.name,
+                role=each.role,
+                state=readiness if each.state == core.MEMBER else each.state,
+                is_leader=bool(leader) and each.peer == leader,
+                report=pb.Report(**msgspec.structs.asdict(each.report)),
+            )
+        return reply
+
+    def _require_registered(self) -> None:
+        if not self._is_registered:
+            raise Unavailable(f"{self._spec.machine} is starting, or its store has no quorum")
+
+    async def _authenticate(self, secret: str) -> tuple[str, Machines]:
+        """Return the caller's ID, and a roster that has it."""
+        self._require_registered()
+        id = core.id_of(secret)
+        machines = self._machines if id in self._machines else await roster.read(self._client)
+        if id not in machines:
+            raise Unauthorized("the cluster does not know this machine; join it with a new token")
+        return id, machines
+
+
+def _report(message: pb.Report) -> core.Report:
+    return core.Report(**{name: getattr(message, name) for name in core.Report.__struct_fields__})
+
+
+def _reported(machines: Machines, id: str, report: core.Report) -> Changes:
+    """A machine is a member from its first report on; a store member has been promoted by then."""
+    machine = machines.get(id)
+    if machine is None or machine.state in (core.LEAVING, core.REMOVED):
+        return {id: machine}
+    return {id: msgspec.structs.replace(machine, state=core.MEMBER, report=report)}
+
+
+def _servers(machines: Machines) -> list[pb.Server]:
+    reports = (each.report for each in core.servers(machines))
+    return [
+        pb.Server(api=f"{each.address}:{each.api_port}", machines=f"{each.address}:{each.port}")
+        for each in reports
+    ]
+
+
+def _subnet(spec: ClusterSpec, cidr: str) -> int:
+    """Return which /24 of the pod network a Node's CIDR starts in; 0 if it is outside."""
+    pods, first = ipaddress.ip_network(spec.pod_cidr), cidr.partition("/")[0]
+    address = ipaddress.ip_address(first or pods.network_address)
+    return address.packed[2] if address in pods else 0
