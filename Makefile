@@ -21,7 +21,9 @@ TRANSPORT ?=
 ROOTLESS_NETWORK ?=
 SEEDS ?= 1-10
 PODS ?= 3000
-SECONDS ?= 60
+# Empty: `make chaos` runs on one machine.
+MACHINES ?=
+SECONDS ?= $(if $(MACHINES),12,60)
 SEED ?= 1
 MINUTES ?= 10
 STORE ?= ours
@@ -95,8 +97,9 @@ browser: clients  ## open the guestbook through its Ingress in headless Chromium
 	$(BIN)/pytest -q tests/integration/guestbook_in_chromium.py
 
 chaos: RUNTIME = process
-chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio)
-	$(BIN)/python -m pybernetes.testing.chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %)
+chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio), or its machines, as root (MACHINES=3 STORE=ours|etcd)
+	$(BIN)/python -m pybernetes.testing$(if $(MACHINES),.machines).chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %) \
+		$(if $(MACHINES),--machines $(MACHINES) --store $(STORE))
 
 robustness: setup  ## inject faults into the store under load; some need root (SEEDS=1-10 STORE=ours|etcd)
 	$(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)
@@ -138,6 +141,10 @@ bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_AP
 
 bench-network: setup  ## compare Services, DNS and Ingress with HAProxy, CoreDNS and Traefik (as root)
 	for it in proxy ingress network_policy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
+
+.PHONY: bench-machines
+bench-machines: clients  ## measure joining, failover beside etcd, upgrades, memory and VXLAN on several machines (as root)
+	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tests/benchmarks/bench_machines.py
 
 bench-store: setup  ## compare the store with etcd
 	$(BIN)/python tests/benchmarks/bench_store.py

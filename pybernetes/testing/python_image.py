@@ -74,12 +74,12 @@ def _content() -> Iterator[tuple[Path, str]]:
         yield path, f"{name}/{relative}"
         if path.suffix == ".so":
             binaries.append(path)
-    for library in sorted(_libraries(binaries)):
+    for library in sorted(shared_libraries(binaries)):
         yield Path(library), library.lstrip("/")
     yield busybox_program(), "bin/busybox"
 
 
-def _libraries(binaries: list[Path]) -> set[str]:
+def shared_libraries(binaries: list[Path]) -> set[str]:
     """Return the shared libraries that the binaries link, loader included."""
     done = subprocess.run(["ldd", *map(str, binaries)], capture_output=True, text=True, check=False)
     linked = set(re.findall(r"(/[^\s:()]+\.so[^\s:()]*) \(0x", done.stdout))

@@ -97,6 +97,7 @@ REQUIREMENTS = {
     ),
     "jq": Requirement("jq"),
     "ip": Requirement("iproute2"),
+    "iperf3": Requirement("iperf3"),
     "iptables": Requirement("iptables"),
     "nft": Requirement("nftables"),
     "libseccomp": Requirement("libseccomp2", check=lambda: bool(find_library("seccomp"))),

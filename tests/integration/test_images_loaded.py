@@ -76,6 +76,14 @@ def command(verb: str, cluster: ClusterSpec, *words: str | Path) -> int:
     return main([verb, f"--data-dir={cluster.data_dir}", *map(str, words)])
 
 
+def test_a_loaded_image_survives_a_reboot(cluster: ClusterSpec, tmp_path: Path) -> None:
+    assert command("load", cluster, docker_archive(tmp_path / "saved", MADE, "app:1")) == 0
+    rebooted = Store(cluster.image_store)
+    rebooted._boot = "another boot"
+    rebooted.open()
+    assert rebooted.find("docker.io/library/app:1") is not None
+
+
 def test_archives_of_every_kind_are_loaded(
     cluster: ClusterSpec, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -138,8 +138,8 @@ def plant(invariant: str) -> None:
 
 
 def _bound(replacement: Function, original: Function) -> Function:
-    async def coroutine(*arguments: Any) -> Any:
-        return await replacement(original, *arguments)
+    async def coroutine(*arguments: Any, **named: Any) -> Any:
+        return await replacement(original, *arguments, **named)
 
     def function(*arguments: Any) -> Any:
         return replacement(original, *arguments)
@@ -147,7 +147,12 @@ def _bound(replacement: Function, original: Function) -> Function:
     return coroutine if iscoroutinefunction(replacement) else function
 
 
-if __name__ == "__main__":
+def main() -> int:
+    """Plant the bugs that the first argument names, and run `pybernetes` with the others."""
     for chosen in sys.argv[1].split(","):
         plant(chosen)
-    sys.exit(cli.main(sys.argv[2:]))
+    return cli.main(sys.argv[2:])
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -2,8 +2,10 @@
 
 import json
 from collections.abc import Sequence
+from pathlib import Path
 
 from pybernetes.testing.image_layers import Entry, busybox, folder, image, layer, link
+from pybernetes.testing.python_image import shared_libraries
 
 from .machine import Machine
 
@@ -43,10 +45,13 @@ def wait_until_ready(through: Machine, *machines: Machine) -> None:
     through.kubectl("wait", *nodes, "--for=create", "--for=condition=Ready", READY_TIMEOUT)
 
 
-def load_busybox(*machines: Machine) -> None:
-    """Load IMAGE on machines that are part of a cluster."""
-    applets = [link(f"bin/{name}", "busybox") for name in MORE_APPLETS]
-    layers = {"base.tar": busybox(), "more.tar": layer(folder("tmp", 0o1777), *applets)}
+def load_busybox(*machines: Machine, programs: Sequence[Path] = ()) -> None:
+    """Load IMAGE on machines that are part of a cluster; `programs` of the host go into /bin."""
+    more = [link(f"bin/{name}", "busybox") for name in MORE_APPLETS]
+    more += [Entry(f"bin/{each.name}", each.read_bytes(), mode=0o755) for each in programs]
+    for library in sorted(shared_libraries(list(programs)) if programs else ()):
+        more.append(Entry(library.lstrip("/"), Path(library).read_bytes(), mode=0o755))
+    layers = {"base.tar": busybox(), "more.tar": layer(folder("tmp", 0o1777), *more)}
     config = image(*layers.values(), packed=layers.values(), Env=["PATH=/bin"], Cmd=["sh"]).config
     manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": list(layers)}]
     files = {**layers, "config.json": config, "manifest.json": json.dumps(manifest).encode()}

@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Self
 
-from .machine import LOG_LINES, Machine
+from .machine import BIN, LOG_LINES, Machine
 from .router import Port, Router
 
 __all__ = ["Lab", "Machine"]
@@ -29,6 +29,8 @@ class Lab:
         self.machines: dict[str, Machine] = {}
         self.env: dict[str, str] = {}
         """Added to the environment of the commands of all machines."""
+        self.bin = BIN
+        """Where `pybernetes` is installed on the machines that are added from now on."""
         self.router = Router()
         self._dropped: list[tuple[Port | None, Port | None]] = []
         self._held = ExitStack()
@@ -42,8 +44,16 @@ class Lab:
 
     def add(self, name: str, subnet: int = 0) -> Machine:
         """Boot a new machine with this hostname in subnet 0 or 1."""
-        port = Port(subnet, FIRST_HOST + len(self.machines))
+        return self._boot(name, Port(subnet, FIRST_HOST + len(self.machines)))
+
+    def replace(self, old: Machine, name: str) -> Machine:
+        """Boot a new machine, with an empty disk, at the address of one that is off."""
+        assert not old.is_on, f"{old.name} is still on"
+        return self._boot(name, old.port)
+
+    def _boot(self, name: str, port: Port) -> Machine:
         machine = Machine(name, self.directory / name, self.router, port, self.env)
+        machine.bin = self.bin
         self.machines[name] = machine
         self._held.callback(machine.power_off)
         machine.boot()

@@ -1,0 +1,64 @@
+"""A REST client for any of a lab's API servers. It never retries, so each outcome is visible."""
+
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import aiohttp
+import orjson
+
+from .machine import Machine
+
+API_PORT = 6443
+NAMESPACE = "default"
+CONFIGMAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
+PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
+APPS = f"/apis/apps/v1/namespaces/{NAMESPACE}"
+NODES = "/api/v1/nodes"
+FAILURES = (OSError, aiohttp.ClientError)
+"""What a request raises: for a status from 400 on, aiohttp.ClientResponseError."""
+
+
+class Api:
+    """Acts as the cluster's administrator."""
+
+    def __init__(self, http: aiohttp.ClientSession) -> None:
+        self._http = http
+
+    async def request(self, machine: Machine, method: str, path: str, body: Any = None) -> Any:
+        """Return the response's JSON. A PATCH is a JSON patch if it is a list, or a merge patch."""
+        patch = "json-patch+json" if isinstance(body, list) else "merge-patch+json"
+        headers = {"Content-Type": f"application/{patch if method == 'PATCH' else 'json'}"}
+        data = None if body is None else orjson.dumps(body)
+        async with self._http.request(method, _url(machine, path), data=data, headers=headers) as r:
+            content = await r.read()
+            r.reason = content.decode(errors="replace")  # for the error's message
+            r.raise_for_status()
+            return orjson.loads(content)
+
+    async def watch(
+        self, machine: Machine, path: str, revision: int, silence_s: float
+    ) -> AsyncIterator[Any]:
+        """Yield the events after a revision, until the server is silent for too long."""
+        async with self._http.get(
+            _url(machine, f"{path}?watch=true&resourceVersion={revision}"),
+            timeout=aiohttp.ClientTimeout(sock_connect=silence_s, sock_read=silence_s),
+            raise_for_status=True,
+        ) as response:
+            async for line in response.content:
+                yield orjson.loads(line)
+
+
+@asynccontextmanager
+async def connect(machine: Machine) -> AsyncIterator[Api]:
+    """Take the credentials of a control-plane machine. Use it in a network of the lab."""
+    pki = machine.spec.pki
+    tls = ssl.create_default_context(cafile=pki / "ca.crt")
+    tls.load_cert_chain(pki / "admin.crt", pki / "admin.key")
+    async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=tls, limit=0)) as http:
+        yield Api(http)
+
+
+def _url(machine: Machine, path: str) -> str:
+    return f"https://{machine.address}:{API_PORT}{path}"

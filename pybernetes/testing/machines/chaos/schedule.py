@@ -1,0 +1,72 @@
+"""Which faults hit which machines. A pure function of the seed."""
+
+import random
+from collections.abc import Iterator
+
+from pybernetes.machinery.dataclass import dataclass
+
+KILL, FREEZE, ISOLATE, CUT, ONE_WAY, REPLACE = KINDS = (
+    *("kill", "freeze", "isolate", "cut", "cut one way", "replace"),
+)
+DURATIONS_S = (0.5, 1.5, 1.5, 2.5, 5.0)
+"""Shorter than an election, longer than one, and long enough for the node's pods to be evicted."""
+REST_S = (0.0, 1.0)
+"""After a round. Often too short to recover, so the next faults hit a cluster that is at it."""
+ROUND_SIZES = (1, 1, 1, 2, 2)
+"""Two faults at once may cost the quorum."""
+BLACKOUT_CHANCE = 0.2
+"""That a kill hits all machines."""
+REPLACE_S = 2.0
+"""What a replacement counts for; it lasts as long as its commands do."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """One fault. Machines are given by their slots."""
+
+    kind: str
+    slot: int
+    other: int
+    """The other end of a cut; a one-way cut drops the packets to it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Round:
+    """Faults that begin and end together. A replacement is alone in its round."""
+
+    faults: tuple[Fault, ...]
+    duration_s: float
+    rest_s: float = 0.0
+    same_address: bool = False
+    """Whether a replacement has its predecessor's address."""
+
+
+def schedule(seed: int, seconds: float, machines: int) -> list[Round]:
+    """Return rounds for about `seconds`. Each kind of fault leads a round before one does again."""
+    rng = random.Random(seed)
+    kinds = _shuffled_forever(rng)
+    rounds: list[Round] = []
+    while sum(each.duration_s + each.rest_s for each in rounds) < seconds:
+        rounds.append(_round(rng, next(kinds), machines))
+    return rounds
+
+
+def _shuffled_forever(rng: random.Random) -> Iterator[str]:
+    while True:
+        yield from rng.sample(KINDS, len(KINDS))
+
+
+def _round(rng: random.Random, kind: str, machines: int) -> Round:
+    slots = rng.sample(range(machines), machines)
+    rest_s = round(rng.uniform(*REST_S), 2)
+    if kind == REPLACE:
+        return Round((Fault(kind, *slots[:2]),), REPLACE_S, rest_s, rng.choice((True, False)))
+    if kind == KILL and rng.uniform(0, 1) < BLACKOUT_CHANCE:
+        kinds = [KILL] * machines
+    else:
+        kinds = [kind, *rng.choices(KINDS[:-1], k=rng.choice(ROUND_SIZES) - 1)]
+    faults = [
+        Fault(each, slot, rng.choice([other for other in slots if other != slot]))
+        for each, slot in zip(kinds, slots, strict=False)
+    ]
+    return Round(tuple(faults), rng.choice(DURATIONS_S), rest_s)

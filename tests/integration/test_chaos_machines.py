@@ -1,0 +1,31 @@
+"""A short run of `make chaos MACHINES=3`, and the proof that its checks find bugs."""
+
+import pytest
+
+from pybernetes.testing.machines.chaos.check import CHECKERS, violations
+from pybernetes.testing.machines.chaos.run import Plan, run
+from pybernetes.testing.machines.chaos.schedule import ISOLATE, KINDS, Fault, Round, schedule
+from pybernetes.testing.machines.lab import Lab
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400), pytest.mark.needs("busybox")]
+
+SEED, SECONDS = 13, 12
+ON_ETCD = pytest.param("etcd", marks=[pytest.mark.long, pytest.mark.needs("etcd", "etcdctl")])
+
+
+@pytest.mark.parametrize("store", ["ours", ON_ETCD])
+def test_a_cluster_survives_every_kind_of_fault(lab: Lab, store: str) -> None:
+    rounds = schedule(SEED, SECONDS, 3)
+    assert {fault.kind for each in rounds for fault in each.faults} == set(KINDS)
+    observed = run(Plan(rounds, store=store, converge_s=120), lab, print).observed
+    assert violations(observed) == {}
+    assert observed.history.writes
+    assert all(observed.registers.values())
+    assert {name for _, name in observed.history.witnessed} == {f"members-{n}" for n in range(3)}
+
+
+@pytest.mark.long
+def test_each_check_finds_the_bug_that_was_planted_for_it(lab: Lab) -> None:
+    rounds = [Round((Fault(ISOLATE, slot, 0),), 5.0, 2.0) for slot in (1, 2)]
+    plan = Plan(rounds, converge_s=5, planted=tuple(CHECKERS))
+    assert list(violations(run(plan, lab, print).observed)) == list(CHECKERS)
