@@ -58,9 +58,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         for name, make in LOOPS.items()
         if config.runs(name)
     ]
-    informers.start()
 
     async def lead(term: asyncio.TaskGroup) -> None:
+        informers.start()  # not earlier: a standby holds no objects, and a new leader lists afresh
         for loop in loops:
             term.create_task(loop.run(config.concurrent_syncs))
 

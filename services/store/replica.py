@@ -15,7 +15,7 @@ from pybernetes.component.tls import TlsFiles
 from .bootstrap import Origin, identify
 from .config import Config
 from .core.command import MemberPublish
-from .core.errors import StoreError
+from .core.errors import StoreError, TimedOut
 from .core.members import Member
 from .core.snapshot import Head
 from .core.state import State
@@ -78,6 +78,7 @@ class Replica:
         self.journal.begin_at(head.index, head.term)
         self.machine = Machine(state)
         self.peers = peers
+        peers.configured = config.members()
         peers.meet(origin.met)
         peers.accepts = self._has_space_for
         self.node = Node(
@@ -175,6 +176,8 @@ class Replica:
             try:
                 await self.store.write(wanted)
                 return
+            except TimedOut:
+                continue  # as when a new member installs its first snapshot
             except StoreError as error:
                 log.warning("cannot publish our URLs", reason=error.text)
                 await asyncio.sleep(PUBLISH_AGAIN_S)

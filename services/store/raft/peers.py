@@ -9,6 +9,7 @@ import asyncio
 import ssl
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from itertools import chain, count
 from typing import Protocol
 
 from pybernetes.component.logs import get_logger
@@ -83,6 +84,8 @@ class Peers:
     def __init__(self, id: str, name: str, cluster: int, tls: TlsFiles | None) -> None:
         self.accepts: Callable[[Message], bool] = lambda message: True
         """Other messages are dropped."""
+        self.configured: Mapping[str, str] = {}
+        """The addresses in --initial-cluster, by name."""
         self._id = id
         self._hello = Hello(messages.PROTOCOL, cluster, id, name)
         self._tls = tls
@@ -92,7 +95,7 @@ class Peers:
         self._led_s = float("-inf")
         self._removed: Callable[[], tuple[int, ...]] = tuple
         self._known: dict[str, Member] = {}
-        self._dialing: dict[str, tuple[str, asyncio.Task[None]]] = {}
+        self._dialing: dict[str, asyncio.Task[None]] = {}
         self._writers: dict[str, asyncio.StreamWriter] = {}
         self._listener: Listener | None = None
         self._tasks: asyncio.TaskGroup | None = None
@@ -121,17 +124,19 @@ class Peers:
         self._dial()
 
     def _dial(self) -> None:
-        """Call whom we must, where they are now."""
+        """Call whom we must."""
         if self._tasks is None:
             return
-        wanted = {peer: address(it) for peer, it in self._known.items() if self._id > peer}
-        for peer, (at, task) in list(self._dialing.items()):
-            if wanted.get(peer) != at:
-                task.cancel()
-                del self._dialing[peer]
-        for peer, at in wanted.items():
-            if peer not in self._dialing:
-                self._dialing[peer] = at, self._tasks.create_task(self._keep_dialing(peer, at))
+        for peer in [peer for peer in self._dialing if peer not in self._known]:
+            self._dialing.pop(peer).cancel()
+        for peer in self._known:
+            if self._id > peer and peer not in self._dialing:
+                self._dialing[peer] = self._tasks.create_task(self._keep_dialing(peer))
+
+    def _addresses(self, member: Member) -> list[str]:
+        """Return where a member may be: while we catch up, our state may have an old address."""
+        told = address(self._met.get(member.id, member))
+        return list(dict.fromkeys([address(member), told, self.configured.get(member.name, told)]))
 
     async def start(
         self,
@@ -176,7 +181,7 @@ class Peers:
                 continue
             for writer in self._writers.values():
                 _write(writer, self._hello)  # or we never see that a peer is gone
-            for at in dict.fromkeys(map(address, self._known.values())):
+            for at in dict.fromkeys(chain(*map(self._addresses, self._known.values()))):
                 answer = await ask_members((at,), self._tls)
                 if answer is not None and self._learn(answer):
                     return
@@ -197,14 +202,15 @@ class Peers:
         """Say whether messages reach a peer, as far as we know."""
         return peer in self._writers
 
-    async def _keep_dialing(self, peer: str, at: str) -> None:
+    async def _keep_dialing(self, peer: str) -> None:
         async with asyncio.TaskGroup() as talks:
-            await self._redial(peer, at, talks)
+            await self._redial(peer, talks)
 
-    async def _redial(self, peer: str, at: str, talks: asyncio.TaskGroup) -> None:
-        host, _, port = at.rpartition(":")
+    async def _redial(self, peer: str, talks: asyncio.TaskGroup) -> None:
         loop = asyncio.get_running_loop()
-        while True:
+        for attempt in count():
+            addresses = self._addresses(self._known[peer])
+            host, _, port = addresses[attempt % len(addresses)].rpartition(":")
             version = self._client_tls and self._client_tls.version()
             try:
                 async with asyncio.timeout(CONNECT_S):

@@ -51,11 +51,16 @@ def member(id: int) -> Member:
 
 @asynccontextmanager
 async def talking(
-    us: Member, *others: Member, cluster: int = CLUSTER, removed: tuple[int, ...] = ()
+    us: Member,
+    *others: Member,
+    cluster: int = CLUSTER,
+    removed: tuple[int, ...] = (),
+    met: tuple[Member, ...] = (),
 ) -> AsyncIterator[Listener]:
     """Let a member that knows these others talk as long as a block."""
     listener, started = Listener(), asyncio.Event()
     peers = Peers(f"{us.id:x}", us.name, cluster, None)
+    peers.meet(met)
     peers.be((us, *others))
 
     async def talk() -> None:
@@ -83,6 +88,12 @@ async def test_members_that_know_each_other_connect() -> None:
     async with talking(one, two) as first, talking(two, one) as second:
         await first.until(lambda: first.connected == {"2"})
         await second.until(lambda: second.connected == {"1"})
+
+
+async def test_a_member_is_reached_although_our_state_has_its_old_address() -> None:
+    before, after, two = member(1), member(1), member(2)
+    async with talking(after, two), talking(two, before, met=(after,)) as learner:
+        await learner.until(lambda: learner.connected == {"1"})
 
 
 async def test_a_member_asks_a_caller_that_came_later_who_belongs_to_them() -> None:
