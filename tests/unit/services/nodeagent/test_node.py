@@ -14,7 +14,7 @@ from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node import registration, report
 from pybernetes.services.nodeagent.core.node.conditions import Health, conditions, events
 from pybernetes.services.nodeagent.core.node.host_ports import claims
-from pybernetes.services.nodeagent.core.node.registration import Registration
+from pybernetes.services.nodeagent.core.node.registration import CloudNode, Registration
 from pybernetes.services.nodeagent.core.node.report import Machine
 from pybernetes.services.nodeagent.core.node.settings import Settings
 from pybernetes.services.nodeagent.core.pods.observed import Handler, Image
@@ -261,3 +261,19 @@ def test_host_ports_are_those_of_pods_with_addresses_of_their_own() -> None:
     assert decode(encode(found)) == tuple(sorted(found, key=lambda each: each.port))
     assert decode("written by hand") == ()
     assert list(claims(pods, addresses, shares_network=True)) == found[:1]
+
+
+def test_the_annotations_of_a_cloud_provider_follow_the_flag() -> None:
+    cloud = CloudNode(node_ip="10.244.1.1", machine_ip="", port=10250)
+    node = msgspec.convert(joining(cloud=cloud).tree(), Node)
+    assert joining(cloud=cloud).correction(node, {}) == {}
+    assert joining(provider_id="x://1").correction(node, {}) == {
+        "metadata": {"annotations": {"pybernetes.io/node-ip": None, "pybernetes.io/agent": None}},
+        "spec": {"providerID": "x://1"},
+    }
+
+
+@pytest.mark.parametrize("flag", ["cloud-provider", "vxlan"])
+def test_an_unknown_mode_is_refused(flag: str) -> None:
+    with pytest.raises(ValueError, match=f'--{flag}: Unsupported value: "aws"'):
+        Config(**{flag.replace("-", "_"): "aws"})
