@@ -34,7 +34,7 @@ from .space import Space
 from .store import Identity, Store
 from .watching import Hub
 
-PUBLISH_AGAIN_S = 1.0
+PUBLISH_AGAIN_S = 0.2
 
 STEP_DOWN_S = 0.5
 """How long a stopping leader waits for its successor; an election would take no longer."""

@@ -1,0 +1,192 @@
+"""Joining and leaving: who is refused, what a worker gets, and what survives an interruption."""
+
+import asyncio
+import json
+import signal
+import subprocess
+import time
+
+import pytest
+import yaml
+
+from pybernetes.cluster import pki
+from pybernetes.cluster.machines import client as calls
+from pybernetes.cluster.machines import local
+from pybernetes.machinery.errors import ApiError
+from pybernetes.rpc.machines import v1_pb2 as pb
+from pybernetes.testing.machines.clusters import RUNTIME, form_cluster, join, wait_until_ready
+
+pytestmark = pytest.mark.timeout(240)
+
+ENCRYPTION = {
+    "apiVersion": "apiserver.config.k8s.io/v1",
+    "kind": "EncryptionConfiguration",
+    "resources": [
+        {
+            "resources": ["secrets"],
+            "providers": [{"aesgcm": {"keys": [{"name": "one", "secret": "a" * 43 + "="}]}}],
+        }
+    ],
+}
+
+
+def refusal(machine, *arguments):
+    done = machine.attempt("pybernetes", *arguments)
+    assert (done.returncode, "Traceback" in done.stderr) == (1, False), done.stdout + done.stderr
+    return done.stderr
+
+
+def machines_of(machine):
+    listed = json.loads(machine.pybernetes("status", "--json"))["machines"]
+    return {each["name"]: each["state"] for each in listed}
+
+
+def call(machine, server, method, request):
+    """Return the reply of the Machines service, or the reason of its error."""
+
+    async def ask():
+        async with calls.connect(local.own_server(server.spec), server.spec.pki / "ca.crt") as it:
+            try:
+                return await it.call(getattr(it.stub, method), request, 30)
+            except ApiError as error:
+                return error.reason
+
+    return machine.call(asyncio.run, ask())
+
+
+def assert_bad_tokens_are_refused(server, machine):
+    expiring = server.pybernetes("token", "create", "--ttl=1s").strip()
+    expired_s = time.monotonic() + 1
+    command = ("join", server.address, RUNTIME)
+    assert "--token: Required value" in refusal(machine, *command)
+    assert "malformed" in refusal(machine, *command, f"--token={expiring[:-1]}")
+    assert "fingerprint" in refusal(machine, *command, f"--token={expiring[:24]}{'a' * 26}")
+    assert "join port" in refusal(machine, "join", f"{server.address}:6443", f"--token={expiring}")
+    time.sleep(max(0.0, expired_s - time.monotonic()))
+    assert "the token expired at" in refusal(machine, *command, f"--token={expiring}")
+    token = server.pybernetes("token", "create").strip()
+    assert "only workers" in refusal(machine, *command, f"--token={token}", "--control-plane")
+    assert not machine.data_dir.exists()
+    assert server.pybernetes("token", "list").split()[3:5] == [token[:6], "worker"]
+    stored = server.kubectl_json("get", "secret", f"join-token-{token[:6]}", "-n=kube-system")
+    assert sorted(stored["data"]) == ["expiration", "hash", "role"]
+    guessed = pb.JoinRequest(secret="s" * 32, token=f"{token[:7]}{'0' * 16}{token[23:]}")
+    assert call(machine, server, "Join", guessed) == "Unauthorized"
+    server.pybernetes("token", "revoke", token)
+    assert call(machine, server, "Join", pb.JoinRequest(secret="s" * 32, token=token)) == (
+        "Unauthorized"
+    )
+
+
+def assert_a_worker_gets_no_keys(server, worker):
+    files = sorted(each.name for each in worker.spec.pki.iterdir())
+    assert files == [
+        "ca.crt",
+        "machine.secret",
+        "node-1.crt",
+        "node-1.key",
+        "proxy.crt",
+        "proxy.key",
+    ]
+    assert "is a worker" in refusal(worker, "token", "create")
+    secret, report = (
+        local.secret(worker.spec),
+        pb.Report(address=worker.address, api_port=1, port=2),
+    )
+    again = pb.JoinRequest(secret=secret, name=worker.name, report=report)
+    reply = call(worker, server, "Join", again)
+    assert (dict(reply.files), dict(reply.environment)) == ({}, {})
+    again.control_plane = True
+    assert call(worker, server, "Join", again) == "Conflict"
+    assert call(worker, server, "List", pb.ListMachinesRequest(secret="guess")) == "Unauthorized"
+    sync = pb.SyncRequest(
+        secret=secret, report=report, certificates={"ca.key": b"", "proxy.crt": b""}
+    )
+    assert call(worker, server, "Sync", sync) == "BadRequest"
+    for name in ("node-1", "proxy"):
+        identity = (
+            f"--client-certificate={worker.spec.pki / name}.crt",
+            f"--client-key={worker.spec.pki / name}.key",
+        )
+        where = (
+            f"--server=https://{server.address}:6443",
+            f"--certificate-authority={worker.spec.pki}/ca.crt",
+        )
+        ask = ("auth", "can-i", "get", "secrets/pybernetes-machines", "-n=kube-system")
+        done = worker.attempt("kubectl", "--kubeconfig=/dev/null", *where, *identity, *ask)
+        assert done.stdout.split()[:1] == ["no"], done.stderr
+
+
+@pytest.mark.parametrize("transport", ["h2", pytest.param("grpcio", marks=pytest.mark.long)])
+def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transport):
+    lab.env["PYBERNETES_TRANSPORT"] = transport
+    server, worker = lab.add("server"), lab.add("worker", subnet=1)
+    form_cluster([server], [], "--certificate-lifetime=40s")
+    assert_bad_tokens_are_refused(server, worker)
+    join(worker, server)
+    first = (worker.spec.pki / "node-1.crt").read_bytes()
+    assert (worker.spec.images, machines_of(worker)) == (
+        "always",
+        {"server": "Ready", "worker": "Ready"},
+    )
+    assert_a_worker_gets_no_keys(server, worker)
+    assert "only control-plane machine" in refusal(server, "leave")
+    assert "still running" in refusal(server, "remove", "worker")
+
+    while (worker.spec.pki / "node-1.crt").read_bytes() == first:  # at half of its lifetime
+        time.sleep(0.1)
+    assert pki.is_issued_by(
+        worker.spec.pki / "node-1.crt", pki.make_ca(server.spec.pki).certificate
+    )
+    worker.power_off()
+    server.pybernetes("remove", "worker")
+    worker.boot()
+    assert "no longer in its cluster" in refusal(worker, "up")
+    assert server.kubectl("get", "nodes", "-o=name").split() == ["node/server"]
+    assert server.kubectl("get", "clusterrolebindings", "-l=pybernetes.io/proxy", "-o=name") == ""
+
+
+@pytest.mark.long
+def test_a_worker_whose_certificates_expired_while_it_was_off_comes_back(lab):
+    server, worker = lab.add("server"), lab.add("worker")
+    form_cluster([server], [worker], "--certificate-lifetime=10s")
+    worker.power_off()
+    time.sleep(10)
+    worker.boot()
+    worker.pybernetes("up")
+    assert server.kubectl("get", "--raw=/api/v1/nodes/worker/proxy/healthz") == "ok"
+
+
+def interrupt(machine, after_s, *arguments):
+    """Cut the power some time into a command; say whether it had ended by then."""
+    process = machine.start("pybernetes", *arguments)
+    try:
+        return process.wait(after_s) == 0
+    except subprocess.TimeoutExpired:
+        process.send_signal(signal.SIGKILL)
+        return False
+    finally:
+        machine.power_off()
+        machine.boot()
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_join_and_leave_can_be_repeated_after_a_power_failure_at_any_moment(lab):
+    one, two, three = (lab.add(name) for name in ("one", "two", "three"))
+    (one.directory / "encryption.yaml").write_text(yaml.safe_dump(ENCRYPTION))
+    one.env["PYBERNETES_APISERVER_ENCRYPTION_PROVIDER_CONFIG"] = f"{one.directory}/encryption.yaml"
+    form_cluster([one, two], [], "--tls-san=api.example")
+    one.kubectl("create", "secret", "generic", "kept", "--from-literal=key=value")
+    token = one.pybernetes("token", "create", "--control-plane").strip()
+    command = ("join", one.address, f"--token={token}", "--control-plane", RUNTIME)
+    for step in range(1, 11):
+        interrupt(three, step * 0.2, *command)
+        three.pybernetes(*command)
+        wait_until_ready(three, one, two, three)
+        secret = three.kubectl_json("get", "secret/kept", "--tls-server-name=api.example")
+        assert secret["data"] == {"key": "dmFsdWU="}
+        interrupt(three, step * 0.2, "leave")
+        three.pybernetes("leave")
+        assert machines_of(two) == {"one": "Ready", "two": "Ready"}
+        assert not three.spec.pki.exists()

@@ -1,0 +1,164 @@
+"""The rules for admitting and removing machines, tokens, and the plan of each role."""
+
+from dataclasses import replace as changed
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from pybernetes.cluster import plan, ports
+from pybernetes.cluster.machines import core, local, token_text
+from pybernetes.cluster.machines.core import Machine, Report
+from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load, save, validate
+from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
+
+
+def worker(name, host, **fields):
+    report = Report(address=f"10.0.{host // 256}.{host % 256}")
+    return Machine(**{"name": name, "state": core.MEMBER, "report": report, **fields})
+
+
+def server(name, host, **fields):
+    report = Report(address=f"10.0.0.{host}", api_port=6443, port=6445, peer_port=2380)
+    return worker(name, host, **{"is_control_plane": True, "report": report, **fields})
+
+
+CLUSTER = {"a": server("a", 1, subnet=1, nodes=2), "w": worker("w", 2, subnet=4)}
+
+
+def test_a_new_machine_gets_the_lowest_subnet_that_no_machine_or_node_has():
+    admitted = core.admit(CLUSTER, "n", worker("n", 9), {"old": 3})
+    assert admitted == worker("n", 9, state=core.JOINING, subnet=5)
+    assert core.admit(CLUSTER, "n", worker("n", 9, subnet=7), {}).subnet == 7
+    assert core.admit(CLUSTER, "n", worker("n", 9, subnet=4), {}).subnet == 3
+
+
+def test_joining_again_keeps_the_subnet_and_the_state():
+    assert core.admit(CLUSTER, "w", worker("w", 8), {"w": 4}) == worker("w", 8, subnet=4)
+
+
+@pytest.mark.parametrize(
+    ("id", "wanted", "error", "message"),
+    [
+        ("n", worker("w", 9), Conflict, "first run `pybernetes remove w`"),
+        ("n", worker("n", 1), Conflict, "already has the machine a at 10.0.0.1"),
+        ("n", worker("node-2", 9), Conflict, "already has the machine a"),
+        ("n", worker("old", 9), Conflict, "already has a Node named old"),
+        ("n", worker("No/pe", 9), BadRequest, "--machine-name"),
+        ("n", worker("n" * 53, 9), BadRequest, "no more than 52"),
+        ("n", worker("n", 9, report=Report(address="127.0.0.1")), BadRequest, "cannot reach"),
+        ("n", worker("n", 9, is_control_plane=True), BadRequest, "ports"),
+        (
+            "n",
+            worker("n", 9, report=Report(address="10.0.0.9", version="\x1b")),
+            BadRequest,
+            "prin",
+        ),
+        ("w", server("w", 2), Conflict, "has joined as the worker machine w"),
+        ("w", worker("other", 2), Conflict, "has joined as the worker machine w"),
+        ("a", server("a", 9), Conflict, "store member is at 10.0.0.1:2380"),
+    ],
+)
+def test_a_machine_is_refused(id, wanted, error, message):
+    with pytest.raises(error, match=message):
+        core.admit(CLUSTER, id, wanted, {"old": 3})
+
+
+def test_the_cluster_takes_200_machines():
+    machines = {}
+    for number in range(1, NODES_MAX + 1):
+        machines[str(number)] = core.admit(machines, str(number), worker(f"m{number}", number), {})
+    assert sorted(each.subnet for each in machines.values()) == list(range(1, NODES_MAX + 1))
+    with pytest.raises(Forbidden, match="can have 200 machines"):
+        core.admit(machines, "n", worker("n", 300), {})
+
+
+def test_the_last_control_plane_machine_cannot_leave():
+    joining = {**CLUSTER, "b": server("b", 3, state=core.JOINING)}
+    with pytest.raises(Forbidden, match="a is the only control-plane machine"):
+        core.begin_leaving(joining, "a")
+    assert core.begin_leaving(joining, "b") == {"b": replace(joining["b"], state=core.LEAVING)}
+
+
+def test_a_removed_machine_frees_its_name_but_its_secret_stays_revoked():
+    machines = {**CLUSTER, **core.forget(CLUSTER, "w", "2026")}
+    assert core.admit(machines, "n", worker("w", 2, subnet=4), {}).subnet == 4
+    with pytest.raises(Forbidden, match="was removed"):
+        core.admit(machines, "w", worker("w", 2), {})
+
+
+def test_only_the_latest_removals_are_remembered():
+    old = {
+        f"r{i}": Machine(name="r", state=core.REMOVED, removed_at=f"{i:04}")
+        for i in range(core.REMOVED_MAX)
+    }
+    changes = core.forget({**old, **CLUSTER}, "w", "2026")
+    assert changes == {"r0": None, "w": Machine(name="w", state=core.REMOVED, removed_at="2026")}
+
+
+def test_a_token_is_short_and_pins_one_certificate_of_a_bundle():
+    one, two = (
+        b"-----BEGIN CERTIFICATE-----\n%s\n-----END CERTIFICATE-----\n" % body
+        for body in (b"AAAA", b"BBBB")
+    )
+    found = token_text.by_fingerprint(one + b"other text\n" + two)
+    assert list(found.values()) == [one, two]
+    token = token_text.Token("abc123", "0123456789abcdef", next(iter(found)))
+    assert (len(str(token)), token_text.parse(f"{token}\n")) == (50, token)
+    for damaged in (str(token)[:-1], str(token).rpartition(".")[0], ""):
+        with pytest.raises(ClusterError, match="malformed"):
+            token_text.parse(damaged)
+
+
+def machine(directory, **fields):
+    spec = ClusterSpec(directory, machine="m", api_address="192.0.2.1", **fields)
+    return changed(spec, ports=ports.choose(spec))
+
+
+def test_a_worker_runs_no_control_plane_and_its_certificates_name_no_host():
+    spec = machine(Path("/d"), worker=True, stores=0, first_subnet=7)
+    assert [each.name for each in plan.processes(spec)] == ["machine", "proxy", "node-1"]
+    assert [(each.user, each.hosts) for each in plan.worker_certificates(spec, "id")] == [
+        ("system:node:m", ("10.244.7.1",)),
+        ("system:kube-proxy:id", ("127.0.0.1", "localhost")),
+    ]
+
+
+def test_several_machines_get_kubernetes_node_timeouts():
+    flags = " ".join(flag for each in plan.processes(machine(Path("/d"))) for flag in each.flags)
+    assert [name in flags for name in ("grace-s", "toleration-s", "heartbeat-s")] == [False] * 3
+
+
+def test_a_control_plane_machine_prefers_its_own_servers(tmp_path):
+    spec = machine(tmp_path)
+    hosts = ("192.0.2.0", "192.0.2.1", "192.0.2.2")
+    local.save_servers(spec, [(f"{it}:6443", f"{it}:{spec.ports['machine']}") for it in hosts])
+    own = f"127.0.0.1:{spec.ports['apiserver-grpc']}"
+    assert spec.api_servers_file.read_text().split() == [own, "192.0.2.2:6443", "192.0.2.0:6443"]
+    assert local.servers_file(spec).read_text().split()[0] == local.own_server(spec)
+
+
+def test_a_machine_is_saved_in_a_format_that_earlier_releases_refuse(tmp_path):
+    save(spec := machine(tmp_path))
+    assert ('"format": 2' in (tmp_path / "cluster.json").read_text(), load(tmp_path)) == (
+        True,
+        spec,
+    )
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"privileged": False}, "needs root"),
+        ({"api_address": "127.0.0.1"}, "an address that other machines can reach"),
+        ({"stores": 3}, "one store member on each machine"),
+        ({"simulated_nodes": 1}, "simulated"),
+        ({"machine": "A_b"}, "--machine-name"),
+        ({"tls_sans": "ok.example,*.example,::1,no way"}, "--tls-san: Invalid value: 'no way'"),
+        ({"cloud_provider": "aws"}, '--cloud-provider: Unsupported value: "aws"'),
+        ({"provider_id": "x://1", "nodes": 2}, "--nodes 1"),
+    ],
+)
+def test_settings_that_do_not_fit_several_machines_are_refused(fields, message):
+    with pytest.raises(ClusterError, match=message):
+        validate(changed(machine(Path("/d")), **fields))
