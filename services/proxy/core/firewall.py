@@ -1,6 +1,5 @@
 """The nftables tables of the pod network: isolation from other machines, NAT, and VXLAN."""
 
-import socket
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
@@ -17,6 +16,7 @@ PRIORITY_ISOLATION: Final = -190
 """After conntrack, and before NAT."""
 PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
 """Before Docker's rules: the first chain that translates a connection decides."""
+UDP_PROTOCOL: Final = 17
 VNI_OFFSET_BYTES, VNI_BYTES = 12, 3
 """Counted from the UDP header."""
 
@@ -52,7 +52,7 @@ def tunnel(pods: IPv4Network, port: int, peers: Iterable[IPv4Address]) -> list[n
     What enters the tunnel gets a source in the pod network, so that replies take the same path.
     """
     table, vni = tunnel_table(pods), tunnel_id(pods).to_bytes(VNI_BYTES)
-    is_ours = nft.protocol(socket.IPPROTO_UDP) + nft.destination_port()
+    is_ours = nft.protocol(UDP_PROTOCOL) + nft.destination_port()
     is_ours += nft.compare(port.to_bytes(2))
     is_ours += nft.transport_bytes(VNI_OFFSET_BYTES, VNI_BYTES) + nft.compare(vni)
     guard = [
