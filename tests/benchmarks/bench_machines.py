@@ -82,7 +82,8 @@ async def join_s(first: Machine, machine: Machine, *role: str) -> float:
         tasks.create_task(asyncio.to_thread(machine.pybernetes, *command))
         async for event in api.watch(first, NODES, revision, WAIT_S):
             node = event["object"]
-            holding = [x["type"] for x in node["status"]["conditions"] if x["status"] == "True"]
+            conditions = node["status"].get("conditions", ())
+            holding = [each["type"] for each in conditions if each["status"] == "True"]
             if node["metadata"]["name"] == machine.name and "Ready" in holding:
                 return time.monotonic() - began_s
     raise AssertionError(f"the watch ended before {machine.name} was Ready")
