@@ -43,6 +43,7 @@ MACHINE = "machine"
 """The agent on each machine of a multi-machine cluster."""
 MACHINES_NAME = "machines.pybernetes.internal"
 """In the certificate of the Machines service, and in no other."""
+MACHINE_USER = "pybernetes:machine"
 
 STORE_CLIENT = "apiserver-etcd-client"
 STORE_PROBE = "healthcheck-client"
@@ -150,7 +151,7 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
             else []
         ),
         *(
-            [Certificate(MACHINE, "pybernetes:machine", ("system:masters",), (MACHINES_NAME,))]
+            [Certificate(MACHINE, MACHINE_USER, ("system:masters",), (MACHINES_NAME,))]
             if spec.machine
             else []
         ),
@@ -159,8 +160,9 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
 
 def processes(spec: ClusterSpec) -> list[Process]:
     """Return every process on this machine, in the order of their dependence."""
-    control_plane = [] if spec.worker else _control_plane(spec)
-    agent = [Process(MACHINE, "pybernetes-machine", (), "")] if spec.machine else []
+    control_plane = [] if spec.worker or spec.fenced_by else _control_plane(spec)
+    flags = ("--fenced=true",) if spec.fenced_by else ()
+    agent = [Process(MACHINE, "pybernetes-machine", flags, "")] if spec.machine else []
     return [*control_plane, *agent, _proxy(spec), *_nodes(spec), *_simulated(spec)]
 
 

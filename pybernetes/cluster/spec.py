@@ -119,6 +119,9 @@ class ClusterSpec:
     """Which /24 of the pod network its first node has."""
     epoch: int = 0
     """Rises with each restore and each recovery from quorum loss."""
+    fenced_by: str = ""
+    """The Machines service of a higher epoch. This machine runs no control plane until it joins."""
+    fenced_epoch: int = 0
     store_member: str = ""
     """Name of this machine's store member; empty: store-1."""
     store_peers: str = ""

@@ -83,6 +83,7 @@ def bring_up(
         spec, supervisor = _start(spec, saved, given, owner, etcd_content)
         _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
         return spec
+    local.require_member(spec)
     _refuse_too_late(spec, saved)
     launch.refuse_other_settings(spec, os.environ)
     store_data.check(spec)
@@ -312,6 +313,8 @@ def _wait_ready(
             print(f"  {time.monotonic() - started_s:5.2f} s  {text}", flush=True)
 
     for status in control.statuses(spec, timeout_s):
+        if spec.machine:  # it may be fenced at any time
+            local.require_member(load(spec.data_dir) or spec)
         for process in status["processes"]:
             name = process["name"]
             attempts = process["restarts"] - restarts_before.setdefault(name, process["restarts"])

@@ -5,15 +5,19 @@ import os
 import sys
 from typing import NoReturn
 
-from .. import leftovers, places
-from ..commands import Commands, absolute_path, add_timeout, data_dir, existing
-from ..spec import ClusterError, ClusterSpec
+from .. import external_etcd, leftovers, places
+from ..commands import (
+    Commands,
+    CommaSeparated,
+    add_timeout,
+    data_dir,
+    existing,
+    require_control_plane,
+)
+from ..spec import ClusterSpec
 
 NO_VOLUMES = "The data of volumes is not in a backup."
-RESTORE_FLAGS = (
-    *("api_address", "api_port", "stores", "runtime"),
-    *("etcd_servers", "etcd_cafile", "etcd_certfile", "etcd_keyfile"),
-)
+RESTORE_FLAGS = ("api_address", "api_port", "machine", "stores", "runtime", "etcd_servers")
 
 
 def add_commands(commands: Commands) -> None:
@@ -35,11 +39,19 @@ def add_commands(commands: Commands) -> None:
     add("archive", metavar="ARCHIVE", help="file or s3://BUCKET/KEY that `backup` wrote")
     add("--api-address", metavar="IP", help="API server address, if this machine has another")
     add("--api-port", metavar="PORT", type=int, help="API server port (default: as before)")
+    help = "in a multi-machine cluster, this machine's name (default: as before, or the host name)"
+    add("--machine-name", dest="machine", metavar="NAME", help=help)
+    mode = restore.add_mutually_exclusive_group().add_argument
+    help = "replace the cluster although its control-plane machines still respond; they stop"
+    mode("--replace", action="store_true", help=help)
+    help = "make an independent copy with new keys and no other machines, as for a drill"
+    mode("--copy", action="store_true", help=help)
     add("--runtime", metavar="NAME", help="container runtime (default: as before)")
     add("--stores", metavar="N", type=int, help="number of store members (default: as before)")
-    add("--etcd-servers", metavar="URLS", help="restore into this empty etcd, not the store")
-    for name, what in (("ca", "CA certificate"), ("cert", "client certificate"), ("key", "key")):
-        add(f"--etcd-{name}file", metavar="FILE", type=absolute_path, help=f"{what} for etcd")
+    help = "restore into this empty etcd instead of the built-in store"
+    add("--etcd-servers", metavar="URLS", action=CommaSeparated, help=help)
+    for name, flag in external_etcd.FLAGS.items():
+        add(flag, dest=name, metavar="FILE", type=places.resolve, help=external_etcd.HELP[name])
     add_timeout(restore)
     recover = commands.add_for_cluster(
         "recover", _recover, "After quorum loss, restart the store from this machine's data."
@@ -70,10 +82,8 @@ def _location(text: str) -> str:
 def _backup(arguments: argparse.Namespace) -> int:
     from . import destinations, history, progress, saving, settings
 
-    spec = existing(arguments)
+    spec = require_control_plane(existing(arguments))
     progress.refuse_half_restored(spec.data_dir)
-    if spec.worker:
-        raise ClusterError("this machine is a worker; back up on a control-plane machine")
     location = settings.location(arguments.destination or spec.backup_to or ".")
     if location.endswith(destinations.SUFFIXES) and not os.path.isdir(location):
         location, name = destinations.split(location)
@@ -82,14 +92,14 @@ def _backup(arguments: argparse.Namespace) -> int:
     settings.default_to_saved_credentials(spec)
     target = destinations.destination(location, spec.data_dir)
     is_down = leftovers.locked_by(spec.run) is None and not leftovers.living(spec.run)
-    state = saving.read_offline(spec).state if is_down and spec.stores else None
+    state = saving.read_offline(spec).state if (is_down or spec.fenced_by) and spec.stores else None
     saved = saving.save(spec, target, name, state)
     print(f"Saved {target.url(name)}")
     print(f"It has {saved.keys} keys at revision {saved.manifest.revision}", end="")
     print(f", in {saved.size_bytes / 1e6:.2f} MB. {NO_VOLUMES}")
     print("It has every Secret and the cluster's private keys: keep it private.")
     if state is not None and spec.machine:
-        print("This machine is down: the backup lacks what other machines have written since.")
+        print("This store member is stopped: the backup lacks what others have written since.")
     history.update(spec, time=saved.manifest.time, destination=target.url(name))
     return 0
 
@@ -99,8 +109,15 @@ def _restore(arguments: argparse.Namespace) -> int:
 
     given = {name: it for name in RESTORE_FLAGS if (it := getattr(arguments, name)) is not None}
     name = "" if arguments.name == places.DEFAULT else arguments.name or ""
-    location = settings.location(arguments.archive)
-    spec = restoring.restore(data_dir(arguments), name, location, given)
+    request = restoring.Request(
+        location=settings.location(arguments.archive),
+        name=name,
+        given=given,
+        etcd_files={each: it for each in external_etcd.FLAGS if (it := getattr(arguments, each))},
+        replaces=arguments.replace,
+        is_copy=arguments.copy,
+    )
+    spec = restoring.restore(data_dir(arguments), request)
     print(f"Restored. {NO_VOLUMES}")
     _start(spec, arguments.timeout)
 
@@ -108,7 +125,9 @@ def _restore(arguments: argparse.Namespace) -> int:
 def _recover(arguments: argparse.Namespace) -> int:
     from . import recovering
 
-    spec = recovering.recover(existing(arguments), is_confirmed=arguments.yes)
+    spec = recovering.recover(
+        require_control_plane(existing(arguments)), is_confirmed=arguments.yes
+    )
     _start(spec, arguments.timeout)
 
 

@@ -1,4 +1,4 @@
-"""control-plane.json of an archive: the machine's spec, and its CAs, keys and settings."""
+"""control-plane.json of an archive: the spec, CAs, keys and settings, and the roster."""
 
 import os
 from dataclasses import asdict, fields, replace
@@ -9,6 +9,8 @@ import msgspec
 
 from .. import control_plane_files, launch
 from ..control_plane_files import COPIES, SERVICES, Shared
+from ..machines import roster
+from ..machines.core import Machine, Machines
 from ..plan import AUTHORITIES, SIGNING_KEY
 from ..spec import ClusterError, ClusterSpec
 
@@ -27,6 +29,7 @@ class _Content(msgspec.Struct, frozen=True):
     settings: dict[str, Any]
     environment: dict[str, str]
     files: dict[str, bytes]
+    machines: dict[str, Machine] = {}
 
 
 def collect(spec: ClusterSpec) -> Shared:
@@ -47,11 +50,13 @@ def collect(spec: ClusterSpec) -> Shared:
 def encode(spec: ClusterSpec, shared: Shared) -> bytes:
     """Return the file's content."""
     portable = {name: value for name, value in asdict(spec).items() if name not in LOCAL}
-    return msgspec.json.encode(_Content(portable, **asdict(shared)))
+    return msgspec.json.encode(
+        _Content(portable, **asdict(shared), machines=roster.saved_copy(spec))
+    )
 
 
-def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared]:
-    """Return the spec that was backed up, placed in `data_dir`. Raises ClusterError."""
+def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared, Machines]:
+    """Return the content, with the spec placed in `data_dir`. Raises ClusterError."""
     types: dict[str, Any] = {it.name: it.type for it in fields(ClusterSpec) if it.name not in LOCAL}
 
     def checked(values: dict[str, Any]) -> dict[str, Any]:
@@ -70,7 +75,7 @@ def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared]:
         raise ClusterError("the archive's settings are invalid: not an environment variable")
     if missing := _missing(shared):
         raise ClusterError(f"the archive lacks {missing[0]}")
-    return spec, shared
+    return spec, shared, found.machines
 
 
 def _missing(shared: Shared) -> list[str]:

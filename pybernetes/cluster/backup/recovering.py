@@ -6,12 +6,13 @@ import sys
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
 from pybernetes.services.store.offline import Replayed
 
-from .. import launch, leftovers
+from ..machines import local, roster
 from ..spec import ClusterError, ClusterSpec, save
-from . import etcd, progress, replacing, restoring, saving, stores
+from . import etcd, former, progress, replacing, restoring, saving, stores, takeover
 from .destinations import SUFFIX, Directory, sync_directory
 from .progress import Progress
 
@@ -20,8 +21,7 @@ ARCHIVE = f"survivor{SUFFIX}"
 
 def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
     """Replace the store; return the cluster, whose services are stopped. Raises ClusterError."""
-    if spec.worker:
-        raise ClusterError("this machine is a worker; recover on a control-plane machine")
+    local.require_member(replace(spec, fenced_by=""))
     if spec.etcd_servers:
         raise ClusterError(
             "the store is an external etcd: recover it with its own tools, or restore a backup"
@@ -35,11 +35,14 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
         kept = replacing.new_directory(spec.data_dir)
         shutil.copy(spec.data_dir / "cluster.json", kept)
         replacing.set_aside(spec.data_dir, kept)
-        spec = replace(spec, store_member="", store_peers="")
+        spec = takeover.new_epoch(spec, (spec,), SystemClock().now().timestamp())
         save(spec)
-        replacing.write_store(spec, backup)
+        keys = takeover.kept_keys(backup.keys, spec, is_copy=False)
+        replacing.write_store(spec, replace(backup, keys=keys))
         replacing.finish(spec)
     print(f"Recovered. The previous store data is kept in {kept}")
+    if others := _others(spec):
+        print(replacing.rejoin_advice(spec, former.describe(others)))
     return spec
 
 
@@ -50,7 +53,7 @@ def _begin(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
     if not is_confirmed:
         _confirm()
         _refuse_quorum(spec)
-    _stop_services(spec)
+    replacing.stop_control_plane(spec)
     target = Directory(replacing.new_directory(spec.data_dir))
     saving.save(spec, target, ARCHIVE, saving.read_offline(spec).state)
     run = Progress(secrets.token_hex(16), target.url(ARCHIVE), is_replacing=True, is_recovery=True)
@@ -62,14 +65,25 @@ def _begin(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
 def _refuse_quorum(spec: ClusterSpec) -> None:
     if etcd.has_quorum(stores.servers(spec)):
         raise ClusterError("the store has a quorum: there is nothing to recover")
+    restored = {spec.fenced_by: "the restored machine"} if spec.fenced_by else {}
+    if found := former.with_quorum(spec, {**restored, **_others(spec)}):
+        raise ClusterError(
+            f"the store has a quorum without this machine, at {former.describe(found)}: there is"
+            " nothing to recover; see `pybernetes status` here and there"
+        )
+
+
+def _others(spec: ClusterSpec) -> dict[str, str]:
+    return former.servers(spec, roster.saved_copy(spec))
 
 
 def _summary(spec: ClusterSpec, found: Replayed) -> str:
     written = timestamps.format(datetime.fromtimestamp(found.written_s, UTC))
+    dropped = former.describe(_others(spec)) or "none on other machines"
     return (
         f"This machine's store data ends at revision {found.state.mvcc.revision}, last written"
-        f" {written}.\nWrites that only other members received are lost. Writes that were never"
-        " acknowledged may take effect."
+        f" {written}.\nMembers that are dropped: {dropped}.\nWrites that only other members"
+        " received are lost. Writes that were never acknowledged may take effect."
     )
 
 
@@ -77,12 +91,3 @@ def _confirm() -> None:
     print("Recover from this data? Type yes: ", end="", flush=True)
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):
         raise ClusterError("not confirmed, so nothing has changed; --yes confirms")
-
-
-def _stop_services(spec: ClusterSpec) -> None:
-    """Kill the supervisor and the store. Pods keep running, and `up` replaces the rest."""
-    if (supervisor := leftovers.locked_by(spec.run)) is not None:
-        launch.hand_over(spec, supervisor)
-        leftovers.end([supervisor], 0)  # on SIGTERM it would stop the pods
-    living = leftovers.living(spec.run)
-    leftovers.end([pid for name, pid in living.items() if name.startswith("store-")], 0)

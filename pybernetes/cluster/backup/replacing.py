@@ -1,4 +1,4 @@
-"""The steps that `restore` and `recover` share. Nothing is deleted, and each can be repeated."""
+"""Steps of `restore`, `recover` and rejoining. Nothing is deleted, and each can be repeated."""
 
 import asyncio
 import fcntl
@@ -13,12 +13,15 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.services.store import backups
 from pybernetes.services.store.disk import DiskFailed
 
+from .. import launch, leftovers
+from ..machines import local
 from ..spec import ClusterError, ClusterSpec
 from . import progress, stores
 from .archive import Backup
 from .destinations import sync_directory
 
 REVISION_BUMP_MIN = 1_000_000
+CONTROL_PLANE = ("machine", "store-", "apiserver", "scheduler", "controller")
 
 
 def first_revision(backup_revision: int, now_s: float) -> int:
@@ -41,6 +44,15 @@ def exclusive(data_dir: Path) -> Iterator[None]:
         yield
     finally:
         os.close(lock)
+
+
+def stop_control_plane(spec: ClusterSpec) -> None:
+    """Kill the supervisor and the control plane. Pods keep running, and `up` replaces the rest."""
+    if (supervisor := leftovers.locked_by(spec.run)) is not None:
+        launch.hand_over(spec, supervisor)
+        leftovers.end([supervisor], 0)  # on SIGTERM it would stop the pods
+    living = leftovers.living(spec.run).items()
+    leftovers.end([pid for name, pid in living if name.startswith(CONTROL_PLANE)], 0)
 
 
 def new_directory(data_dir: Path) -> Path:
@@ -77,9 +89,20 @@ def write_store(spec: ClusterSpec, backup: Backup) -> None:
 
 
 def finish(spec: ClusterSpec) -> None:
-    """Make the new files durable, then allow the cluster to start."""
+    """Forget the former servers, make the new files durable, and allow the cluster to start."""
+    for file in (spec.api_servers_file, local.servers_file(spec)):
+        file.unlink(missing_ok=True)
     for directory, _, _ in os.walk(spec.pki):
         sync_directory(Path(directory))
     sync_directory(spec.data_dir)
     (spec.data_dir / progress.FILE).unlink()
     sync_directory(spec.data_dir)
+
+
+def rejoin_advice(spec: ClusterSpec, others: str) -> str:
+    """Return what happens to the other machines."""
+    return (
+        f"This is now the only control-plane machine. These stop their control planes once it"
+        f" reaches them: {others}. To rejoin, run on each:\n\n"
+        f"  {local.rejoin_command(local.own_server(spec))}\n"
+    )

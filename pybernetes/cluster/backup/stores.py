@@ -1,5 +1,6 @@
 """A machine's store members and etcd servers, as its process plan has them."""
 
+from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.component.tls import TlsFiles
@@ -44,5 +45,7 @@ def servers(spec: ClusterSpec) -> Servers:
 
 
 def _flags(spec: ClusterSpec, program: str) -> list[dict[str, str]]:
-    found = (each for each in plan.processes(spec) if each.program == program)
+    found = (
+        each for each in plan.processes(replace(spec, fenced_by="")) if each.program == program
+    )
     return [dict(flag.partition("=")[::2] for flag in each.flags) for each in found]

@@ -4,12 +4,12 @@ On a control-plane machine it also serves the Machines service.
 """
 
 import asyncio
-import os
-import signal
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from pybernetes.component.config import option
 from pybernetes.component.logs import get_logger
 from pybernetes.component.run import Service, run
 from pybernetes.machinery.dataclass import dataclass
@@ -18,7 +18,7 @@ from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.transport import activation
 
 from .. import leftovers
-from ..spec import ClusterError, ClusterSpec, load
+from ..spec import ClusterError, ClusterSpec, load, save
 from . import client as calls
 from . import local
 
@@ -32,7 +32,9 @@ log = get_logger("machine")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """The agent has no flags: it reads cluster.json in its working directory."""
+    """The agent reads its settings from cluster.json in its working directory."""
+
+    fenced: bool = option(False, "changes with cluster.json, so that the supervisor restarts it")
 
 
 def main() -> int:
@@ -46,8 +48,11 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
     service = Service()
     if not spec.worker:
-        from . import server
+        from . import fencing, server
 
+        if spec.fenced_by:
+            fencing.stop_control_plane(spec)  # the previous agent may have died before it did
+            return await server.start_fenced(spec, tasks)
         service = await server.start(spec, tasks, resources)
     client = await resources.enter_async_context(
         calls.connect(calls.all_servers(spec), spec.pki / calls.CA)
@@ -67,11 +72,15 @@ async def _sync(spec: ClusterSpec, client: calls.Client) -> None:
                 servers=servers,
                 certificates=calls.certificates(spec),
                 wait_seconds=wait_s,
+                epoch=spec.epoch,
             )
             reply = await client.call(client.stub.Sync, request, RETRY_S, wait_s)
             if reply.removed:
-                return _stop(spec)
+                log.error("this machine was removed from the cluster; stopping it and its pods")
+                return local.stop_removed(spec)
             calls.save(spec, request, reply)
+            if reply.epoch > spec.epoch:
+                spec = _follow_restore(spec, reply.epoch)
         except (ApiError, OSError) as error:
             log.warning("cannot sync with the control plane", error=str(error))
             await asyncio.sleep(calls.RETRY_MAX_S)
@@ -80,9 +89,11 @@ async def _sync(spec: ClusterSpec, client: calls.Client) -> None:
         activation.notify(activation.SERVING)
 
 
-def _stop(spec: ClusterSpec) -> None:
-    """Stop the whole machine: the cluster may have started its pods elsewhere."""
-    log.error("this machine was removed from the cluster; stopping it and its pods")
-    (spec.data_dir / local.REMOVED).touch()
-    if supervisor := leftovers.locked_by(spec.run):
-        os.kill(supervisor, signal.SIGTERM)
+def _follow_restore(spec: ClusterSpec, epoch: int) -> ClusterSpec:
+    """Restart a worker's services, not its pods: in an external etcd, revisions go backwards."""
+    log.info("the cluster was restored; restarting the node agent and the proxy", epoch=epoch)
+    services = leftovers.living(spec.run).items()
+    leftovers.end([pid for name, pid in services if name.startswith(("node-", "proxy"))], 0)
+    spec = replace(load(spec.data_dir) or spec, epoch=epoch)
+    save(spec)
+    return spec

@@ -233,7 +233,9 @@ def _joining(
             ports=saved.ports if saved else {},
         )
     worker = not arguments.control_plane
-    spec = replace(saved, **given, worker=worker, stores=0 if worker or saved.etcd_servers else 1)
+    spec = replace(
+        saved, **given, worker=worker, stores=0 if worker else 1
+    )  # or etcd: the reply says
     validate(spec)
     preflight.check_flags(spec, given)
     preflight.check_address(spec, "--address")

@@ -12,6 +12,7 @@ import pybernetes
 from pybernetes.client.calls import api_error
 from pybernetes.component.files import replace_file
 from pybernetes.component.rpc_channel import dial, fail_over
+from pybernetes.component.trust import TlsFiles
 from pybernetes.machinery.errors import Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesStub
@@ -60,9 +61,9 @@ class Client:
 
 
 @asynccontextmanager
-async def connect(target: str, ca: Path) -> AsyncIterator[Client]:
-    """Yield a client; `target` is as for `dial`."""
-    async with dial(target, ca, server_name=plan.MACHINES_NAME) as channel:
+async def connect(target: str, tls: TlsFiles | Path) -> AsyncIterator[Client]:
+    """Yield a client; the arguments are as for `dial`."""
+    async with dial(target, tls, server_name=plan.MACHINES_NAME) as channel:
         yield Client(channel)
 
 

@@ -2,7 +2,7 @@
 
 import hashlib
 import ipaddress
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Final
 
 import msgspec
@@ -13,6 +13,8 @@ from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
 from ..spec import NODES_MAX, machine_name_problems
 
 JOINING, MEMBER, LEAVING, REMOVED = "Joining", "Member", "Leaving", "Removed"
+MUST_REJOIN = "MustRejoin"
+"""A control-plane machine of an earlier epoch."""
 REMOVED_MAX: Final = 500
 """How many removed machines are remembered, so that they stop if they come back."""
 TEXT_MAX: Final = 64
@@ -43,6 +45,10 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """More than one only on a machine that had them before others joined."""
     report: Report = Report()
     removed_at: str = ""
+    epoch: int = 0
+    """In which it last joined."""
+    unfenced: str = ""
+    """The address of its Machines service, until that has been told of a higher epoch."""
 
     @property
     def role(self) -> str:
@@ -77,6 +83,34 @@ def present(machines: Machines) -> dict[str, Machine]:
     """Return those that have not been removed, by ID, in the order of their names."""
     found = ((id, each) for id, each in machines.items() if each.state != REMOVED)
     return dict(sorted(found, key=lambda item: item[1].name))
+
+
+def register(machines: Machines, id: str, own: Machine) -> Changes:
+    """Return the changes when a control-plane machine starts.
+
+    It adds itself if it is the first or its record was lost. After a restore it is the only one
+    of its epoch: the others must rejoin, or are removed if it has their name or address.
+    """
+    is_recorded = id in machines and machines[id].epoch >= own.epoch
+    if is_recorded or any(each.epoch > own.epoch for each in machines.values()):
+        return {}
+    changes = {id: own}
+    for other, each in present(machines).items():
+        if other == id or each.epoch >= own.epoch:
+            continue
+        is_here = each.report.address == own.report.address
+        is_server = each.is_control_plane and not is_here
+        unfenced = f"{each.report.address}:{each.report.port}" if is_server else ""
+        if is_here or each.name == own.name:
+            changes[other] = Machine(name=each.name, state=REMOVED, unfenced=unfenced)
+        elif is_server:
+            changes[other] = replace(each, state=MUST_REJOIN, unfenced=unfenced)
+    return changes
+
+
+def fenced(machines: Machines, reached: Container[str]) -> Changes:
+    """Return the changes after the machines at some addresses have learned of this epoch."""
+    return {id: replace(it, unfenced="") for id, it in machines.items() if it.unfenced in reached}
 
 
 def servers(machines: Machines) -> list[Machine]:
@@ -119,13 +153,16 @@ def admit(machines: Machines, id: str, wanted: Machine, nodes: Mapping[str, int]
             )
     if (known := machines.get(id)) is not None:
         return _readmit(known, wanted)
-    if wanted.name in nodes:
+    # A machine that joined after a restored backup was taken has registered its Node again.
+    is_own_node = 0 < wanted.subnet <= NODES_MAX and nodes.get(wanted.name) == wanted.subnet
+    if wanted.name in nodes and not is_own_node:
         raise Conflict(
             f"the cluster already has a Node named {wanted.name}; delete it if this machine"
             " replaces it, or use another --machine-name"
         )
-    taken = {*nodes.values(), *(each.subnet + i for each in others for i in range(each.nodes))}
-    return replace(wanted, state=JOINING, subnet=_free_subnet(wanted.subnet, taken))
+    taken = [subnet for name, subnet in nodes.items() if name != wanted.name]
+    subnet = free_subnet(wanted.subnet, others, taken)
+    return replace(wanted, state=JOINING, subnet=subnet)
 
 
 def _readmit(known: Machine, wanted: Machine) -> Machine:
@@ -136,6 +173,8 @@ def _readmit(known: Machine, wanted: Machine) -> Machine:
             f"this machine has joined as the {known.role} machine {known.name}; to change its name"
             " or role, run `pybernetes leave` first"
         )
+    if known.state == MUST_REJOIN:
+        return replace(known, state=JOINING, epoch=wanted.epoch, report=wanted.report)
     if known.peer and known.peer != wanted.peer:
         raise Conflict(
             f"this machine's store member is at {known.peer}; to change its address, run"
@@ -144,9 +183,10 @@ def _readmit(known: Machine, wanted: Machine) -> Machine:
     return replace(known, report=wanted.report)
 
 
-def _free_subnet(preferred: int, taken: Iterable[int]) -> int:
-    """Higher subnets are for nodes that join with a bootstrap kubeconfig."""
-    free = set(range(1, NODES_MAX + 1)).difference(taken)
+def free_subnet(preferred: int, others: Iterable[Machine], taken: Iterable[int] = ()) -> int:
+    """Return a subnet for a machine. Higher ones are for nodes with a bootstrap kubeconfig."""
+    theirs = (each.subnet + i for each in others for i in range(each.nodes))
+    free = set(range(1, NODES_MAX + 1)).difference(theirs, taken)
     if not free:
         raise Forbidden(f"the cluster is full: it can have {NODES_MAX} machines")
     return preferred if preferred in free else min(free)
@@ -167,5 +207,6 @@ def forget(machines: Machines, id: str, now: str) -> Changes:
     """Return the changes that leave only a note that a machine was removed."""
     removed = [other for other, each in machines.items() if each.state == REMOVED and other != id]
     removed.sort(key=lambda other: machines[other].removed_at, reverse=True)
-    note = Machine(name=machines[id].name, state=REMOVED, removed_at=now)
+    machine = machines[id]
+    note = Machine(name=machine.name, state=REMOVED, removed_at=now, unfenced=machine.unfenced)
     return {**dict.fromkeys(removed[REMOVED_MAX - 1 :]), id: note}

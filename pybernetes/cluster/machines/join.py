@@ -19,9 +19,10 @@ from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 
 from .. import control_plane_files, pki, plan, store_data
-from ..spec import ClusterError, ClusterSpec, save
+from ..backup import replacing
+from ..spec import ClusterError, ClusterSpec, load, save
 from . import client as calls
-from . import local, token_text
+from . import fencing, local, token_text
 from .token_text import Token
 
 CA_BYTES_MAX: Final = 64 << 10
@@ -101,13 +102,16 @@ async def _join(
         report=calls.report(spec),
         subnet=0 if is_new else spec.first_subnet,
     )
-    async with calls.connect(target, ca) as client:
+    has_keys = not (is_new or spec.worker or invitation.token)
+    async with calls.connect(target, fencing.credentials(spec) if has_keys else ca) as client:
         try:
             reply = await client.call(client.stub.Join, request, invitation.timeout_s)
         except (Unavailable, Timeout):
             raise
         except ApiError as error:
             raise RefusedError(f"{target}: {error.message}") from error
+        if not is_new:
+            spec = _leave_epoch(spec, orjson.loads(reply.settings)["epoch"], target)
         spec = _install(spec, reply, given)
         calls.save_servers(spec, reply.servers)
         if spec.worker:
@@ -116,11 +120,29 @@ async def _join(
                 for each in plan.certificates(spec)
             }
             sync = pb.SyncRequest(
-                secret=request.secret, report=request.report, certificates={calls.CA: b"", **keys}
+                secret=request.secret,
+                report=request.report,
+                certificates={calls.CA: b"", **keys},
+                epoch=spec.epoch,
             )
             calls.save(spec, sync, await client.call(client.stub.Sync, sync, invitation.timeout_s))
     save(spec)
     (spec.data_dir / local.JOINING).unlink(missing_ok=True)
+
+
+def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
+    """If the cluster has been restored, end the old control plane and set its store data aside."""
+    if epoch < max(spec.epoch, spec.fenced_epoch):
+        raise RefusedError(f"{target} is from before the cluster was restored; join a current one")
+    if epoch == spec.epoch or spec.worker:
+        return spec
+    replacing.stop_control_plane(spec)
+    save(replace(load(spec.data_dir) or spec, fenced_by=target, fenced_epoch=epoch))
+    if any(spec.data_dir.glob("store-*")):
+        kept = replacing.new_directory(spec.data_dir)
+        replacing.set_aside(spec.data_dir, kept)
+        print(f"The store data from before the restore is kept in {kept}")
+    return replace(spec, fenced_by="", fenced_epoch=0, store_peers="")
 
 
 def _install(spec: ClusterSpec, reply: pb.JoinReply, given: frozenset[str]) -> ClusterSpec:

@@ -23,7 +23,7 @@ PROBE_TIMEOUT_S: Final = 1.0
 
 async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
     """Tell the cluster that this machine leaves. Raises ApiError, OSError."""
-    known = local.servers_file(spec).read_text().split()
+    known = [spec.fenced_by] if spec.fenced_by else local.servers_file(spec).read_text().split()
     others = [each for each in known if spec.worker or each != local.own_server(spec)]
     request = pb.LeaveRequest(secret=local.secret(spec), has_stopped=has_stopped)
     async with calls.connect(",".join(others or known), spec.pki / calls.CA) as client:
@@ -39,7 +39,12 @@ def delete_credentials(spec: ClusterSpec) -> None:
     for name in (spec.pki.name, "store-1", COPIES):
         if (spec.data_dir / name).exists():
             shutil.rmtree(spec.data_dir / name)
-    for file in (spec.kubeconfig, spec.api_servers_file, local.servers_file(spec)):
+    for file in (
+        spec.kubeconfig,
+        spec.api_servers_file,
+        local.servers_file(spec),
+        spec.data_dir / local.ROSTER,
+    ):
         file.unlink(missing_ok=True)
     save(replace(spec, environment={}))
     (spec.data_dir / local.JOINING).unlink(missing_ok=True)

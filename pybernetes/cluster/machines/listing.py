@@ -13,6 +13,7 @@ from ..spec import ClusterSpec
 from ..table import table
 from . import client as calls
 from . import local
+from .core import MUST_REJOIN
 
 RETRY_S = 2.0
 HEAD = ("MACHINE", "ROLE", "STATE", "ADDRESS", "VERSION", "CERTIFICATES EXPIRE", "LAST BACKUP")
@@ -26,6 +27,8 @@ def observe(spec: ClusterSpec) -> Json:
             request = pb.ListMachinesRequest(secret=local.secret(spec))
             return await client.call(client.stub.List, request, RETRY_S)
 
+    if spec.fenced_by:
+        return {"machines_error": local.fenced_text(spec), "fenced_by": spec.fenced_by}
     try:
         reply = asyncio.run(ask())
     except (ApiError, OSError) as error:
@@ -45,7 +48,8 @@ def lines(found: Json) -> Iterator[str]:
     """Yield the result of `observe` as a table, followed by advice."""
     if "machines_error" in found:
         yield found["machines_error"]
-        yield 'If most control-plane machines are lost, see "Quorum loss" in docs/runbook.md.'
+        if "fenced_by" not in found:
+            yield 'If most control-plane machines are lost, see "Quorum loss" in docs/runbook.md.'
         return
     rows = (
         (
@@ -57,5 +61,12 @@ def lines(found: Json) -> Iterator[str]:
         for each in found["machines"]
     )
     yield from table(HEAD, rows)
-    if sum(bool(each["peer_port"]) for each in found["machines"]) == 2:
+    former = [each for each in found["machines"] if each["state"] == MUST_REJOIN]
+    current = [each for each in found["machines"] if each not in former]
+    for server in [each for each in current if each["port"]][: bool(former)]:
+        command = local.rejoin_command(f"{server['address']}:{server['port']}")
+        yield f"On each machine that must rejoin, run `{command}`; or `pybernetes remove` it here."
+    if unfenced := ", ".join(each["name"] for each in former if each["is_unfenced"]):
+        yield f"Not reached since the restore, so they may still run the old cluster: {unfenced}"
+    if sum(bool(each["peer_port"]) for each in current) == 2:
         yield "With two control-plane machines, the API stops if either fails. Add a third."

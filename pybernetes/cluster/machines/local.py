@@ -1,7 +1,10 @@
 """A machine's own files: its secret, the control-plane machines it knows, and markers."""
 
 import ipaddress
+import os
 import secrets
+import shlex
+import signal
 import socket
 from collections.abc import Iterable
 from pathlib import Path
@@ -9,12 +12,16 @@ from typing import Final
 
 from pybernetes.component.files import replace_file
 
+from .. import leftovers
+from ..ports import MACHINES_PORT
 from ..spec import LOOPBACK, ClusterError, ClusterSpec
 
 JOINING: Final = "join.partial"
 """Marks an incomplete join. With this suffix, a directory that has only it counts as empty."""
 REMOVED: Final = "removed"
 """Marks a machine that has left or was removed."""
+ROSTER: Final = "machines.json"
+"""A control-plane machine's copy of the roster, for backups and for use without a quorum."""
 ROUTES: Final = Path("/proc/net/route")
 
 
@@ -88,6 +95,30 @@ def require_member(spec: ClusterSpec) -> None:
             "this machine is no longer in its cluster. `pybernetes join` adds it again;"
             " `pybernetes down --purge` deletes its images and volumes"
         )
+    if spec.fenced_by:
+        raise ClusterError(fenced_text(spec))
+
+
+def fenced_text(spec: ClusterSpec) -> str:
+    """Return what `up` and `status` say on a fenced machine."""
+    return (
+        f"{spec.machine} has stopped its control plane, because the cluster was restored or"
+        " recovered on another machine. Its pods and data are kept. To rejoin, run:\n\n"
+        f"  {rejoin_command(spec.fenced_by)}\n"
+    )
+
+
+def rejoin_command(server: str) -> str:
+    """Return what a control-plane machine of an earlier epoch runs to join `server`."""
+    address = shlex.quote(server.removesuffix(f":{MACHINES_PORT}"))
+    return f"pybernetes join {address} --control-plane"
+
+
+def stop_removed(spec: ClusterSpec) -> None:
+    """Stop a machine that was removed, and its pods: they may have been started elsewhere."""
+    (spec.data_dir / REMOVED).touch()
+    if supervisor := leftovers.locked_by(spec.run):
+        os.kill(supervisor, signal.SIGTERM)
 
 
 def default_name() -> str:

@@ -1,5 +1,6 @@
 """Removes a machine from the cluster. Both steps can be repeated, and raise ApiError."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 
 from pybernetes.api.core_v1 import Node
@@ -34,7 +35,12 @@ async def complete(client: ObjectsClient, store: StoreMembers | None, id: str) -
     """Also delete its Nodes and their pods, and revoke its access. Its pods must have stopped."""
     machine = await begin(client, store, id)
     if machine.state != core.REMOVED:
-        await delete_nodes(client, machine.node_names)
-        await client.delete_collection(ClusterRoleBinding, label_selector=f"{PROXY_LABEL}={id}")
+        await revoke(client, id, machine.node_names)
         now = timestamps.format(SystemClock().now())
         await roster.change(client, lambda found: core.forget(found, id, now))
+
+
+async def revoke(client: ObjectsClient, id: str, nodes: Sequence[str]) -> None:
+    """Delete some of a machine's Nodes with their pods, and its proxy's access."""
+    await delete_nodes(client, nodes)
+    await client.delete_collection(ClusterRoleBinding, label_selector=f"{PROXY_LABEL}={id}")

@@ -12,10 +12,13 @@ import msgspec
 
 from pybernetes.api.core_v1 import Secret
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import AlreadyExists, Conflict, NotFound
 
 from ..joining import NAMESPACE
+from ..spec import ClusterError, ClusterSpec
+from . import local
 from .core import Changes, Machine, Machines
 
 NAME: Final = "pybernetes-machines"
@@ -33,6 +36,25 @@ def decode(secret: Secret | None) -> Machines:
         except msgspec.DecodeError as error:
             log.error("ignoring a damaged record", secret=NAME, key=id, error=str(error))
     return machines
+
+
+def save_copy(spec: ClusterSpec, machines: Machines) -> None:
+    """Keep the records on this machine's disk; a failure is logged."""
+    try:
+        replace_file(spec.data_dir / local.ROSTER, msgspec.json.encode(machines))
+    except OSError as error:
+        log.warning("cannot save a copy of the roster", error=str(error))
+
+
+def saved_copy(spec: ClusterSpec) -> dict[str, Machine]:
+    """Return the records that this machine has last seen, if any. Raises OSError."""
+    file = spec.data_dir / local.ROSTER
+    try:
+        return msgspec.json.decode(file.read_bytes(), type=dict[str, Machine])
+    except FileNotFoundError:
+        return {}
+    except msgspec.DecodeError as error:
+        raise ClusterError(f"{file} is damaged ({error}); delete it") from None
 
 
 async def read(client: ObjectsClient) -> Machines:

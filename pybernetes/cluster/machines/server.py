@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from collections.abc import Callable
 from contextlib import AsyncExitStack
 from typing import Final
 
@@ -13,17 +14,17 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_server import RpcServer
-from pybernetes.component.tls import TlsFiles, status_ssl_context
+from pybernetes.component.tls import status_ssl_context
 from pybernetes.machinery.errors import ApiError
 from pybernetes.rpc.machines import v1_pb2 as pb
-from pybernetes.rpc.machines.v1_pb2_grpc import add_MachinesServicer_to_server
+from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer, add_MachinesServicer_to_server
 from pybernetes.transport.http.front import Front
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
 
 from ..joining import NAMESPACE
 from ..spec import ClusterSpec
-from . import local, roster, store_members
+from . import fencing, local, roster, store_members
 from .client import CA, RETRY_FIRST_S, RETRY_MAX_S
 from .service import Service
 
@@ -40,7 +41,7 @@ async def start(
     spec: ClusterSpec, tasks: asyncio.TaskGroup, resources: AsyncExitStack
 ) -> run.Service:
     """Serve; calls are refused until the store and the API are available. Raises OSError."""
-    tls = TlsFiles(spec.pki / CA, spec.pki / "machine.crt", spec.pki / "machine.key")
+    tls = fencing.credentials(spec)
     channel = await resources.enter_async_context(dial(f"file:{spec.api_servers_file}", tls))
     client = ObjectsClient(channel, field_manager="pybernetes-machine", timeout_s=API_TIMEOUT_S)
     store = await resources.enter_async_context(store_members.connect(spec))
@@ -49,6 +50,26 @@ async def start(
         client, Secret, namespace=NAMESPACE, field_selector=selector, rng=random.Random()
     )
     service = Service(spec, client, store, records)
+    rpc, running = await _listen(spec, service, tasks, service.wake)
+    tasks.create_task(records.run(), name="roster")
+    tasks.create_task(_label_node(client, spec.machine), name="label")
+    tasks.create_task(_register(service, rpc), name="register")
+    tasks.create_task(service.keep_fencing(), name="fencing")
+    return running
+
+
+async def start_fenced(spec: ClusterSpec, tasks: asyncio.TaskGroup) -> run.Service:
+    """Serve only the news of a higher epoch. Raises OSError."""
+    rpc, running = await _listen(spec, fencing.Fenced(spec), tasks, lambda: None)
+    rpc.set_serving(True)
+    return running
+
+
+async def _listen(
+    spec: ClusterSpec, service: MachinesServicer, tasks: asyncio.TaskGroup, wake: Callable[[], None]
+) -> tuple[RpcServer, run.Service]:
+    """`wake` ends the calls that wait, when the process stops."""
+    tls = fencing.credentials(spec)
     rpc = RpcServer(local.own_server(spec), tls, receive_max=REQUEST_BYTES_MAX)
     add_MachinesServicer_to_server(service, rpc.server)
     rpc.add(pb.DESCRIPTOR.services_by_name["Machines"].full_name)
@@ -63,17 +84,14 @@ async def start(
     front = Front(serve_ca, tasks, SystemClock(), context=status_ssl_context(tls), grpc=rpc.accept)
     await front.start(rpc.listen)
     await rpc.start(is_serving=False, binds=False)
-    tasks.create_task(records.run(), name="roster")
-    tasks.create_task(_label_node(client, spec.machine), name="label")
-    tasks.create_task(_register(service, rpc), name="register")
 
     async def drain() -> None:
         rpc.health.end()
-        service.wake()
+        wake()
         await front.drain(DRAIN_S)
         await rpc.drain(DRAIN_S)
 
-    return run.Service(drain)
+    return rpc, run.Service(drain)
 
 
 async def _label_node(client: ObjectsClient, name: str) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import ipaddress
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -14,14 +15,14 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc_server import Context
-from pybernetes.machinery.errors import BadRequest, Unauthorized, Unavailable
+from pybernetes.machinery.errors import ApiError, BadRequest, Unauthorized, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
 
 from .. import control_plane_files, joining
 from ..spec import ClusterSpec
 from . import client as calls
-from . import core, local, removal, roster, tokens
+from . import core, fencing, local, removal, roster, tokens
 from .core import Changes, Machine, Machines
 from .store_members import StoreMembers
 
@@ -50,10 +51,11 @@ class Service(MachinesServicer):
         self._servers: list[pb.Server] = []
         self._changed = asyncio.Event()
         self._is_registered = False
+        self._fence = fencing.Fence(spec)
         records.add_handler(lambda _old, new: self._update(roster.decode(new)))
 
     async def register(self) -> None:
-        """Prepare to serve. The first machine, and one whose record was lost, adds itself."""
+        """Prepare to serve; see `core.register`."""
         spec, id = self._spec, core.id_of(local.secret(self._spec))
         own = Machine(
             name=spec.machine,
@@ -62,11 +64,39 @@ class Service(MachinesServicer):
             subnet=spec.first_subnet,
             nodes=spec.nodes,
             report=_report(calls.report(spec)),
+            epoch=spec.epoch,
         )
         if self._store is not None:
             await self._store.advertise(own.peer)
-        await roster.change(self._client, lambda found: {} if id in found else {id: own})
+        before = await roster.read(self._client)
+        for other, after in core.register(before, id, own).items():
+            if after is not None and after.state == core.REMOVED:
+                nodes = [name for name in before[other].node_names if name not in own.node_names]
+                await removal.revoke(self._client, other, nodes)
+        await roster.change(self._client, lambda found: core.register(found, id, own))
         self._is_registered = True
+
+    async def keep_fencing(self) -> None:
+        """Exchange epochs with the other control-plane machines, present and former, forever."""
+        while True:
+            changed = self._changed
+            former = [each for each in self._machines.values() if each.unfenced]
+            servers = [each.unfenced for each in former if each.state != core.REMOVED]
+            servers += local.servers_file(self._spec).read_text().split()
+            servers += [each.machines for each in self._servers]
+            removed = {each.unfenced for each in former}.difference(servers)
+            reached = await self._fence.exchange(servers, removed)
+            if core.fenced(self._machines, reached):
+                try:
+                    await roster.change(self._client, partial(core.fenced, reached=reached))
+                except ApiError as error:
+                    log.warning("cannot record who was fenced", error=error.message)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(changed.wait(), fencing.INTERVAL_S)
+
+    async def Fence(self, request: pb.FenceRequest, context: Context) -> pb.FenceReply:
+        """Exchange epochs."""
+        return self._fence.respond(request, context)
 
     def wake(self) -> None:
         """Let waiting Sync calls look for news."""
@@ -78,7 +108,8 @@ class Service(MachinesServicer):
             return {id: each.state for id, each in found.items()}
 
         before = self._servers, states(self._machines)
-        self._machines, self._servers = machines, _servers(machines)
+        self._machines, self._servers = machines, self._servers_of(machines)
+        roster.save_copy(self._spec, machines)
         if before != (self._servers, states(machines)):
             self.wake()
 
@@ -99,17 +130,19 @@ class Service(MachinesServicer):
             is_control_plane=request.control_plane,
             subnet=request.subnet,
             report=report if self._store else msgspec.structs.replace(report, peer_port=0),
+            epoch=spec.epoch,
         )
         listed = await client.list(Node)
         nodes = {each.metadata.name: _subnet(spec, each.spec.pod_cidr) for each in listed.items}
         machines = await roster.change(client, lambda it: {id: core.admit(it, id, wanted, nodes)})
         machine = machines[id]
         log.info("machine joins", name=machine.name, role=machine.role, address=report.address)
-        reply = pb.JoinReply(subnet=machine.subnet, servers=_servers(machines))
+        reply = pb.JoinReply(subnet=machine.subnet, servers=self._servers_of(machines))
         settings = control_plane_files.settings_of(spec, control_plane_files.WORKER_SETTINGS)
         if not machine.is_control_plane:
             await joining.authorize_proxy(client, id, can_renew=False)
-        elif request.token:  # the roster alone never gives access to keys
+        elif request.token or (machine.state == core.JOINING and fencing.holds_keys(context)):
+            # The roster alone never gives access to keys.
             shared = control_plane_files.collect(spec)
             settings = shared.settings
             reply.environment.update(shared.environment)
@@ -122,6 +155,9 @@ class Service(MachinesServicer):
     async def Sync(self, request: pb.SyncRequest, context: Context) -> pb.SyncReply:
         """Record a report, and wait until there is something new for the machine."""
         id, machines = await self._authenticate(request.secret)
+        is_behind = request.epoch < self._spec.epoch and machines[id].is_control_plane
+        if machines[id].state != core.REMOVED and (is_behind or request.epoch > self._spec.epoch):
+            raise Unavailable(f"{self._spec.machine} is on the other side of a restore")
         report = _report(request.report)
         core.check_report(report, is_control_plane=machines[id].is_control_plane)
         if machines[id].state == core.JOINING and self._store and machines[id].peer:
@@ -140,8 +176,9 @@ class Service(MachinesServicer):
         machine = machines[id]
         if machine.state == core.REMOVED:
             return pb.SyncReply(removed=True)
-        servers = self._servers if machines is self._machines else _servers(machines)
-        reply = pb.SyncReply(servers=servers)
+        servers = self._servers if machines is self._machines else self._servers_of(machines)
+        epoch = self._spec.epoch if request.epoch < self._spec.epoch else 0
+        reply = pb.SyncReply(servers=servers, epoch=epoch)
         if not machine.is_control_plane:
             from . import worker_certificates  # loads the cryptography package
 
@@ -178,8 +215,17 @@ class Service(MachinesServicer):
                 state=readiness if each.state == core.MEMBER else each.state,
                 is_leader=bool(leader) and each.peer == leader,
                 report=pb.Report(**msgspec.structs.asdict(each.report)),
+                is_unfenced=bool(each.unfenced),
             )
         return reply
+
+    def _servers_of(self, machines: Machines) -> list[pb.Server]:
+        """Just after a restore, the cached roster may still have those of the earlier epoch."""
+        reports = (it.report for it in core.servers(machines) if it.epoch == self._spec.epoch)
+        return [
+            pb.Server(api=f"{it.address}:{it.api_port}", machines=f"{it.address}:{it.port}")
+            for it in reports
+        ]
 
     def _require_registered(self) -> None:
         if not self._is_registered:
@@ -202,17 +248,9 @@ def _report(message: pb.Report) -> core.Report:
 def _reported(machines: Machines, id: str, report: core.Report) -> Changes:
     """A machine is a member from its first report on; a store member has been promoted by then."""
     machine = machines.get(id)
-    if machine is None or machine.state in (core.LEAVING, core.REMOVED):
+    if machine is None or machine.state in (core.LEAVING, core.REMOVED, core.MUST_REJOIN):
         return {id: machine}
-    return {id: msgspec.structs.replace(machine, state=core.MEMBER, report=report)}
-
-
-def _servers(machines: Machines) -> list[pb.Server]:
-    reports = (each.report for each in core.servers(machines))
-    return [
-        pb.Server(api=f"{each.address}:{each.api_port}", machines=f"{each.address}:{each.port}")
-        for each in reports
-    ]
+    return {id: msgspec.structs.replace(machine, state=core.MEMBER, report=report, unfenced="")}
 
 
 def _subnet(spec: ClusterSpec, cidr: str) -> int:

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n pybernetes/rpc/machines/v1.proto\x12\x16pybernetes.machines.v1\"\x8f\x01\n\x06Report\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x10\n\x08\x61pi_port\x18\x02 \x01(\x05\x12\x0c\n\x04port\x18\x03 \x01(\x05\x12\x11\n\tpeer_port\x18\x04 \x01(\x05\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x1b\n\x13\x63\x65rtificates_expire\x18\x06 \x01(\t\x12\x13\n\x0blast_backup\x18\x07 \x01(\t\"\x91\x01\n\x0bJoinRequest\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\r\n\x05token\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x15\n\rcontrol_plane\x18\x04 \x01(\x08\x12.\n\x06report\x18\x05 \x01(\x0b\x32\x1e.pybernetes.machines.v1.Report\x12\x0e\n\x06subnet\x18\x06 \x01(\x05\"\xdb\x02\n\tJoinReply\x12\x0e\n\x06subnet\x18\x01 \x01(\x05\x12\x10\n\x08settings\x18\x02 \x01(\x0c\x12G\n\x0b\x65nvironment\x18\x03 \x03(\x0b\x32\x32.pybernetes.machines.v1.JoinReply.EnvironmentEntry\x12;\n\x05\x66iles\x18\x04 \x03(\x0b\x32,.pybernetes.machines.v1.JoinReply.FilesEntry\x12\x13\n\x0bstore_peers\x18\x05 \x03(\t\x12/\n\x07servers\x18\x06 \x03(\x0b\x32\x1e.pybernetes.machines.v1.Server\x1a\x32\n\x10\x45nvironmentEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"\'\n\x06Server\x12\x0b\n\x03\x61pi\x18\x01 \x01(\t\x12\x10\n\x08machines\x18\x02 \x01(\t\"\x96\x02\n\x0bSyncRequest\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12.\n\x06report\x18\x02 \x01(\x0b\x32\x1e.pybernetes.machines.v1.Report\x12/\n\x07servers\x18\x03 \x03(\x0b\x32\x1e.pybernetes.machines.v1.Server\x12K\n\x0c\x63\x65rtificates\x18\x04 \x03(\x0b\x32\x35.pybernetes.machines.v1.SyncRequest.CertificatesEntry\x12\x14\n\x0cwait_seconds\x18\x05 \x01(\x01\x1a\x33\n\x11\x43\x65rtificatesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"\xcd\x01\n\tSyncReply\x12\x0f\n\x07removed\x18\x01 \x01(\x08\x12/\n\x07servers\x18\x02 \x03(\x0b\x32\x1e.pybernetes.machines.v1.Server\x12I\n\x0c\x63\x65rtificates\x18\x03 \x03(\x0b\x32\x33.pybernetes.machines.v1.SyncReply.CertificatesEntry\x1a\x33\n\x11\x43\x65rtificatesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"3\n\x0cLeaveRequest\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\x13\n\x0bhas_stopped\x18\x02 \x01(\x08\"\x0c\n\nLeaveReply\"%\n\x13ListMachinesRequest\x12\x0e\n\x06secret\x18\x01 \x01(\t\"F\n\x11ListMachinesReply\x12\x31\n\x08machines\x18\x01 \x03(\x0b\x32\x1f.pybernetes.machines.v1.Machine\"w\n\x07Machine\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x11\n\tis_leader\x18\x04 \x01(\x08\x12.\n\x06report\x18\x05 \x01(\x0b\x32\x1e.pybernetes.machines.v1.Report2\xdd\x02\n\x08Machines\x12N\n\x04Join\x12#.pybernetes.machines.v1.JoinRequest\x1a!.pybernetes.machines.v1.JoinReply\x12N\n\x04Sync\x12#.pybernetes.machines.v1.SyncRequest\x1a!.pybernetes.machines.v1.SyncReply\x12Q\n\x05Leave\x12$.pybernetes.machines.v1.LeaveRequest\x1a\".pybernetes.machines.v1.LeaveReply\x12^\n\x04List\x12+.pybernetes.machines.v1.ListMachinesRequest\x1a).pybernetes.machines.v1.ListMachinesReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n pybernetes/rpc/machines/v1.proto\x12\x16pybernetes.machines.v1\"\x8f\x01\n\x06Report\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x10\n\x08\x61pi_port\x18\x02 \x01(\x05\x12\x0c\n\x04port\x18\x03 \x01(\x05\x12\x11\n\tpeer_port\x18\x04 \x01(\x05\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x1b\n\x13\x63\x65rtificates_expire\x18\x06 \x01(\t\x12\x13\n\x0blast_backup\x18\x07 \x01(\t\"\x91\x01\n\x0bJoinRequest\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\r\n\x05token\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x15\n\rcontrol_plane\x18\x04 \x01(\x08\x12.\n\x06report\x18\x05 \x01(\x0b\x32\x1e.pybernetes.machines.v1.Report\x12\x0e\n\x06subnet\x18\x06 \x01(\x05\"\xdb\x02\n\tJoinReply\x12\x0e\n\x06subnet\x18\x01 \x01(\x05\x12\x10\n\x08settings\x18\x02 \x01(\x0c\x12G\n\x0b\x65nvironment\x18\x03 \x03(\x0b\x32\x32.pybernetes.machines.v1.JoinReply.EnvironmentEntry\x12;\n\x05\x66iles\x18\x04 \x03(\x0b\x32,.pybernetes.machines.v1.JoinReply.FilesEntry\x12\x13\n\x0bstore_peers\x18\x05 \x03(\t\x12/\n\x07servers\x18\x06 \x03(\x0b\x32\x1e.pybernetes.machines.v1.Server\x1a\x32\n\x10\x45nvironmentEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"\'\n\x06Server\x12\x0b\n\x03\x61pi\x18\x01 \x01(\t\x12\x10\n\x08machines\x18\x02 \x01(\t\"\xa5\x02\n\x0bSyncRequest\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12.\n\x06report\x18\x02 \x01(\x0b\x32\x1e.pybernetes.machines.v1.Report\x12/\n\x07servers\x18\x03 \x03(\x0b\x32\x1e.pybernetes.machines.v1.Server\x12K\n\x0c\x63\x65rtificates\x18\x04 \x03(\x0b\x32\x35.pybernetes.machines.v1.SyncRequest.CertificatesEntry\x12\x14\n\x0cwait_seconds\x18\x05 \x01(\x01\x12\r\n\x05\x65poch\x18\x06 \x01(\x03\x1a\x33\n\x11\x43\x65rtificatesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"\xdc\x01\n\tSyncReply\x12\x0f\n\x07removed\x18\x01 \x01(\x08\x12/\n\x07servers\x18\x02 \x03(\x0b\x32\x1e.pybernetes.machines.v1.Server\x12I\n\x0c\x63\x65rtificates\x18\x03 \x03(\x0b\x32\x33.pybernetes.machines.v1.SyncReply.CertificatesEntry\x12\r\n\x05\x65poch\x18\x04 \x01(\x03\x1a\x33\n\x11\x43\x65rtificatesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"3\n\x0cLeaveRequest\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\x13\n\x0bhas_stopped\x18\x02 \x01(\x08\"\x0c\n\nLeaveReply\"%\n\x13ListMachinesRequest\x12\x0e\n\x06secret\x18\x01 \x01(\t\"F\n\x11ListMachinesReply\x12\x31\n\x08machines\x18\x01 \x03(\x0b\x32\x1f.pybernetes.machines.v1.Machine\"\x8c\x01\n\x07Machine\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x11\n\tis_leader\x18\x04 \x01(\x08\x12.\n\x06report\x18\x05 \x01(\x0b\x32\x1e.pybernetes.machines.v1.Report\x12\x13\n\x0bis_unfenced\x18\x06 \x01(\x08\"\'\n\x05\x45poch\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x0e\n\x06server\x18\x02 \x01(\t\"M\n\x0c\x46\x65nceRequest\x12,\n\x05\x65poch\x18\x01 \x01(\x0b\x32\x1d.pybernetes.machines.v1.Epoch\x12\x0f\n\x07removed\x18\x02 \x01(\x08\":\n\nFenceReply\x12,\n\x05\x65poch\x18\x01 \x01(\x0b\x32\x1d.pybernetes.machines.v1.Epoch2\xb0\x03\n\x08Machines\x12N\n\x04Join\x12#.pybernetes.machines.v1.JoinRequest\x1a!.pybernetes.machines.v1.JoinReply\x12N\n\x04Sync\x12#.pybernetes.machines.v1.SyncRequest\x1a!.pybernetes.machines.v1.SyncReply\x12Q\n\x05Leave\x12$.pybernetes.machines.v1.LeaveRequest\x1a\".pybernetes.machines.v1.LeaveReply\x12^\n\x04List\x12+.pybernetes.machines.v1.ListMachinesRequest\x1a).pybernetes.machines.v1.ListMachinesReply\x12Q\n\x05\x46\x65nce\x12$.pybernetes.machines.v1.FenceRequest\x1a\".pybernetes.machines.v1.FenceReplyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -52,23 +52,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SERVER']._serialized_start=704
   _globals['_SERVER']._serialized_end=743
   _globals['_SYNCREQUEST']._serialized_start=746
-  _globals['_SYNCREQUEST']._serialized_end=1024
-  _globals['_SYNCREQUEST_CERTIFICATESENTRY']._serialized_start=973
-  _globals['_SYNCREQUEST_CERTIFICATESENTRY']._serialized_end=1024
-  _globals['_SYNCREPLY']._serialized_start=1027
-  _globals['_SYNCREPLY']._serialized_end=1232
-  _globals['_SYNCREPLY_CERTIFICATESENTRY']._serialized_start=973
-  _globals['_SYNCREPLY_CERTIFICATESENTRY']._serialized_end=1024
-  _globals['_LEAVEREQUEST']._serialized_start=1234
-  _globals['_LEAVEREQUEST']._serialized_end=1285
-  _globals['_LEAVEREPLY']._serialized_start=1287
-  _globals['_LEAVEREPLY']._serialized_end=1299
-  _globals['_LISTMACHINESREQUEST']._serialized_start=1301
-  _globals['_LISTMACHINESREQUEST']._serialized_end=1338
-  _globals['_LISTMACHINESREPLY']._serialized_start=1340
-  _globals['_LISTMACHINESREPLY']._serialized_end=1410
-  _globals['_MACHINE']._serialized_start=1412
-  _globals['_MACHINE']._serialized_end=1531
-  _globals['_MACHINES']._serialized_start=1534
-  _globals['_MACHINES']._serialized_end=1883
+  _globals['_SYNCREQUEST']._serialized_end=1039
+  _globals['_SYNCREQUEST_CERTIFICATESENTRY']._serialized_start=988
+  _globals['_SYNCREQUEST_CERTIFICATESENTRY']._serialized_end=1039
+  _globals['_SYNCREPLY']._serialized_start=1042
+  _globals['_SYNCREPLY']._serialized_end=1262
+  _globals['_SYNCREPLY_CERTIFICATESENTRY']._serialized_start=988
+  _globals['_SYNCREPLY_CERTIFICATESENTRY']._serialized_end=1039
+  _globals['_LEAVEREQUEST']._serialized_start=1264
+  _globals['_LEAVEREQUEST']._serialized_end=1315
+  _globals['_LEAVEREPLY']._serialized_start=1317
+  _globals['_LEAVEREPLY']._serialized_end=1329
+  _globals['_LISTMACHINESREQUEST']._serialized_start=1331
+  _globals['_LISTMACHINESREQUEST']._serialized_end=1368
+  _globals['_LISTMACHINESREPLY']._serialized_start=1370
+  _globals['_LISTMACHINESREPLY']._serialized_end=1440
+  _globals['_MACHINE']._serialized_start=1443
+  _globals['_MACHINE']._serialized_end=1583
+  _globals['_EPOCH']._serialized_start=1585
+  _globals['_EPOCH']._serialized_end=1624
+  _globals['_FENCEREQUEST']._serialized_start=1626
+  _globals['_FENCEREQUEST']._serialized_end=1703
+  _globals['_FENCEREPLY']._serialized_start=1705
+  _globals['_FENCEREPLY']._serialized_end=1763
+  _globals['_MACHINES']._serialized_start=1766
+  _globals['_MACHINES']._serialized_end=2198
 # @@protoc_insertion_point(module_scope)

@@ -162,7 +162,9 @@ class JoinReply(_message.Message):
     """Cluster-wide fields of cluster.json, as a JSON object."""
     @_builtins.property
     def environment(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The next two are set only for a valid control-plane token. Variables that configure services."""
+        """The next two are set only for a valid control-plane token, or a control-plane machine's client
+        certificate. Variables that configure services.
+        """
 
     @_builtins.property
     def files(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
@@ -245,9 +247,12 @@ class SyncRequest(_message.Message):
     SERVERS_FIELD_NUMBER: _builtins.int
     CERTIFICATES_FIELD_NUMBER: _builtins.int
     WAIT_SECONDS_FIELD_NUMBER: _builtins.int
+    EPOCH_FIELD_NUMBER: _builtins.int
     secret: _builtins.str
     wait_seconds: _builtins.float
     """At most 20."""
+    epoch: _builtins.int
+    """The epoch that it was last part of."""
     @_builtins.property
     def report(self) -> Global___Report: ...
     @_builtins.property
@@ -268,10 +273,11 @@ class SyncRequest(_message.Message):
         servers: _abc.Iterable[Global___Server] | None = ...,
         certificates: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         wait_seconds: _builtins.float = ...,
+        epoch: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "report", b"report", "secret", b"secret", "servers", b"servers", "wait_seconds", b"wait_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "epoch", b"epoch", "report", b"report", "secret", b"secret", "servers", b"servers", "wait_seconds", b"wait_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -304,8 +310,11 @@ class SyncReply(_message.Message):
     REMOVED_FIELD_NUMBER: _builtins.int
     SERVERS_FIELD_NUMBER: _builtins.int
     CERTIFICATES_FIELD_NUMBER: _builtins.int
+    EPOCH_FIELD_NUMBER: _builtins.int
     removed: _builtins.bool
     """The machine has been removed from the cluster, and must stop. No other field is set."""
+    epoch: _builtins.int
+    """The cluster's epoch, if it is higher than the worker's."""
     @_builtins.property
     def servers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Server]: ...
     @_builtins.property
@@ -318,10 +327,11 @@ class SyncReply(_message.Message):
         removed: _builtins.bool = ...,
         servers: _abc.Iterable[Global___Server] | None = ...,
         certificates: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
+        epoch: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "removed", b"removed", "servers", b"servers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates", "epoch", b"epoch", "removed", b"removed", "servers", b"servers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -415,13 +425,18 @@ class Machine(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     IS_LEADER_FIELD_NUMBER: _builtins.int
     REPORT_FIELD_NUMBER: _builtins.int
+    IS_UNFENCED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     role: _builtins.str
     """control-plane or worker."""
     state: _builtins.str
-    """Ready or NotReady, as its Node; Joining or Leaving if that has not completed."""
+    """Ready or NotReady, as its Node; Joining or Leaving if that has not completed; MustRejoin
+    if its control plane is from before a restore.
+    """
     is_leader: _builtins.bool
     """Whether its store member is the Raft leader."""
+    is_unfenced: _builtins.bool
+    """It has not been told of a restore yet, so its old control plane may still run."""
     @_builtins.property
     def report(self) -> Global___Report: ...
     def __init__(
@@ -432,11 +447,86 @@ class Machine(_message.Message):
         state: _builtins.str = ...,
         is_leader: _builtins.bool = ...,
         report: Global___Report | None = ...,
+        is_unfenced: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_leader", b"is_leader", "name", b"name", "report", b"report", "role", b"role", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_leader", b"is_leader", "is_unfenced", b"is_unfenced", "name", b"name", "report", b"report", "role", b"role", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Machine: _TypeAlias = Machine  # noqa: Y015
+
+@_typing.final
+class Epoch(_message.Message):
+    """A cluster's history between two restores or quorum recoveries."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    SERVER_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    """Higher for a later one."""
+    server: _builtins.str
+    """The Machines service of one of its control-plane machines, as host:port."""
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        server: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["number", b"number", "server", b"server"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Epoch: _TypeAlias = Epoch  # noqa: Y015
+
+@_typing.final
+class FenceRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    EPOCH_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    removed: _builtins.bool
+    """In that epoch the called machine has been removed or replaced, so it also stops its pods."""
+    @_builtins.property
+    def epoch(self) -> Global___Epoch:
+        """The highest that the caller knows of."""
+
+    def __init__(
+        self,
+        *,
+        epoch: Global___Epoch | None = ...,
+        removed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "removed", b"removed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FenceRequest: _TypeAlias = FenceRequest  # noqa: Y015
+
+@_typing.final
+class FenceReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    EPOCH_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def epoch(self) -> Global___Epoch:
+        """The highest that the called machine knows of now."""
+
+    def __init__(
+        self,
+        *,
+        epoch: Global___Epoch | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FenceReply: _TypeAlias = FenceReply  # noqa: Y015

@@ -54,6 +54,11 @@ class MachinesStub:
                 request_serializer=pybernetes_dot_rpc_dot_machines_dot_v1__pb2.ListMachinesRequest.SerializeToString,
                 response_deserializer=pybernetes_dot_rpc_dot_machines_dot_v1__pb2.ListMachinesReply.FromString,
                 _registered_method=True)
+        self.Fence = channel.unary_unary(
+                '/pybernetes.machines.v1.Machines/Fence',
+                request_serializer=pybernetes_dot_rpc_dot_machines_dot_v1__pb2.FenceRequest.SerializeToString,
+                response_deserializer=pybernetes_dot_rpc_dot_machines_dot_v1__pb2.FenceReply.FromString,
+                _registered_method=True)
 
 
 class MachinesServicer:
@@ -87,6 +92,14 @@ class MachinesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Fence(self, request, context):
+        """Exchanges epochs between control-plane machines: the one with the lower epoch stops its control
+        plane. It needs no quorum, and instead of a secret a control-plane machine's client certificate.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MachinesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -109,6 +122,11 @@ def add_MachinesServicer_to_server(servicer, server):
                     servicer.List,
                     request_deserializer=pybernetes_dot_rpc_dot_machines_dot_v1__pb2.ListMachinesRequest.FromString,
                     response_serializer=pybernetes_dot_rpc_dot_machines_dot_v1__pb2.ListMachinesReply.SerializeToString,
+            ),
+            'Fence': grpc.unary_unary_rpc_method_handler(
+                    servicer.Fence,
+                    request_deserializer=pybernetes_dot_rpc_dot_machines_dot_v1__pb2.FenceRequest.FromString,
+                    response_serializer=pybernetes_dot_rpc_dot_machines_dot_v1__pb2.FenceReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -219,6 +237,33 @@ class Machines:
             '/pybernetes.machines.v1.Machines/List',
             pybernetes_dot_rpc_dot_machines_dot_v1__pb2.ListMachinesRequest.SerializeToString,
             pybernetes_dot_rpc_dot_machines_dot_v1__pb2.ListMachinesReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Fence(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/pybernetes.machines.v1.Machines/Fence',
+            pybernetes_dot_rpc_dot_machines_dot_v1__pb2.FenceRequest.SerializeToString,
+            pybernetes_dot_rpc_dot_machines_dot_v1__pb2.FenceReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -44,6 +44,10 @@ class MachinesStub:
     """Removes the calling machine, in two calls: before and after it has stopped its pods."""
     List: _grpc.UnaryUnaryMultiCallable[_v1_pb2.ListMachinesRequest, _v1_pb2.ListMachinesReply]
     """Lists the machines by name."""
+    Fence: _grpc.UnaryUnaryMultiCallable[_v1_pb2.FenceRequest, _v1_pb2.FenceReply]
+    """Exchanges epochs between control-plane machines: the one with the lower epoch stops its control
+    plane. It needs no quorum, and instead of a secret a control-plane machine's client certificate.
+    """
 
 @_typing.type_check_only
 class MachinesAsyncStub(MachinesStub):
@@ -56,6 +60,10 @@ class MachinesAsyncStub(MachinesStub):
     """Removes the calling machine, in two calls: before and after it has stopped its pods."""
     List: _aio.UnaryUnaryMultiCallable[_v1_pb2.ListMachinesRequest, _v1_pb2.ListMachinesReply]  # type: ignore[assignment]
     """Lists the machines by name."""
+    Fence: _aio.UnaryUnaryMultiCallable[_v1_pb2.FenceRequest, _v1_pb2.FenceReply]  # type: ignore[assignment]
+    """Exchanges epochs between control-plane machines: the one with the lower epoch stops its control
+    plane. It needs no quorum, and instead of a secret a control-plane machine's client certificate.
+    """
 
 class MachinesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -89,5 +97,15 @@ class MachinesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_v1_pb2.ListMachinesReply, _abc.Awaitable[_v1_pb2.ListMachinesReply]]:
         """Lists the machines by name."""
+
+    @_abc_1.abstractmethod
+    def Fence(
+        self,
+        request: _v1_pb2.FenceRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_v1_pb2.FenceReply, _abc.Awaitable[_v1_pb2.FenceReply]]:
+        """Exchanges epochs between control-plane machines: the one with the lower epoch stops its control
+        plane. It needs no quorum, and instead of a secret a control-plane machine's client certificate.
+        """
 
 def add_MachinesServicer_to_server(servicer: MachinesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
