@@ -88,6 +88,11 @@ class Progress:
         self._stands_by = stands_by
         self.moved()
 
+    @property
+    def stands_by(self) -> bool:
+        """Whether another replica leads."""
+        return self._stands_by
+
     def wrote(self) -> None:
         """Something was written that others may act on."""
         self.writes += 1

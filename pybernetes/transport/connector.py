@@ -283,7 +283,7 @@ class Connector:
         self._connections[connection] = target
         try:
             await ready
-        except BaseException:
+        except asyncio.CancelledError:  # another server was quicker, or the time is up
             transport.abort()
             raise
         if not connection.is_usable:

@@ -11,9 +11,11 @@ import pytest
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.config import ConfigError
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_pair import Pair
 from pybernetes.machinery import errors
+from pybernetes.services.apiserver.config import Config
 from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
 from pybernetes.testing.local_etcd import local_etcd
 from pybernetes.testing.local_store import local_store
@@ -171,3 +173,12 @@ async def test_servers_on_three_etcd_members_outlive_one_of_them(tmp_path, fault
         assert names == [f"m{number}" for number in range(9)]
         servers[2].kill("apiserver")
         await eventually(lambda: endpoints(servers[0]), listing(1, 2))
+
+
+@pytest.mark.parametrize(
+    ("kind", "address", "problem"),
+    [("leases", "10.0.0.1", "supported values"), ("lease", "", "requires --advertise-address")],
+)
+def test_an_unusable_endpoint_reconciler_is_refused(kind, address, problem):
+    with pytest.raises(ConfigError, match=problem):
+        Config(endpoint_reconciler_type=kind, advertise_address=address)

@@ -13,7 +13,7 @@ from typing import Protocol
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.backoff import delay_s
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import NO_QUORUM, STOPPING, ApiError, Timeout, Unavailable
+from pybernetes.machinery.errors import NO_QUORUM, STOPPING, ApiError, Timeout
 from pybernetes.machinery.resource import Resource
 
 from ..core.watching.entry import Entry, FieldsOf, with_version
@@ -21,7 +21,7 @@ from ..core.watching.selection import Selection
 from ..core.watching.unreadable import StoredVersions, Unreadable, decoding_fault, read_error
 from ..core.watching.watch_cache import Clock, WatchCache
 from . import paths
-from .etcd import CompactedError, Etcd, KeyValue, prefix_end
+from .etcd import CompactedError, Etcd, KeyValue, prefix_end, turned_away
 from .etcd_watch import MARKER, Batch, Change, EtcdWatch
 from .unreadable import UnreadableObjects
 
@@ -199,7 +199,7 @@ class Caches:
     def check_watchable(self) -> None:
         """Raise Unavailable if a new watch would get no events."""
         if self._is_stopping or not self._etcd.has_quorum:
-            raise Unavailable(STOPPING if self._is_stopping else NO_QUORUM)
+            raise turned_away(STOPPING if self._is_stopping else NO_QUORUM)
 
     async def load(self) -> None:
         """Read the whole registry, at first as it was a little while ago; `follow` brings the rest.

@@ -186,6 +186,7 @@ class Etcd:
         self.member_count = len(servers)
         self.has_quorum = True
         """While False, calls fail at once; see `quorum`."""
+        self._retries: set[asyncio.Timeout] = set()
         self._at = 0
         self._rng = rng or random.Random()
 
@@ -205,6 +206,23 @@ class Etcd:
         """Ask another one from now on, if `member` is still the one being asked."""
         if member is self.member:
             self._at = (self._at + 1) % len(self._members)
+
+    def lose_quorum(self) -> None:
+        """Fail new calls, and those that are being repeated, until `has_quorum` is set again."""
+        self.has_quorum = False
+        while self._retries:
+            self._retries.pop().reschedule(0)
+
+    async def _unless_quorum_is_lost(self, call: Awaitable[R]) -> R:
+        try:
+            async with asyncio.timeout(None if self.has_quorum else 0) as retry:
+                if self.has_quorum:
+                    self._retries.add(retry)
+                return await call
+        except TimeoutError:
+            raise Unavailable("the store cannot be reached: it has no quorum") from None
+        finally:
+            self._retries.discard(retry)
 
     async def problems(self) -> list[str]:
         """Ask each member whether it is there; return what is wrong with it, "" for nothing."""
@@ -359,7 +377,7 @@ class Etcd:
     ) -> R:
         """Ask until there is an answer. `what` is the operation and a key, for the figures."""
         if not self.has_quorum and not is_probe:
-            raise Unavailable(NO_QUORUM)
+            raise turned_away(NO_QUORUM)
         loop = asyncio.get_running_loop()
         began = loop.time()
         deadline = began + CALL_S
@@ -367,7 +385,9 @@ class Etcd:
         while True:
             member = self.member
             try:
-                reply = await method(member)(request, timeout=attempt_s)
+                call = method(member)(request, timeout=attempt_s)
+                is_retry = attempt and not is_probe
+                reply = await (self._unless_quorum_is_lost(call) if is_retry else call)
                 self.timings.observe(*what, loop.time() - began)
                 return reply
             except grpc.aio.AioRpcError as error:
@@ -412,6 +432,11 @@ def translated(
     if error.code() in _TRANSIENT:
         return Unavailable(f"the store cannot be reached: {text}")
     return Internal(f"the store refused: {text}")
+
+
+def turned_away(message: str) -> Unavailable:
+    """Return the error for a request that was not attempted; clients obey its Retry-After."""
+    return Unavailable(message, details={"retryAfterSeconds": 1})
 
 
 def prefix_end(prefix: str) -> str:

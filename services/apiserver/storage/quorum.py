@@ -11,32 +11,44 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Timeout
 
 from .cache import Caches
-from .etcd import ATTEMPT_S, Etcd
+from .etcd import Etcd
 
-PROBE_S = 0.5
+PROBE_S = 0.4
 """Between two linearizable reads."""
 
-ELECTION_S = 1.0
-"""A read may take this long, and one attempt at each member, before the quorum counts as lost."""
+TICK_S = 0.1
+TICKS = 14
+"""How long a read may take for each member: longer than an election. It is counted in ticks, which
+get longer when this process is busy, so that its own delays are not blamed on the store."""
 
 log = get_logger("quorum")
 
 
 async def watch_quorum(etcd: Etcd, caches: Caches) -> None:
     """Probe the store, for ever."""
-    while True:
-        try:
-            async with asyncio.timeout(ELECTION_S + ATTEMPT_S * etcd.member_count):
-                revision = await etcd.current_revision(is_probe=True)
-        except (ApiError, TimeoutError):
-            if etcd.has_quorum:
+    async with asyncio.TaskGroup() as tasks:
+        while True:
+            probe = tasks.create_task(_revision(etcd))
+            for _ in range(TICKS * etcd.member_count):
+                if not probe.done():
+                    await asyncio.wait([probe], timeout=TICK_S)
+            if etcd.has_quorum and not (probe.done() and probe.result()):
                 log.warning("cannot reach a quorum of the store; ending all watches")
-                etcd.has_quorum = False
+                etcd.lose_quorum()
                 caches.cut_all()
-        else:
-            if not etcd.has_quorum:
-                log.info("reached a quorum of the store again")
-                etcd.has_quorum = True
-            with suppress(Timeout):
-                await caches.reached(revision)  # replaces a watch of the store that is silent
-        await asyncio.sleep(PROBE_S)
+            if revision := await probe:
+                if not etcd.has_quorum:
+                    log.info("reached a quorum of the store again")
+                    etcd.has_quorum = True
+                with suppress(Timeout):
+                    await caches.reached(revision)  # replaces a watch of the store that is silent
+            await asyncio.sleep(PROBE_S)
+
+
+async def _revision(etcd: Etcd) -> int:
+    """Return the store's revision; 0 if it cannot be read."""
+    try:
+        return await etcd.current_revision(is_probe=True)
+    except ApiError as error:
+        log.debug("probe failed", why=error.message)
+        return 0

@@ -18,6 +18,8 @@ from .preemption import Declined, Preempting, Preemption
 from .queue import Queued, State
 from .schedule import Unschedulable
 
+IN_QUEUE = "is in the scheduling queue"
+
 
 @dataclass(frozen=True, slots=True)
 class Scored:
@@ -134,7 +136,7 @@ def waits(queued: Queued, now_s: float) -> str:
     due_s = max(0.0, queued.due_s - now_s)
     match queued.state:
         case State.ACTIVE:
-            return "is in the scheduling queue"
+            return IN_QUEUE
         case State.IN_FLIGHT:
             return "is being scheduled"
         case State.BACKING_OFF:

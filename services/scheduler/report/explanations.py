@@ -14,7 +14,7 @@ from pybernetes.rpc.scheduling import v1_pb2 as pb
 from pybernetes.rpc.scheduling import v1_pb2_grpc as pb_grpc
 
 from ..core.cluster import Cluster
-from ..core.explain import Explanation, explain, unasked, waits
+from ..core.explain import IN_QUEUE, Explanation, explain, unasked, waits
 from ..core.framework import PluginError, PodInfo, Profile, scheduler_of
 from ..core.nominations import Nominations
 from ..core.preemption import Declined, Preempting, Preemption
@@ -88,7 +88,10 @@ class _Servicer(pb_grpc.SchedulingServicer):
     async def Explain(self, request: pb.ExplainRequest, context: Context) -> pb.ExplainReply:
         """Judge the caller, then the pod."""
         await require_list(self._client, context, "pods", "nodes")
-        return _reply(*self._explainer.explain(request.namespace, request.name))
+        node, state, found = self._explainer.explain(request.namespace, request.name)
+        if self._client.progress.stands_by:  # its own queue says nothing about the leader's
+            state = state.replace(IN_QUEUE, "has no node yet")
+        return _reply(node, state, found)
 
 
 def _since(pod: Pod) -> str:
