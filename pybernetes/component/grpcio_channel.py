@@ -30,7 +30,7 @@ class RenewingChannel:
 
     def __getattr__(self, name: str) -> Any:
         """Return what generated stubs call, or else the current channel's attribute."""
-        return partial(self._method, name) if name in KINDS else getattr(self._current, name)
+        return partial(self._method, name) if name in KINDS else getattr(self._channel(), name)
 
     async def __aenter__(self) -> Self:
         """Use the channel for a block."""

@@ -69,11 +69,7 @@ class FailoverChannel:
 
     def fail_over(self) -> None:
         """Send new calls to another server, if one responds."""
-        if self._targets.may_switch():
-            self._leave()
-
-    def _leave(self) -> None:
-        if self._address is not None:
+        if self._address is not None and self._targets.may_switch():
             self._targets.failed(self._address)
             self._address = None
 
@@ -82,7 +78,7 @@ class FailoverChannel:
             channel = self._channels[self._address]
             if channel.get_state() is State.READY:
                 return channel
-            self._leave()
+            self._address = None  # lost, or replaced because of new certificates
         return None
 
     async def _choose(self) -> grpc.aio.Channel:
