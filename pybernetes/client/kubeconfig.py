@@ -89,10 +89,11 @@ def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
     return TokenAccess(server.geturl().rstrip("/"), ca, str(token), _node_settings(cluster))
 
 
-def replace_certificate(path: Path, user: str, cert: bytes, key: bytes) -> None:
+def replace_certificate(path: Path, user: str, cert: bytes, key: bytes, ca: bytes = b"") -> None:
     """Replace a user's certificate and key (PEM) atomically, and keep all other entries.
 
-    Raises KubeconfigError, OSError.
+    `ca` replaces the embedded CAs of the clusters in this user's contexts. Raises KubeconfigError,
+    OSError.
     """
     tree = _tree(path)
     entry = _entry(path, tree, "user", user)
@@ -100,6 +101,12 @@ def replace_certificate(path: Path, user: str, cert: bytes, key: bytes) -> None:
     for name, pem in (("client-certificate", cert), ("client-key", key)):
         entry.pop(name, None)
         entry[f"{name}-data"] = base64.b64encode(pem).decode()
+    contexts = (each.get("context") or {} for each in tree.get("contexts") or ())
+    clusters = [each.get("cluster") for each in contexts if ca and each.get("user") == user]
+    for each in tree.get("clusters") or ():
+        cluster = each.get("cluster") or {}
+        if each.get("name") in clusters and "certificate-authority-data" in cluster:
+            cluster["certificate-authority-data"] = base64.b64encode(ca).decode()
     replace_file(path.resolve(), yaml_values.dump(tree).encode())
 
 

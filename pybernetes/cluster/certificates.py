@@ -9,7 +9,8 @@ import fcntl
 import hashlib
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -20,7 +21,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.files import replace_file
 
 from . import forks
-from .plan import AUTHORITIES, SIGNING_KEY, certificates
+from .plan import AUTHORITIES, ROTATION, SIGNING_KEY, certificates
 from .spec import LOOPBACK, ClusterError, ClusterSpec
 
 NOTE = "checked.json"
@@ -71,16 +72,35 @@ def make(
 ) -> int:
     """Issue what is missing or due, in a fork; return its exit code.
 
-    A running cluster keeps its keys and CAs, so its services never read files that do not match.
+    A running cluster keeps its private keys unless the CA has changed.
     """
     try:
-        fcntl.flock(os.open(spec.pki, os.O_RDONLY), fcntl.LOCK_EX)  # until this process exits
-        require_cas(spec, is_running=is_running)
-        _make(spec, on_services, is_running=is_running)
+        with locked(spec):
+            _make(spec, on_services, is_running=is_running)
     except (OSError, ValueError, ClusterError) as error:
         print(f"pybernetes: cannot issue certificates: {error}", file=sys.stderr)
         return 1
     return 0
+
+
+def update(spec: ClusterSpec) -> None:
+    """Like `make` for a running cluster, in a process that holds the lock.
+
+    Raises ClusterError, OSError, ValueError.
+    """
+    if not _is_good(spec):
+        _make(spec, lambda: None, is_running=True)
+
+
+@contextmanager
+def locked(spec: ClusterSpec) -> Iterator[None]:
+    """Keep other writers out of pki/ for a block. Blocks. Raises OSError."""
+    descriptor = os.open(spec.pki, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
 
 
 def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
@@ -96,7 +116,10 @@ def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
 
 def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> None:
     from .pki import issue, make_ca, make_signing_key, renewed_from
+    from .rotation import disk
 
+    disk.complete(spec)
+    require_cas(spec, is_running=is_running)
     since, ends = SystemClock().now(), []
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
     if not is_running:
@@ -155,7 +178,8 @@ def _server(spec: ClusterSpec) -> int | str:
 
 def _files(spec: ClusterSpec) -> list[list[int | str]]:
     """Return what changes when somebody touches a certificate, a key or the kubeconfig."""
-    found = [each for each in sorted(spec.pki.rglob("*")) if each.suffix in (".crt", ".key")]
+    everything = sorted(spec.pki.rglob("*"))
+    found = [it for it in everything if it.suffix in (".crt", ".key") or it.name == ROTATION]
     return [_state(each) for each in (spec.kubeconfig, *found)]
 
 

@@ -18,6 +18,7 @@ from .backup import commands as backup_commands
 from .commands import Commands, control_plane, data_dir, existing, require_control_plane, running
 from .machines import cli as machines_cli
 from .machines import local
+from .rotation import commands as rotation_commands
 from .spec import ClusterError, load
 from .table import table
 from .up import prepare, purge, stop, supervise
@@ -84,6 +85,7 @@ def build_parser() -> argparse.ArgumentParser:
     down = of_one("down", _down, "Stop a cluster and its pods. Its data is kept.")
     down.add_argument("--purge", action="store_true", help="also delete the data directory")
     backup_commands.add_commands(commands)
+    rotation_commands.add_commands(commands)
     loading = of_one("load", _load, "Load local images into the nodes, without a registry.")
     loading.add_argument(
         "sources",
@@ -190,7 +192,9 @@ def _status(arguments: argparse.Namespace) -> int:
         local.require_member(spec)
         return 1
     from .backup import history
+    from .rotation import disk, phases
 
+    rotation = disk.load(spec)
     backups = history.read(spec)
     expiry, urls, reports, machines = renewal.expiry(spec), status.urls(spec), {}, {}
     grpc = {} if spec.worker else plan.grpc_access(spec)
@@ -204,13 +208,12 @@ def _status(arguments: argparse.Namespace) -> int:
         machines = listing.observe(spec)
     if arguments.json:
         more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport, "urls": urls}
-        print(
-            orjson.dumps(
-                {**found, **more, **machines, **reports, "backup": asdict(backups)}
-            ).decode()
-        )
+        more |= {"backup": asdict(backups), "rotation": phases.summary(rotation)}
+        print(orjson.dumps({**found, **more, **machines, **reports}).decode())
         return 0
     print(status.format_status(found), renewal.format_expiry(expiry), sep="\n")
+    if progress := phases.describe(rotation):
+        print(progress)
     backup_lines = () if spec.worker else history.format_history(spec, backups)
     for line in (*backup_lines, *status.format_grpc(grpc).splitlines(), *status.format_urls(urls)):
         print(line)

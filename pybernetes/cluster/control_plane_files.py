@@ -13,8 +13,8 @@ from pybernetes.component.config import environment_prefix
 from pybernetes.component.files import replace_file
 from pybernetes.machinery.dataclass import dataclass
 
-from . import launch
-from .plan import AUTHORITIES, SIGNING_KEY
+from . import certificates, launch
+from .plan import AUTHORITIES, CROSS_SIGNED, ROTATION, SIGNING_KEY
 from .spec import EXTERNAL_ETCD, ClusterError, ClusterSpec
 
 WORKER_SETTINGS = (
@@ -32,9 +32,11 @@ SETTINGS = (
 )
 """Those that control-plane machines take over."""
 SERVICES = ("store", "apiserver", "scheduler", "controller")
+_CA_FILES = ("ca.key", CROSS_SIGNED, "ca.crt")
 KEYS = (
-    *(str(Path("pki", each, name)) for each in AUTHORITIES for name in ("ca.key", "ca.crt")),
+    *(str(Path("pki", each, name)) for each in AUTHORITIES for name in _CA_FILES),
     f"pki/{SIGNING_KEY}",
+    f"pki/{ROTATION}",
     *(f"pki/{EXTERNAL_ETCD}/{name}" for name in ("ca.crt", "client.crt", "client.key")),
 )
 COPIES = "settings"
@@ -60,7 +62,9 @@ def settings_of(spec: ClusterSpec, names: Iterable[str]) -> dict[str, Any]:
 
 def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
     """Read it from a control-plane machine, with the variables of `services`. Raises OSError."""
-    files = {name: path.read_bytes() for name in KEYS if (path := spec.data_dir / name).exists()}
+    with certificates.locked(spec):  # all of one phase of a rotation
+        paths = {name: spec.data_dir / name for name in KEYS}
+        files = {name: path.read_bytes() for name, path in paths.items() if path.exists()}
 
     def portable(name: str, value: str) -> str:
         path = spec.data_dir / value  # where services look for a relative path
@@ -98,6 +102,8 @@ def install(spec: ClusterSpec, shared: Shared) -> ClusterSpec:
     Raises ClusterError as `check` does, before anything is written; OSError.
     """
     check(shared)
+    if "pki/ca.key" in shared.files and f"pki/{ROTATION}" not in shared.files:
+        (spec.pki / ROTATION).unlink(missing_ok=True)  # of another cluster's keys
     for name, content in shared.files.items():
         path = spec.data_dir / name
         for directory in (spec.data_dir, spec.pki, path.parent):

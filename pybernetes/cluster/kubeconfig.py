@@ -16,6 +16,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
 
 from .certificates import require_cas
+from .rotation import disk, phases
 from .spec import ClusterSpec
 
 ADMIN = "kubernetes-admin"
@@ -38,13 +39,13 @@ def write(spec: ClusterSpec) -> None:
 
 
 def renew(spec: ClusterSpec) -> None:
-    """Update the certificate in the administrator's kubeconfig; a user's edits stay."""
+    """Update the certificate and CAs in the administrator's kubeconfig; a user's edits stay."""
     from pybernetes.client.kubeconfig import KubeconfigError, replace_certificate
 
     cert, key = ((spec.pki / name).read_bytes() for name in ("admin.crt", "admin.key"))
     for user in (spec.context, ADMIN):
         with suppress(KubeconfigError):
-            return replace_certificate(spec.kubeconfig, user, cert, key)
+            return replace_certificate(spec.kubeconfig, user, cert, key, _trusted(spec))
     return write(spec)  # deleted or damaged
 
 
@@ -82,7 +83,7 @@ def _certificate(cert: Path, key: Path) -> dict[str, str]:
 def _tree(spec: ClusterSpec, name: str, user: Mapping[str, str]) -> Json:
     cluster = {
         "server": f"https://{spec.api_address}:{spec.api_port}",
-        "certificate-authority-data": _base64(spec.pki / "ca.crt"),
+        "certificate-authority-data": base64.b64encode(_trusted(spec)).decode(),
     }
     return {
         "apiVersion": "v1",
@@ -92,6 +93,13 @@ def _tree(spec: ClusterSpec, name: str, user: Mapping[str, str]) -> Json:
         "contexts": [{"name": spec.context, "context": {"cluster": spec.context, "user": name}}],
         "current-context": spec.context,
     }
+
+
+def _trusted(spec: ClusterSpec) -> bytes:
+    """Return the CAs for a kubeconfig: one that is handed out must not trust a replaced CA."""
+    bundle, state = (spec.pki / "ca.crt").read_text(), disk.load(spec)
+    is_replaced = state.phase == phases.SIGN and phases.CA in state.keys
+    return (phases.blocks(bundle)[0] if is_replaced else bundle).encode()
 
 
 def _base64(path: Path) -> str:

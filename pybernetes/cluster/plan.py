@@ -21,6 +21,9 @@ AUTHORITIES = {"": "pybernetes", STORE_AUTHORITY: "etcd-ca"}
 CROSS_SIGNED = "ca-cross.crt"
 """Beside a ca.crt during a rotation: the new CA's certificate, signed by the old CA."""
 
+ROTATION = "rotation.json"
+"""The state of the latest key rotation, among the cluster's certificates."""
+
 SIGNING_KEY = "sa.key"
 """The key that signs tokens of service accounts, among the cluster's certificates."""
 

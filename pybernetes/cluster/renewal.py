@@ -104,5 +104,5 @@ def format_expiry(found: dict[str, str]) -> str:
         advice = "check free disk space and logs/supervisor.log"
         lines = [f"Certificates: EXPIRED at {leaf}; {advice}. CA: valid until {ca}."]
     if (timestamps.parse(ca) - now).days < CA_WARNING_DAYS:
-        lines.append("The CA is not renewed automatically: replace it (docs/security.md).")
+        lines.append("The CA is not renewed automatically: run `pybernetes rotate start`.")
     return "\n".join(lines)

@@ -19,3 +19,12 @@ def replace_file(path: Path, content: bytes, mode: int = 0o600, *, fsync: bool =
         partial.rename(path)
     finally:
         partial.unlink(missing_ok=True)
+
+
+def sync_directory(path: Path) -> None:
+    """Make the creation, renaming and deletion of a directory's entries durable."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

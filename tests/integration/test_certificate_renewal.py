@@ -71,7 +71,9 @@ def test_certificates_are_renewed_even_after_they_have_expired(tmp_path: Path) -
 
 
 def test_the_documented_replacement_of_the_cas_revokes_old_credentials(tmp_path: Path) -> None:
-    script = re.search(r"## Replacing the CAs.*?```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)[1]
+    script = re.search(r"### Offline replacement.*?```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)[
+        1
+    ]
     with running(LocalCluster(tmp_path / "c")) as cluster:
         cluster.kubectl("create", "configmap", "kept")
         old = [f"--client-{flag}={tmp_path / flag}" for flag in ("certificate", "key")]

@@ -8,6 +8,8 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import IO, Protocol
 
+from pybernetes.component.files import sync_directory
+
 from ..spec import ClusterError
 from .settings import S3
 
@@ -95,12 +97,3 @@ def split(location: str) -> tuple[str, str]:
         prefix, _, name = key.rpartition("/")
         return f"{S3}{bucket}/{prefix}", name
     return os.path.split(location)
-
-
-def sync_directory(path: Path) -> None:
-    """Make the creation, renaming and deletion of a directory's entries durable."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

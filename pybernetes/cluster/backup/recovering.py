@@ -7,13 +7,14 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from pybernetes.component.clock import SystemClock
+from pybernetes.component.files import sync_directory
 from pybernetes.machinery import timestamps
 from pybernetes.services.store.offline import Replayed
 
 from ..machines import local, roster
 from ..spec import ClusterError, ClusterSpec, save
 from . import etcd, former, progress, replacing, restoring, saving, stores, takeover
-from .destinations import SUFFIX, Directory, sync_directory
+from .destinations import SUFFIX, Directory
 from .progress import Progress
 
 ARCHIVE = f"survivor{SUFFIX}"

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from pybernetes.component.clock import SystemClock
+from pybernetes.component.files import sync_directory
 from pybernetes.services.store import backups
 from pybernetes.services.store.disk import DiskFailed
 
@@ -18,7 +19,6 @@ from ..machines import local
 from ..spec import ClusterError, ClusterSpec
 from . import progress, stores
 from .archive import Backup
-from .destinations import sync_directory
 
 REVISION_BUMP_MIN = 1_000_000
 CONTROL_PLANE = ("machine", "store-", "apiserver", "scheduler", "controller")

@@ -11,6 +11,7 @@ from typing import Any
 
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.config import environment_prefix
+from pybernetes.component.files import sync_directory
 from pybernetes.machinery.dataclass import dataclass
 
 from .. import control_plane_files, external_etcd, launch, leftovers, networks, ports, preflight
@@ -33,7 +34,7 @@ from . import (
     takeover,
 )
 from .archive import Backup
-from .destinations import PARTIAL, sync_directory
+from .destinations import PARTIAL
 from .progress import Progress
 
 ETCD_PKI = f"pki/{EXTERNAL_ETCD}/"

@@ -1,0 +1,1 @@
+"""Rotates the CAs and the service account key of a running cluster: `pybernetes rotate`."""

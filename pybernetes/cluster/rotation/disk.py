@@ -1,0 +1,74 @@
+"""A control-plane machine's rotation state, pki/rotation.json, and the key files that follow it.
+
+A phase is installed by saving it with the content of its files, then writing those, then saving it
+without them. After a crash, `complete` repeats the last two steps. Writers hold the lock of pki/.
+"""
+
+from dataclasses import asdict, replace
+
+import orjson
+
+from pybernetes.component.files import replace_file, sync_directory
+
+from ..plan import ROTATION
+from ..spec import ClusterError, ClusterSpec
+from .phases import FILES, STORE_CA, State
+
+
+def encode(state: State) -> bytes:
+    """Return a state as JSON."""
+    return orjson.dumps(asdict(state))
+
+
+def decode(text: bytes) -> State:
+    """Return the state in JSON. Raises ValueError."""
+    try:
+        state = State(**orjson.loads(text))
+        return replace(state, keys=tuple(state.keys))
+    except TypeError as error:
+        raise ValueError(str(error)) from error
+
+
+def load(spec: ClusterSpec) -> State:
+    """Return the state. It has files only if they are not installed yet. Raises ClusterError."""
+    file = spec.pki / ROTATION
+    try:
+        return decode(file.read_bytes())
+    except FileNotFoundError:
+        return State()
+    except ValueError as error:
+        raise ClusterError(f"{file} is damaged; restore it from a backup: {error}") from error
+
+
+def keys_of(spec: ClusterSpec) -> tuple[str, ...]:
+    """Return what a cluster can rotate: the CA of an external etcd is not ours."""
+    return tuple(key for key in FILES if key != STORE_CA or not spec.etcd_servers)
+
+
+def with_files(spec: ClusterSpec) -> State:
+    """Return the state with the content of all key files. Raises ClusterError, OSError."""
+    state = load(spec)
+    paths = {name: spec.pki / name for names in FILES.values() for name in names}
+    files = {name: path.read_text() if path.exists() else "" for name, path in paths.items()}
+    return replace(state, files={**files, **state.files})
+
+
+def save(spec: ClusterSpec, state: State) -> None:
+    """Save a state durably. Raises OSError."""
+    replace_file(spec.pki / ROTATION, encode(state))
+    sync_directory(spec.pki)
+
+
+def complete(spec: ClusterSpec) -> None:
+    """Write the files of the saved state, if it has any. Raises ClusterError, OSError."""
+    state = load(spec)
+    if not state.files:
+        return
+    for name in (name for key in state.keys for name in FILES[key] if name in state.files):
+        path, content = spec.pki / name, state.files[name]
+        if not content:
+            path.unlink(missing_ok=True)
+        elif not path.exists() or path.read_text() != content:
+            replace_file(path, content.encode(), 0o644 if name.endswith(".crt") else 0o600)
+        sync_directory(path.parent)
+    save(spec, replace(state, files={}))

@@ -1,0 +1,43 @@
+"""Generates new keys, and installs a phase on a control-plane machine. Everything here blocks."""
+
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery import timestamps
+
+from .. import certificates, pki
+from ..plan import AUTHORITIES
+from ..spec import ClusterError, ClusterSpec
+from . import disk, phases
+from .phases import State
+
+
+def begin(spec: ClusterSpec, state: State, keys: tuple[str, ...]) -> State:
+    """Return the first phase of a new rotation. Raises ClusterError, OSError."""
+    now = SystemClock().now()
+    new: dict[str, str] = {}
+    for key in keys:
+        pems: tuple[bytes, ...] = (pki.new_signing_key(),)
+        if (directory := phases.CA_DIRECTORIES.get(key)) is not None:
+            # The name differs from the old CA's, so that no verifier has to choose between them.
+            name = f"{AUTHORITIES[directory.rstrip('/')]}-{now:%Y%m%d%H%M%S}-{state.serial + 1}"
+            own_key, certificate, cross_signed = pki.successor(
+                pki.make_ca(spec.pki / directory), name, now
+            )
+            pems = (own_key, cross_signed, certificate)
+        new.update(zip(phases.FILES[key], map(bytes.decode, pems), strict=True))
+    return phases.begin(state, keys, new, timestamps.format(now))
+
+
+def install(spec: ClusterSpec, state: State | None = None) -> State:
+    """Install a phase unless this machine has a later one, and reissue what that outdates.
+
+    Without `state`, it only completes an interrupted installation. Returns the machine's state
+    with its files. Raises ClusterError, OSError.
+    """
+    with certificates.locked(spec):
+        if state is not None and state.serial > disk.load(spec).serial:
+            disk.save(spec, state)
+        try:
+            certificates.update(spec)
+        except ValueError as error:
+            raise ClusterError(f"cannot issue certificates: {error}") from error
+        return disk.with_files(spec)

@@ -1,0 +1,90 @@
+"""The phases of a rotation, and what each does to the key files. Pure.
+
+Each file is a list of PEM blocks. The first one signs, and all are trusted.
+"""
+
+import re
+from collections.abc import Mapping
+from dataclasses import field, replace
+from typing import Final
+
+from pybernetes.machinery.dataclass import dataclass
+
+from ..plan import CROSS_SIGNED, SIGNING_KEY, STORE_AUTHORITY
+
+TRUST, SIGN, DROP, DONE = "trust", "sign", "drop", "done"
+CA, STORE_CA, TOKEN_KEY = "ca", "store-ca", "service-account-key"
+CA_DIRECTORIES: Final = {CA: "", STORE_CA: f"{STORE_AUTHORITY}/"}
+FILES: Final = {
+    **{
+        key: tuple(directory + name for name in ("ca.key", CROSS_SIGNED, "ca.crt"))
+        for key, directory in CA_DIRECTORIES.items()
+    },
+    TOKEN_KEY: (SIGNING_KEY,),
+}
+"""What can be rotated, with its files in pki/. In this order a CA never lacks its key."""
+
+_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----", re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """Where a cluster is in its latest rotation."""
+
+    serial: int = 0
+    """Rises with each phase. A machine never goes back."""
+    phase: str = DONE
+    keys: tuple[str, ...] = ()
+    """What is rotated; keys of FILES."""
+    since: str = ""
+    """When the phase began."""
+    dropped: str = ""
+    """In the phase DROP: the cluster CAs that are no longer trusted (PEM)."""
+    files: dict[str, str] = field(default_factory=dict, repr=False)
+    """The content of the key files in this phase; empty for a file that must not exist."""
+
+
+def blocks(pem: str) -> list[str]:
+    """Return the certificates or keys of a file."""
+    return [f"{found[0]}\n" for found in _BLOCK.finditer(pem)]
+
+
+def begin(state: State, keys: tuple[str, ...], new: Mapping[str, str], now: str) -> State:
+    """Return the first phase, in which the `new` keys and certificates are trusted too."""
+    added = {
+        name: pem if name.endswith(CROSS_SIGNED) else "".join([*blocks(state.files[name]), pem])
+        for name, pem in new.items()
+    }
+    return State(state.serial + 1, TRUST, keys, now, files={**state.files, **added})
+
+
+def advance(state: State, now: str) -> State:
+    """Return the next phase of a rotation that has begun."""
+    phase = {TRUST: SIGN, SIGN: DROP, DROP: DONE}[state.phase]
+    files = dict(state.files)
+    for name in (name for key in state.keys for name in FILES[key]):
+        found = blocks(files[name])
+        if phase == SIGN:
+            files[name] = "".join([*found[-1:], *found[:-1]])
+        else:
+            files[name] = "" if name.endswith(CROSS_SIGNED) else "".join(found[:1])
+    kept = blocks(files["ca.crt"])
+    dropped = "".join(each for each in blocks(state.files["ca.crt"]) if each not in kept)
+    serial = state.serial + 1
+    return replace(state, serial=serial, phase=phase, since=now, dropped=dropped, files=files)
+
+
+def summary(state: State) -> dict[str, object]:
+    """Return what `pybernetes status --json` shows; nothing if no rotation is in progress."""
+    shown = {"phase": state.phase, "keys": state.keys, "since": state.since}
+    return {} if state.phase == DONE else dict(shown)
+
+
+def describe(state: State) -> str:
+    """Return the line of `pybernetes status`; empty if no rotation is in progress."""
+    progress = {
+        TRUST: "the new keys are being distributed; continue with `pybernetes rotate start`",
+        SIGN: "the new keys sign, and the old ones are trusted until `pybernetes rotate finish`",
+        DROP: "the old keys are being removed; continue with `pybernetes rotate finish`",
+    }.get(state.phase)
+    return f"Rotating {', '.join(state.keys)}: since {state.since} {progress}." if progress else ""
