@@ -11,7 +11,7 @@ import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import timedelta
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -115,12 +115,22 @@ def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
 
 
 def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> None:
-    from .pki import issue, make_ca, make_signing_key, renewed_from
     from .rotation import disk
 
-    disk.complete(spec)
-    require_cas(spec, is_running=is_running)
-    since, ends = SystemClock().now(), []
+    since = SystemClock().now()
+    with disk.installing(spec):
+        require_cas(spec, is_running=is_running)
+        until = _issue(spec, on_services, is_running=is_running)
+    times = {"since": since.timestamp(), "until": until.timestamp()}
+    note = {"wanted": _wanted(spec), "files": _files(spec), **times}
+    replace_file(spec.pki / NOTE, orjson.dumps(note))
+
+
+def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> datetime:
+    """Issue the certificates and write the kubeconfig; return when the first renewal is due."""
+    from .pki import issue, make_ca, make_signing_key, renewed_from
+
+    ends = []
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
     if not is_running:
         make_signing_key(spec.pki / SIGNING_KEY)
@@ -146,9 +156,7 @@ def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: b
         kubeconfig.renew(spec)
     else:
         kubeconfig.write(spec)
-    times = {"since": since.timestamp(), "until": min(ends).timestamp()}
-    note = {"wanted": _wanted(spec), "files": _files(spec), **times}
-    replace_file(spec.pki / NOTE, orjson.dumps(note))
+    return min(ends)
 
 
 def good_between(spec: ClusterSpec) -> tuple[float, float]:

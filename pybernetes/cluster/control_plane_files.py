@@ -102,8 +102,9 @@ def install(spec: ClusterSpec, shared: Shared) -> ClusterSpec:
     Raises ClusterError as `check` does, before anything is written; OSError.
     """
     check(shared)
-    if "pki/ca.key" in shared.files and f"pki/{ROTATION}" not in shared.files:
-        (spec.pki / ROTATION).unlink(missing_ok=True)  # of another cluster's keys
+    for name in KEYS if "pki/ca.key" in shared.files else ():
+        if name.endswith((ROTATION, CROSS_SIGNED)) and name not in shared.files:
+            (spec.data_dir / name).unlink(missing_ok=True)  # from a rotation of other keys
     for name, content in shared.files.items():
         path = spec.data_dir / name
         for directory in (spec.data_dir, spec.pki, path.parent):

@@ -137,7 +137,8 @@ def issue(
         old_key = None
     if old_key is not None and _still_good(files.cert, old_key, authority, sans, now, lifetime):
         return files
-    keep_key = keep_key and is_issued_by(files.cert, authority.certificate)
+    if files.cert.exists() and is_of_another_ca(files.cert.read_bytes(), authority):
+        keep_key = False
     key = old_key if keep_key and old_key else _new_key(is_rsa=is_rsa)
     pem = _sign(authority, _name(name, organizations), sans, key.public_key(), now, lifetime)
     if key is not old_key:
@@ -207,13 +208,12 @@ def _sign(
     return certificate.public_bytes(serialization.Encoding.PEM) + authority.chain
 
 
-def is_issued_by(file: Path, ca: x509.Certificate) -> bool:
-    """Say whether a file begins with a certificate that a CA has signed."""
+def is_of_another_ca(pem: bytes, authority: Authority) -> bool:
+    """Say whether a text begins with a certificate that names another issuer."""
     try:
-        x509.load_pem_x509_certificate(file.read_bytes()).verify_directly_issued_by(ca)
-    except (FileNotFoundError, ValueError, TypeError, InvalidSignature):
+        return x509.load_pem_x509_certificate(pem).issuer != authority.certificate.subject
+    except ValueError:
         return False
-    return True
 
 
 def renewed_from(file: Path, lifetime: timedelta = CERTIFICATE_VALIDITY) -> datetime:

@@ -113,6 +113,7 @@ async def test_a_node_joins_with_a_token_and_needs_none_afterwards(
             await until_running(client, "web-newcomer")
         assert (node.spec.pod_cidr, node.spec.provider_id) == (config.pod_cidr, "x://1")
         assert node.metadata.labels["topology.kubernetes.io/zone"] == "one"
+        assert node.metadata.annotations["pybernetes.io/ca"] == "pybernetes"
         assert Taint(key="gpu", value="yes", effect="NoSchedule") in node.spec.taints
         requests = await client.list(CertificateSigningRequest)
         asked = {each.spec.signer_name.partition("/")[2]: each for each in requests.items}

@@ -18,6 +18,7 @@ from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.transport import activation
 
 from .. import leftovers
+from ..plan import ROTATION
 from ..spec import ClusterError, ClusterSpec, load, save
 from . import client as calls
 from . import local
@@ -47,21 +48,28 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
     if spec is None:
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
     service = Service()
+    polls: set[asyncio.Timeout] = set()
+
+    def report_now() -> None:
+        while polls:
+            polls.pop().reschedule(asyncio.get_running_loop().time())
+
     if not spec.worker:
         from . import fencing, server
 
         if spec.fenced_by:
             fencing.stop_control_plane(spec)  # the previous agent may have died before it did
             return await server.start_fenced(spec, tasks)
-        service = await server.start(spec, tasks, resources)
+        service = await server.start(spec, tasks, resources, report_now)
     client = await resources.enter_async_context(
         calls.connect(calls.all_servers(spec), spec.pki / calls.CA)
     )
-    tasks.create_task(_sync(spec, client), name="sync")
+    tasks.create_task(_sync(spec, client, polls), name="sync")
     return service
 
 
-async def _sync(spec: ClusterSpec, client: calls.Client) -> None:
+async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Timeout]) -> None:
+    """While a call waits, `polls` holds what ends it, so that a new report can be sent."""
     servers: list[pb.Server] = []  # unknown, so the first call returns at once
     wait_s = min(WAIT_S, spec.certificate_lifetime_s / 10)
     while True:
@@ -74,14 +82,21 @@ async def _sync(spec: ClusterSpec, client: calls.Client) -> None:
                 wait_seconds=wait_s,
                 epoch=spec.epoch,
             )
-            reply = await client.call(client.stub.Sync, request, RETRY_S, wait_s)
+            async with asyncio.timeout(None) as poll:
+                polls.add(poll)
+                try:
+                    reply = await client.call(client.stub.Sync, request, RETRY_S, wait_s)
+                finally:
+                    polls.discard(poll)
             if reply.removed:
                 log.error("this machine was removed from the cluster; stopping it and its pods")
                 return local.stop_removed(spec)
             calls.save(spec, request, reply)
             if reply.epoch > spec.epoch:
                 spec = _follow_restore(spec, reply.epoch)
-        except (ApiError, OSError) as error:
+        except TimeoutError:
+            continue
+        except (ApiError, ClusterError, OSError) as error:
             log.warning("cannot sync with the control plane", error=str(error))
             await asyncio.sleep(calls.RETRY_MAX_S)
             continue
@@ -94,6 +109,7 @@ def _follow_restore(spec: ClusterSpec, epoch: int) -> ClusterSpec:
     log.info("the cluster was restored; restarting the node agent and the proxy", epoch=epoch)
     services = leftovers.living(spec.run).items()
     leftovers.end([pid for name, pid in services if name.startswith(("node-", "proxy"))], 0)
+    (spec.pki / ROTATION).unlink(missing_ok=True)  # the backup may be from an earlier phase
     spec = replace(load(spec.data_dir) or spec, epoch=epoch)
     save(spec)
     return spec

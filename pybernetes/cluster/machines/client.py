@@ -10,7 +10,7 @@ import grpc
 
 import pybernetes
 from pybernetes.client.calls import api_error
-from pybernetes.component.files import replace_file
+from pybernetes.component.files import replace_file, sync_directory
 from pybernetes.component.rpc_channel import dial, fail_over
 from pybernetes.component.trust import TlsFiles
 from pybernetes.machinery.errors import Timeout, Unavailable
@@ -19,6 +19,7 @@ from pybernetes.rpc.machines.v1_pb2_grpc import MachinesStub
 
 from .. import plan, renewal
 from ..backup import history
+from ..rotation import disk
 from ..spec import ClusterSpec
 from . import local
 
@@ -79,6 +80,7 @@ def report(spec: ClusterSpec) -> pb.Report:
         version=pybernetes.__version__,
         certificates_expire=renewal.expiry(spec)["expires"],
         last_backup=history.read(spec).time,
+        rotation=disk.installed(spec),
     )
     if not spec.worker:
         found.api_port, found.port = spec.api_port, spec.ports["machine"]
@@ -88,15 +90,42 @@ def report(spec: ClusterSpec) -> pb.Report:
 
 def certificates(spec: ClusterSpec) -> dict[str, bytes]:
     """Return the files in pki/ that a worker gets from the control plane. Raises OSError."""
-    names = (CA, *(f"{each.file_name}.crt" for each in plan.certificates(spec)))
-    return {name: (spec.pki / name).read_bytes() for name in names} if spec.worker else {}
+    if not spec.worker:
+        return {}
+    files = {CA: (spec.pki / CA).read_bytes()}
+    for each in plan.certificates(spec):
+        path = spec.pki / f"{each.file_name}.crt"
+        files[path.name] = _new_public_key(path) if _next_key(path).exists() else path.read_bytes()
+    rotation = spec.pki / plan.ROTATION
+    return {**files, plan.ROTATION: rotation.read_bytes() if rotation.exists() else b""}
+
+
+def _next_key(certificate: Path) -> Path:
+    """Return the file of the private key that waits for a certificate of a new CA."""
+    return certificate.with_suffix(".next.key")
+
+
+def _new_public_key(certificate: Path) -> bytes:
+    from .. import pki  # loads the cryptography package
+
+    return pki.public_key(_next_key(certificate))
 
 
 def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> None:
-    """Write what a reply has: the CA before the certificates that it signed. Raises OSError."""
-    for name in sorted(request.certificates, key=lambda name: name != CA):
-        if name in reply.certificates:
-            replace_file(spec.pki / name, reply.certificates[name], 0o644)
+    """Write what a reply has: the CA, its certificates, and the phase last. Raises OSError."""
+    names = (name for name in request.certificates if name in reply.certificates)
+    for name in sorted(names, key=lambda name: (name != CA, name == plan.ROTATION)):
+        path, content = spec.pki / name, reply.certificates[name]
+        if name == plan.ROTATION:
+            sync_directory(spec.pki)
+        if not content and name == plan.ROTATION:
+            path.unlink(missing_ok=True)
+        elif not content:
+            _new_public_key(path)
+        else:
+            if _next_key(path).exists() and request.certificates[name] == _new_public_key(path):
+                _next_key(path).rename(path.with_suffix(".key"))
+            replace_file(path, content, 0o644)
     save_servers(spec, reply.servers)
 
 

@@ -31,6 +31,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     version: str = ""
     certificates_expire: str = ""
     last_backup: str = ""
+    rotation: int = 0
 
 
 class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -119,10 +119,11 @@ async def _join(
                 f"{each.file_name}.crt": pki.public_key(spec.pki / f"{each.file_name}.key")
                 for each in plan.certificates(spec)
             }
+            (spec.pki / plan.ROTATION).unlink(missing_ok=True)  # a restore may have undone it
             sync = pb.SyncRequest(
                 secret=request.secret,
                 report=request.report,
-                certificates={calls.CA: b"", **keys},
+                certificates={calls.CA: b"", **keys, plan.ROTATION: b""},
                 epoch=spec.epoch,
             )
             calls.save(spec, sync, await client.call(client.stub.Sync, sync, invitation.timeout_s))

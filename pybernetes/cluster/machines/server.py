@@ -23,6 +23,7 @@ from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
 
 from ..joining import NAMESPACE
+from ..rotation import follower
 from ..spec import ClusterSpec
 from . import fencing, local, roster, store_members
 from .client import CA, RETRY_FIRST_S, RETRY_MAX_S
@@ -38,7 +39,10 @@ log = get_logger("machines")
 
 
 async def start(
-    spec: ClusterSpec, tasks: asyncio.TaskGroup, resources: AsyncExitStack
+    spec: ClusterSpec,
+    tasks: asyncio.TaskGroup,
+    resources: AsyncExitStack,
+    on_new_keys: Callable[[], None],
 ) -> run.Service:
     """Serve; calls are refused until the store and the API are available. Raises OSError."""
     tls = fencing.credentials(spec)
@@ -55,6 +59,12 @@ async def start(
     tasks.create_task(_label_node(client, spec.machine), name="label")
     tasks.create_task(_register(service, rpc), name="register")
     tasks.create_task(service.keep_fencing(), name="fencing")
+
+    def keys_installed() -> None:
+        service.wake()
+        on_new_keys()
+
+    tasks.create_task(follower.follow(spec, client, keys_installed), name="rotation")
     return running
 
 

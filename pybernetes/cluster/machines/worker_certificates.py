@@ -6,6 +6,7 @@ from datetime import timedelta
 from pybernetes.machinery.errors import BadRequest
 
 from .. import pki, plan
+from ..rotation import disk
 from ..spec import ClusterSpec
 from .client import CA
 
@@ -15,17 +16,33 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
 
     `worker` is this machine's spec with the worker's name and subnet.
     """
+    state = disk.load(worker)  # first: the files that are read next may be newer, but never older
+    is_ahead = _serial(files.get(plan.ROTATION, b"")) == state.serial + 1
+    if files.get(CA) and (state.files or is_ahead):  # one that joins cannot wait
+        return {}  # this machine is about to install the phase
     bundle = (worker.pki / CA).read_bytes()
     replaced = {} if files.get(CA) == bundle else {CA: bundle}
     ca, lifetime = pki.make_ca(worker.pki), timedelta(seconds=worker.certificate_lifetime_s)
     for each in plan.worker_certificates(worker, id):
         name = f"{each.file_name}.crt"
         try:
-            pem = pki.reissue(
-                ca, each.user, each.groups, each.hosts, files.get(name, b""), lifetime
-            )
+            old = files.get(name, b"")
+            if pki.is_of_another_ca(old, ca):  # its key may have leaked with the old CA's
+                pem: bytes | None = b""
+            else:
+                pem = pki.reissue(ca, each.user, each.groups, each.hosts, old, lifetime)
         except ValueError as error:
             raise BadRequest(f"{name} is not a certificate or a public key") from error
         if pem is not None:
             replaced[name] = pem
+    phase = disk.encode(state) if state.serial else b""
+    if all(replaced.values()) and not state.files and files.get(plan.ROTATION, phase) != phase:
+        replaced[plan.ROTATION] = phase
     return replaced
+
+
+def _serial(rotation: bytes) -> int:
+    try:
+        return disk.decode(rotation).serial
+    except ValueError:  # it has none, or a damaged one
+        return 0

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from pybernetes.machinery.errors import ApiError
 
 from .. import renewal
-from ..commands import Commands, running, seconds
+from ..commands import Commands, control_plane, seconds
 from ..spec import ClusterError, ClusterSpec
 
 if TYPE_CHECKING:
@@ -92,9 +92,7 @@ def _finish(arguments: argparse.Namespace) -> int:
 
 
 def _control_plane(arguments: argparse.Namespace) -> ClusterSpec:
-    spec = running(arguments)
-    if spec.worker:
-        raise ClusterError("this machine is a worker; run this on a control-plane machine")
+    spec = control_plane(arguments)
     if renewal.has_expired({"ca": renewal.expiry(spec)["ca_expires"]}):
         raise ClusterError("a CA has expired; replace the CAs offline (docs/security.md)")
     return spec

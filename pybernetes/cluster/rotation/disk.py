@@ -1,9 +1,12 @@
-"""A control-plane machine's rotation state, pki/rotation.json, and the key files that follow it.
+"""A machine's rotation state, pki/rotation.json, and the key files that follow it.
 
-A phase is installed by saving it with the content of its files, then writing those, then saving it
-without them. After a crash, `complete` repeats the last two steps. Writers hold the lock of pki/.
+A phase is installed by saving it with the content of its files, writing those, reissuing the
+certificates, and saving it without the files. After a crash, all but the first step are repeated.
+Writers hold the lock of pki/. A worker has only a copy of the control plane's state.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict, replace
 
 import orjson
@@ -59,11 +62,19 @@ def save(spec: ClusterSpec, state: State) -> None:
     sync_directory(spec.pki)
 
 
-def complete(spec: ClusterSpec) -> None:
-    """Write the files of the saved state, if it has any. Raises ClusterError, OSError."""
+def installed(spec: ClusterSpec) -> int:
+    """Return the serial of the phase that a machine has installed. Raises ClusterError."""
     state = load(spec)
-    if not state.files:
-        return
+    return state.serial - 1 if state.files else state.serial
+
+
+@contextmanager
+def installing(spec: ClusterSpec) -> Iterator[None]:
+    """Write the saved state's files, if it has any, for a block that reissues the certificates.
+
+    Raises ClusterError, OSError.
+    """
+    state = load(spec)
     for name in (name for key in state.keys for name in FILES[key] if name in state.files):
         path, content = spec.pki / name, state.files[name]
         if not content:
@@ -71,4 +82,6 @@ def complete(spec: ClusterSpec) -> None:
         elif not path.exists() or path.read_text() != content:
             replace_file(path, content.encode(), 0o644 if name.endswith(".crt") else 0o600)
         sync_directory(path.parent)
-    save(spec, replace(state, files={}))
+    yield
+    if state.files:
+        save(spec, replace(state, files={}))

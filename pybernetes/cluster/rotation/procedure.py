@@ -103,15 +103,13 @@ class Procedure:
 
     async def _enter(self, state: State) -> None:
         """Take every machine to the next phase."""
-        await self._peers.publish(state)
-        self._state = await asyncio.to_thread(keys.install, self._spec, state)
-        await self._until(self._synchronize)
+        await self._until(lambda: self._synchronize(state))
 
-    async def _synchronize(self) -> str:
-        self._state = await self._peers.synchronize()
+    async def _synchronize(self, proposed: State | None = None) -> str:
+        self._state = await self._peers.synchronize(proposed)
         behind = await self._peers.behind(self._state)
-        advice = "start a machine that is down, or delete it with `pybernetes remove`"
-        return f"machines to install the current keys: {names(behind)} ({advice})" if behind else ""
+        advice = "if one is down, start it, or remove it with `pybernetes remove`"
+        return f"machines to install the keys: {names(behind)} ({advice})" if behind else ""
 
     async def _ca_is_published(self) -> str:
         """Containers that start in the next phase must find the new CA."""

@@ -36,6 +36,7 @@ class Report(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     CERTIFICATES_EXPIRE_FIELD_NUMBER: _builtins.int
     LAST_BACKUP_FIELD_NUMBER: _builtins.int
+    ROTATION_FIELD_NUMBER: _builtins.int
     address: _builtins.str
     """IPv4 address."""
     api_port: _builtins.int
@@ -50,6 +51,8 @@ class Report(_message.Message):
     """When its first certificate expires, in RFC 3339."""
     last_backup: _builtins.str
     """Its last successful backup, in RFC 3339; empty if it has made none."""
+    rotation: _builtins.int
+    """The serial of the phase of a key rotation that it has installed."""
     def __init__(
         self,
         *,
@@ -60,10 +63,11 @@ class Report(_message.Message):
         version: _builtins.str = ...,
         certificates_expire: _builtins.str = ...,
         last_backup: _builtins.str = ...,
+        rotation: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "api_port", b"api_port", "certificates_expire", b"certificates_expire", "last_backup", b"last_backup", "peer_port", b"peer_port", "port", b"port", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "api_port", b"api_port", "certificates_expire", b"certificates_expire", "last_backup", b"last_backup", "peer_port", b"peer_port", "port", b"port", "rotation", b"rotation", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -262,7 +266,7 @@ class SyncRequest(_message.Message):
     @_builtins.property
     def certificates(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
         """A worker's files in pki/, in PEM: ca.crt, node-1.crt and proxy.crt. Where it has no
-        certificate yet, it sends the public key.
+        certificate yet, it sends the public key. Also rotation.json, empty if it has none.
         """
 
     def __init__(
@@ -319,7 +323,9 @@ class SyncReply(_message.Message):
     def servers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Server]: ...
     @_builtins.property
     def certificates(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
-        """Those of the request's files that the worker must replace."""
+        """Those of the request's files that the worker must replace. An empty certificate asks for a new
+        key, because the CA has changed.
+        """
 
     def __init__(
         self,

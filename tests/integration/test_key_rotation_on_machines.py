@@ -1,0 +1,95 @@
+"""`pybernetes rotate` in a cluster of several machines."""
+
+import base64
+import json
+
+import pytest
+
+from pybernetes.testing import token_user
+from pybernetes.testing.machines.clusters import form_cluster, join, wait_until_ready
+from pybernetes.testing.machines.endpoints import until
+from pybernetes.testing.machines.lab import Lab
+from pybernetes.testing.machines.machine import Machine
+
+pytestmark = [pytest.mark.timeout(600), pytest.mark.long, pytest.mark.needs("kubectl")]
+
+
+def refusal(machine: Machine, *arguments: str) -> str:
+    done = machine.attempt(machine.bin / "pybernetes", *arguments)
+    assert (done.returncode, "Traceback" in done.stderr) == (1, False), done.stdout + done.stderr
+    return done.stderr
+
+
+def pki(machine: Machine, name: str) -> str:
+    return machine.path(machine.data_dir / "pki" / name).read_text()
+
+
+def status(machine: Machine) -> dict:
+    return json.loads(machine.pybernetes("status", "--json"))
+
+
+def count(machine: Machine, pod: str) -> int:
+    return int(machine.kubectl_json("get", "configmap", pod)["data"]["count"])
+
+
+@pytest.mark.parametrize("transport", ["h2", "grpcio"])
+def test_no_request_fails_while_every_machine_gets_new_keys(lab: Lab, transport: str) -> None:
+    a, b, c, worker, late = everyone = [lab.add(name) for name in ("a", "b", "c", "w", "late")]
+    for machine in everyone:
+        machine.env["PYBERNETES_TRANSPORT"] = transport
+    form_cluster([a, b, c], [worker], "--images=never")
+    for machine in (b, worker):
+        a.kubectl("apply", "-f-", stdin=token_user.manifest(machine.name, machine.name))
+        until(lambda name=machine.name: count(a, name) > 0)
+    old = a.directory / "old.kubeconfig"
+    old.write_text(a.pybernetes("kubeconfig"))
+    old_token = a.kubectl("create", "token", "default").strip()
+    old_ca, old_key = pki(a, "ca.crt"), pki(worker, "node-1.key")
+    join_token = a.pybernetes("token", "create").strip()
+    assert "is a worker" in refusal(worker, "rotate", "start")
+
+    b.pybernetes("rotate", "start")
+    a.run("kubectl", f"--kubeconfig={old}", "get", "nodes")
+    assert status(worker)["rotation"]["phase"] == "sign"
+    assert pki(worker, "node-1.key") != old_key
+    secret = a.kubectl_json("get", "secret", "-n", "kube-system", "pybernetes-rotation")
+    assert b"PRIVATE" not in b"".join(map(base64.b64decode, secret["data"].values()))
+    late.pybernetes("join", c.address, f"--token={join_token}", "--runtime=process")
+    wait_until_ready(a, late)
+    assert "default/b, default/w" in refusal(c, "rotate", "finish")
+    c.pybernetes("rotate", "finish", "--force")
+
+    assert len({pki(machine, "ca.crt") for machine in everyone}) == 1
+    assert old_ca not in pki(a, "ca.crt")
+    for machine in (a, b, c):
+        assert pki(machine, "sa.key").count("BEGIN") == 1
+        server = (f"--server=https://{machine.address}:6443", "--insecure-skip-tls-verify")
+        for user in ((f"--kubeconfig={old}",), ("--kubeconfig=/dev/null", f"--token={old_token}")):
+            assert "logged in" in a.attempt("kubectl", *user, *server, "get", "--raw=/api").stderr
+    for name in ("b", "w"):
+        until(lambda name=name, before=count(a, name): count(a, name) > before + 10)  # noqa: B008
+        assert a.kubectl("logs", name) == ""
+    for machine in everyone:
+        assert {each["restarts"] for each in status(machine)["processes"]} == {0}
+
+
+def test_a_machine_that_is_down_blocks_until_it_returns_or_is_removed(lab: Lab) -> None:
+    a, b, c, worker = (lab.add(name) for name in ("a", "b", "c", "w"))
+    form_cluster([a, b, c], [worker], "--images=never")
+    forged = ("pybernetes-rotation", "--from-literal=serial=9", "--from-literal=sealed=forged")
+    a.kubectl("create", "secret", "generic", "-n", "kube-system", *forged)
+    c.power_off()
+    worker.power_off()
+    assert "to install the keys: c, w (if" in refusal(a, "rotate", "start", "--timeout=15")
+    assert status(b)["rotation"]["phase"] == "trust"
+    c.boot()
+    c.pybernetes("up")
+    a.pybernetes("remove", "w")
+    b.pybernetes("rotate", "start")
+
+    join(late := lab.add("d"), c, control_plane=True)
+    late.pybernetes("rotate", "finish")
+    assert len({pki(machine, "etcd/ca.crt") for machine in (a, b, c, late)}) == 1
+    a.pybernetes("rotate", "start", "--only=ca")
+    a.pybernetes("rotate", "finish")
+    assert {each["state"] for each in status(c)["machines"]} == {"Ready"}

@@ -1,0 +1,145 @@
+"""The phases of a key rotation on disk, their encryption, and what blocks the last one."""
+
+import base64
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+
+import msgspec
+import pytest
+from cryptography import x509
+
+from pybernetes.api.core_v1 import Node, Pod, Secret
+from pybernetes.cluster import pki, plan
+from pybernetes.cluster.machines import worker_certificates
+from pybernetes.cluster.rotation import dependents, disk, keys, phases, sealing
+from pybernetes.cluster.rotation.phases import State
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery import local_volumes, node_agents, timestamps
+from pybernetes.services.apiserver.auth.signing import Signer
+
+NOW = "2030-01-01T00:00:00Z"
+
+
+@pytest.fixture
+def spec(tmp_path: Path) -> ClusterSpec:
+    made = ClusterSpec(tmp_path)
+    for directory, name in plan.AUTHORITIES.items():
+        pki.make_ca(made.pki / directory, name=name)
+    pki.make_signing_key(made.pki / plan.SIGNING_KEY)
+    return made
+
+
+def rotation(spec: ClusterSpec) -> list[State]:
+    """Return the state before a rotation, and its four phases."""
+    states = [disk.with_files(spec)]
+    states.append(keys.begin(spec, states[0], disk.keys_of(spec)))
+    while states[-1].phase != phases.DONE:
+        states.append(phases.advance(states[-1], NOW))
+    return states
+
+
+def write(spec: ClusterSpec, state: State) -> None:
+    disk.save(spec, state)
+    with disk.installing(spec):
+        assert disk.installed(spec) == state.serial - 1
+    assert disk.installed(spec) == state.serial
+
+
+def test_the_signing_ca_has_its_key_after_every_write(spec: ClusterSpec) -> None:
+    before, *states = rotation(spec)
+    for state in states:
+        for name in phases.FILES[phases.CA]:
+            if state.files[name]:
+                (spec.pki / name).write_text(state.files[name])
+            ca = pki.make_ca(spec.pki)
+            assert ca.key.public_key() == ca.certificate.public_key()
+        write(spec, state)
+        assert bool(pki.make_ca(spec.pki).chain) == (state.phase == phases.SIGN)
+    left = "".join(file.read_text() for file in spec.pki.rglob("*") if file.is_file())
+    assert [name for name, pem in before.files.items() if pem and pem in left] == []
+
+
+def test_only_a_machine_in_the_previous_phase_can_open_the_next(spec: ClusterSpec) -> None:
+    states = rotation(spec)
+    for before, state in zip(states, states[1:], strict=False):  # noqa: RUF007
+        sealed = sealing.seal(state)
+        assert sealing.unseal(sealed, before.files["ca.key"]) == state
+        changed = sealed[:-1] + bytes([sealed[-1] ^ 1])
+        assert sealing.unseal(changed, before.files["ca.key"]) is None
+    assert sealing.unseal(b"", states[0].files["ca.key"]) is None
+    assert sealing.unseal(sealing.seal(states[-1]), states[0].files["ca.key"]) is None
+    assert sealing.unseal(sealing.seal(states[1]), states[-1].files["ca.key"]) is None
+
+
+def test_the_ca_of_an_external_etcd_is_left_alone(spec: ClusterSpec) -> None:
+    states = rotation(replace(spec, etcd_servers="https://etcd:2379"))
+    assert states[-1].keys == ("ca", "service-account-key")
+    assert states[-1].files["etcd/ca.crt"] == states[0].files["etcd/ca.crt"]
+
+
+def test_a_damaged_state_is_named(spec: ClusterSpec) -> None:
+    (spec.pki / plan.ROTATION).write_text("[]")
+    with pytest.raises(ClusterError, match=r"rotation\.json is damaged"):
+        disk.load(spec)
+
+
+def test_a_worker_needs_new_keys_and_never_goes_back(spec: ClusterSpec, tmp_path: Path) -> None:
+    _, trust, sign, *_ = rotation(spec)
+    worker, key = replace(spec, machine="w"), pki.public_key(tmp_path / "key")
+    public = {"node-1.crt": key, "proxy.crt": key}
+    write(spec, trust)
+    files = worker_certificates.renew(worker, "id", {**public, plan.ROTATION: b""})
+    assert worker_certificates.renew(worker, "id", files) == {}
+    write(spec, sign)
+    asked = worker_certificates.renew(worker, "id", files)
+    assert asked == {"ca.crt": sign.files["ca.crt"].encode(), "node-1.crt": b"", "proxy.crt": b""}
+    files |= worker_certificates.renew(worker, "id", files | public)
+    assert disk.decode(files[plan.ROTATION]).phase == phases.SIGN
+    write(spec, trust)  # as on a control-plane machine that is behind
+    assert worker_certificates.renew(worker, "id", files) == {}
+
+
+def node(name: str, annotations: dict[str, str]) -> Node:
+    metadata = {"name": name, "annotations": {local_volumes.ROOT: "/data", **annotations}}
+    return msgspec.convert({"metadata": metadata}, Node)
+
+
+def pod(name: str, started_at: str) -> Pod:
+    sources = [{"serviceAccountToken": {"path": "t"}}, {"configMap": {"name": "kube-root-ca.crt"}}]
+    container = {"name": "main", "state": {"running": {"startedAt": started_at}}}
+    tree = {
+        "metadata": {"name": name, "namespace": "ns"},
+        "spec": {"volumes": [{"name": "access", "projected": {"sources": sources}}]},
+        "status": {"containerStatuses": [container]},
+    }
+    return msgspec.convert(tree, Pod)
+
+
+def secret(name: str, token: str) -> Secret:
+    data = {"token": base64.b64encode(token.encode()).decode()}
+    return msgspec.convert({"metadata": {"name": name, "namespace": "ns"}, "data": data}, Secret)
+
+
+def test_what_depends_on_the_old_keys_is_named(spec: ClusterSpec) -> None:
+    signer, sign = Signer(spec.pki / plan.SIGNING_KEY), rotation(spec)[2]
+    secrets = [secret("old", signer.sign({})), secret("empty", "")]
+    write(spec, sign)
+    secrets.append(secret("new", signer.sign({})))
+    new_ca = x509.load_pem_x509_certificate(sign.files["ca.crt"].encode()).subject
+    refreshed = {node_agents.TOKENS_REFRESHED: signer.key_id}
+    nodes = [
+        node("own", refreshed),
+        node("down", {}),
+        node("joined", {**refreshed, node_agents.CA: "pybernetes"}),
+        node("rejoined", {**refreshed, node_agents.CA: new_ca.rfc4514_string()[3:]}),
+    ]
+    pods = [pod("before", "2029-12-31T23:59:59Z"), pod("after", NOW)]
+
+    def named(after: timedelta) -> list[str]:
+        now = timestamps.parse(NOW) + after
+        found = dependents.find(sign, ("own", "down"), nodes, pods, secrets, now)
+        return [each.partition(": ")[2].partition(". ")[0] for each in found]
+
+    assert named(timedelta()) == ["joined", "ns/before", "down", "ns/old", "ns/before"]
+    assert named(timedelta(hours=1)) == ["joined", "ns/before", "down", "ns/old"]
