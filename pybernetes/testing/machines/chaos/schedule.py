@@ -1,7 +1,7 @@
 """Which faults hit which machines. A pure function of the seed."""
 
 import random
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from pybernetes.machinery.dataclass import dataclass
 
@@ -10,8 +10,10 @@ KILL, FREEZE, ISOLATE, CUT, ONE_WAY, REPLACE = KINDS = (
 )
 DURATIONS_S = (0.5, 1.5, 1.5, 2.5, 5.0)
 """Shorter than an election, longer than one, and long enough for the node's pods to be evicted."""
+LONG_S = 20.0
+"""Outlasts the Leases of the controller and the scheduler. Only in runs of twice its length."""
 REST_S = (0.0, 1.0)
-"""After a round. Often too short to recover, so the next faults hit a cluster that is at it."""
+"""After a round. Often too short to recover, so the next faults hit a recovering cluster."""
 ROUND_SIZES = (1, 1, 1, 2, 2)
 """Two faults at once may cost the quorum."""
 BLACKOUT_CHANCE = 0.2
@@ -45,9 +47,10 @@ def schedule(seed: int, seconds: float, machines: int) -> list[Round]:
     """Return rounds for about `seconds`. Each kind of fault leads a round before one does again."""
     rng = random.Random(seed)
     kinds = _shuffled_forever(rng)
+    durations_s = (*DURATIONS_S, LONG_S) if seconds >= 2 * LONG_S else DURATIONS_S
     rounds: list[Round] = []
     while sum(each.duration_s + each.rest_s for each in rounds) < seconds:
-        rounds.append(_round(rng, next(kinds), machines))
+        rounds.append(_round(rng, next(kinds), machines, durations_s))
     return rounds
 
 
@@ -56,7 +59,7 @@ def _shuffled_forever(rng: random.Random) -> Iterator[str]:
         yield from rng.sample(KINDS, len(KINDS))
 
 
-def _round(rng: random.Random, kind: str, machines: int) -> Round:
+def _round(rng: random.Random, kind: str, machines: int, durations_s: Sequence[float]) -> Round:
     slots = rng.sample(range(machines), machines)
     rest_s = round(rng.uniform(*REST_S), 2)
     if kind == REPLACE:
@@ -69,4 +72,4 @@ def _round(rng: random.Random, kind: str, machines: int) -> Round:
         Fault(each, slot, rng.choice([other for other in slots if other != slot]))
         for each, slot in zip(kinds, slots, strict=False)
     ]
-    return Round(tuple(faults), rng.choice(DURATIONS_S), rest_s)
+    return Round(tuple(faults), rng.choice(durations_s), rest_s)
