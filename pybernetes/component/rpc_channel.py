@@ -10,7 +10,7 @@ from typing import cast
 import grpc
 
 from pybernetes.transport.ca_bundles import CaBundle
-from pybernetes.transport.limits import CLIENT_LIMITS, FAILOVER_LIMITS, Limits
+from pybernetes.transport.limits import CLIENT_LIMITS, CONNECT_TIMEOUT_S, FAILOVER_LIMITS, Limits
 from pybernetes.transport.targets import Targets, is_list
 
 from .rpc_pair import Pair, chosen_pair
@@ -104,7 +104,8 @@ def _dial_grpcio(
         ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
         ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
         ("grpc.initial_reconnect_backoff_ms", RECONNECT_MIN_MS),
-        ("grpc.min_reconnect_backoff_ms", RECONNECT_MIN_MS),
+        # Despite its name, this is how long a connection attempt may take.
+        ("grpc.min_reconnect_backoff_ms", round(CONNECT_TIMEOUT_S * 1_000)),
         ("grpc.max_reconnect_backoff_ms", RECONNECT_MAX_MS),
         ("grpc.enable_http_proxy", 0),
         ("grpc.use_local_subchannel_pool", 1),

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import ssl
+import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -167,5 +168,21 @@ async def test_a_removed_ca_is_refused_on_open_connections_and_in_resumed_sessio
             assert await of_new.unary_unary("/t/Who")(b"") == der(new)
             server.set_serving(False)
             assert (await watches[1].read()).status == health_pb2.HealthCheckResponse.NOT_SERVING
+    finally:
+        await server.drain(0)
+
+
+@pytest.mark.parametrize("pair", list(Pair))
+async def test_a_call_waits_for_a_slow_handshake(pair: Pair, tmp_path: Path) -> None:
+    """Each new certificate means a handshake, also with a server that is busy or far away."""
+    serving, calling = certificate(tmp_path, "server"), certificate(tmp_path, "client")
+    server = RpcServer("127.0.0.1:0", serving, pair=Pair.H2)
+    port = await server.start()
+    try:
+        async with dial(f"127.0.0.1:{port}", calling, pair=pair) as channel:
+            call = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest())
+            await asyncio.sleep(0)
+            time.sleep(0.3)
+            assert (await call).status == health_pb2.HealthCheckResponse.SERVING
     finally:
         await server.drain(0)

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, suppress
 from datetime import datetime, timedelta
 from pathlib import Path
 from socket import gethostname
@@ -18,6 +18,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.config import ConfigError
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.run import serve
+from pybernetes.machinery.errors import NotFound
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
@@ -26,6 +27,8 @@ from pybernetes.services.nodeagent.node.credentials import (
     renewing,
     with_cluster_settings,
 )
+from pybernetes.testing import local_cluster
+from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run
 from pybernetes.testing.ports import free_port
 
 WAIT_S = 30.0
@@ -46,8 +49,13 @@ def no_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
 async def invited(cluster: Cluster, directory: Path, name: str, **flags: object) -> Config:
     """Return the settings of a new node."""
     assert cluster.spec is not None
+    return settings(await cluster.arun(invite(cluster.spec)), directory, name, **flags)
+
+
+def settings(kubeconfig: str, directory: Path, name: str, **flags: object) -> Config:
+    directory.mkdir(exist_ok=True)
     invitation = directory / "join.kubeconfig"
-    invitation.write_text(await cluster.arun(invite(cluster.spec)))
+    invitation.write_text(kubeconfig)
     given = {
         "data_dir": directory / "data",
         "runtime": "fake",
@@ -169,3 +177,28 @@ async def test_what_cannot_join_says_why(no_nodes: Cluster, tmp_path: Path) -> N
     absent = Config(bootstrap_kubeconfig=tmp_path / "absent", data_dir=tmp_path)
     with pytest.raises(ConfigError, match="--bootstrap-kubeconfig: .*absent: No such file"):
         with_cluster_settings(absent)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+async def test_a_joined_node_works_during_a_ca_rotation_and_must_join_again_before_its_end(
+    tmp_path: Path,
+) -> None:
+    async def until_registered(config: Config) -> None:
+        async with connect(cluster.kubeconfig) as client:
+            with suppress(NotFound):
+                await client.delete(Node, "joined")
+            async with running(config):
+                await until_ready(client, "joined")
+
+    with local_cluster.running(LocalCluster(tmp_path / "cluster")) as cluster:
+        where = f"--data-dir={cluster.data_dir}"
+        first = settings(run(PYBERNETES, "token", where), tmp_path / "first", "joined")
+        await until_registered(first)
+        run(PYBERNETES, "rotate", "start", "--only=ca", where)
+        await until_registered(first)
+        assert "have the old CA: joined." in failing("rotate", "finish", where)
+        second = settings(run(PYBERNETES, "token", where), tmp_path / "second", "joined")
+        await until_registered(second)
+        run(PYBERNETES, "rotate", "finish", where)
+        await until_registered(second)

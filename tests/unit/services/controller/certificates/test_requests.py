@@ -115,6 +115,18 @@ def sign(asked: CertificateSigningRequest, authority: signing.Authority) -> list
     return list(signing.reconcile(signing.Observed(asked, authority, 42, NOW)))
 
 
+def test_the_first_ca_of_a_bundle_signs_whatever_the_order_of_the_keys(
+    authority: signing.Authority, tmp_path: Path
+) -> None:
+    new = make_ca(tmp_path, FakeClock(NOW), name="new")
+    keys = authority.key + (tmp_path / "ca.key").read_bytes()
+    both = signing.Authority(new.file.read_bytes() + authority.certificate, keys)
+    [patch] = sign(request("anna", conditions=(APPROVED,)), both)
+    assert isinstance(patch, Patch)
+    made = x509.load_pem_x509_certificate(base64.b64decode(patch.tree["status"]["certificate"]))
+    made.verify_directly_issued_by(new.certificate)
+
+
 def test_a_certificate_says_what_was_asked_for(authority: signing.Authority) -> None:
     serving = {"signer": "kubelet-serving", "usages": SERVER, "hosts": ["n", "10.0.0.1"]}
     asked = request("system:node:n", "system:nodes", conditions=(APPROVED,), **serving)
@@ -198,7 +210,8 @@ def test_a_serving_certificate_is_renewed_only_for_the_names_that_were_granted(
 ) -> None:
     subject = (f"system:node:{granted_to}", ["system:nodes"], ["n", "10.0.0.1"])
     previous = issue(make_ca(tmp_path / ca), *subject, tmp_path).cert.read_text()
-    ours = make_ca(tmp_path / "ours").file.read_bytes()
+    rotated = make_ca(tmp_path / "new", name="new").file.read_bytes()
+    ours = rotated + make_ca(tmp_path / "ours").file.read_bytes()
     serving = {"signer": "kubelet-serving", "usages": SERVER, "hosts": hosts, "username": username}
     first = request("system:node:n", "system:nodes", **serving)
     assert not approval.is_open(first)
