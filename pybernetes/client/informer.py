@@ -262,7 +262,7 @@ class Informers:
         if task is not None:
             task.cancel()
 
-    async def wait_synced(self, timeout_s: float = 60) -> None:
+    async def wait_synced(self, timeout_s: float | None = 60) -> None:
         """Wait until every cache holds a first list. Raises TimeoutError."""
         async with asyncio.timeout(timeout_s):
             for informer in [*self._all.values()]:

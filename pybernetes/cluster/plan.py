@@ -42,6 +42,9 @@ NETWORK = "network"
 NETWORK_FLAG = "--rootless-network"
 """Of the services that use it."""
 
+HANDOVER_SOCKET = "proxy.sock"
+"""In the run directory; the proxy passes its listening sockets to its successor there."""
+
 MACHINE = "machine"
 """The agent on each machine of a multi-machine cluster."""
 MACHINES_NAME = "machines.pybernetes.internal"
@@ -238,6 +241,7 @@ def proxy_flags(spec: ClusterSpec) -> tuple[str, ...]:
         f"--service-cidr={spec.service_cidr}",
         f"--cluster-cidr={spec.pod_cidr}",
         f"--data-dir={spec.data_dir / 'proxy'}",
+        f"--handover-socket={spec.run / HANDOVER_SOCKET}",
         *((f"--local-bridge={spec.bridge}",) if spec.api_address.startswith("127.") else ()),
     )
 

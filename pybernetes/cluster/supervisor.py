@@ -29,7 +29,7 @@ from pybernetes.component.pids import pidfd_open, thread_states
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 
-from . import cleaning, forks, leftovers, programs, rootless, shared, store_data
+from . import cleaning, forks, leftovers, old_proxy, programs, rootless, shared, store_data
 from .certificates import Issuing
 from .children import CHECK_INTERVAL_S, Child, Processes
 from .listeners import Listeners
@@ -184,9 +184,17 @@ class Supervisor:
     # --- processes ---
 
     def _start(self, child: Child) -> None:
+        is_proxy = child.plan.name == old_proxy.PROXY
+        if is_proxy and (predecessor := old_proxy.begin_handover(self._spec)):
+            with predecessor:
+                self._fork(child, {activation.PREDECESSOR: predecessor})
+            return
+        if previous := leftovers.pid_of(self._spec.run, child.plan.name):
+            leftovers.end([previous], 0)
+        self._fork(child, {})
+
+    def _fork(self, child: Child, connections: dict[str, socket.socket]) -> None:
         plan = child.plan
-        if previous := leftovers.pid_of(self._spec.run, plan.name):
-            leftovers.end([previous], 0)  # a proxy that outlived its supervisor
         leftovers.remove_marker(leftovers.pause_marker(self._spec.run, plan.name))
         try:
             if not self._has_network and uses_network(plan):
@@ -199,7 +207,10 @@ class Supervisor:
         ours, theirs = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         gc.freeze()  # forks share what is not looked at,
         _clear_type_cache()  # nor let go: it holds thousands of names
-        given = Activation(sockets, lambda state: _say(theirs, state))
+        own_pid = os.getpid()
+        given = Activation(
+            sockets | connections, lambda it: _say(theirs, it), lambda: os.getppid() != own_pid
+        )
         try:
             pid = forks.fork(lambda: self._become(child, given))
         except OSError as error:  # out of memory or processes
@@ -339,6 +350,7 @@ class Supervisor:
         self._publish()
         for group in self._processes.to_stop():
             self._stop(group)
+        old_proxy.end(self._spec)
         try:
             cleaning.clean(self._spec, lambda: self._let_go(""))
         finally:

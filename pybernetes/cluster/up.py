@@ -22,6 +22,7 @@ from . import (
     launch,
     leftovers,
     networks,
+    old_proxy,
     places,
     ports,
     preflight,
@@ -31,6 +32,7 @@ from . import (
     store_data,
 )
 from .backup import progress
+from .children import STOP_ORDER
 from .log_file import last_line
 from .machines import local
 from .plan import NETWORK
@@ -47,7 +49,7 @@ from .spec import (
 )
 
 STOP_TIMEOUT_S = 60
-TAKEOVER_GRACE_S = 2.0
+TAKEOVER_GRACE_S = 3.0
 """How long the services of a previous supervisor may drain."""
 FLAGS = {"tls_sans": "tls-san"}
 """Those that are not named like their field of ClusterSpec."""
@@ -62,12 +64,15 @@ def bring_up(
     timeout_s: float,
     owner: int | None = None,
     etcd_files: Mapping[str, Path] = {},
+    *,
+    force: bool = False,
 ) -> ClusterSpec:
     """Bring a cluster up, or find it up; return once all is ready, and say so on the way.
 
     `given` are the fields of ClusterSpec that the user asked for; `owner` is the pid of a process
     with which a cluster that is started now ends; `etcd_files` replace those in
-    `ClusterSpec.etcd_pki`. Raises ClusterError.
+    `ClusterSpec.etcd_pki`; `force` restarts services even at the cost of the quorum.
+    Raises ClusterError.
     """
     started_s = time.monotonic()
     if owner is not None and not 0 < owner < 2**31:
@@ -78,6 +83,9 @@ def bring_up(
     supervisor = leftovers.locked_by(spec.run)
     if saved and saved.has_rootless_network != spec.has_rootless_network and launch.exists(spec):
         _refuse_too_late(spec, saved)  # also without a supervisor: pods keep their networks
+    is_restart = supervisor is None or launch.read(spec).code != launch.code_version()
+    if saved and saved.machine and is_restart and not force:
+        _require_spare_member(saved)
     if supervisor is None or saved is None:
         was_down = not (launch.exists(spec) or leftovers.living(spec.run))
         spec, supervisor = _start(spec, saved, given, owner, etcd_content)
@@ -93,7 +101,7 @@ def bring_up(
         save(saved)
         os.kill(supervisor, signal.SIGUSR1)
     external_etcd.install(spec, etcd_content)
-    if launch.read(spec).code != launch.code_version():
+    if is_restart:
         _end_outdated(saved, supervisor)
         saved, supervisor = _start(saved, saved, {}, owner)
         spec = replace(spec, ports=saved.ports, transport=saved.transport)
@@ -105,6 +113,13 @@ def bring_up(
     _wait_ready(spec, timeout_s, started_s)
     resizing.remove_nodes(spec, range(spec.nodes + 1, running + 1))
     return spec
+
+
+def _require_spare_member(spec: ClusterSpec) -> None:
+    if leftovers.pid_of(spec.run, "store-1"):
+        from .machines import quorum
+
+        quorum.require_spare_member(spec)
 
 
 def _end_outdated(spec: ClusterSpec, supervisor: int) -> None:
@@ -248,14 +263,16 @@ def _with_transport(spec: ClusterSpec, given: Mapping[str, Any]) -> ClusterSpec:
 def _take_over(spec: ClusterSpec) -> list[str]:
     """End the services of a previous supervisor, not the pods; return the names of those left.
 
-    The proxy forwards traffic until its successor starts.
+    The proxy forwards traffic until its successor has taken over.
     """
     living = leftovers.living(spec.run)
     agents = [pid for name, pid in living.items() if name.startswith("node-")]
     leftovers.end(agents, 0)  # on SIGTERM they may be configured to stop their pods
-    kept = ("proxy", NETWORK)
-    others = [pid for name, pid in leftovers.living(spec.run).items() if name not in kept]
-    leftovers.end(others, TAKEOVER_GRACE_S)
+    kept = (*old_proxy.NAMES, NETWORK)
+    # In order: leaders release their Leases, requests finish, the store's leadership moves.
+    for prefixes in (*STOP_ORDER, ("",)):
+        left = (each for each in leftovers.living(spec.run).items() if each[0] not in kept)
+        leftovers.end([pid for name, pid in left if name.startswith(prefixes)], TAKEOVER_GRACE_S)
     return list(leftovers.living(spec.run))
 
 

@@ -120,6 +120,8 @@ def _add_machines(up: argparse.ArgumentParser) -> None:
     add("--multi-machine", action="store_true", help=help)
     help = "with --multi-machine: name of this machine and its Node (default: the host name)"
     add("--machine-name", metavar="NAME", help=help)
+    help = "restart this machine's services even if the store loses its quorum meanwhile"
+    add("--force", action="store_true", help=help)
     help = "extra name or IP in the API server's certificate; repeatable; '' unsets it"
     add("--tls-san", dest="tls_sans", metavar="NAME", action=CommaSeparated, help=help)
     help = "external: a cloud controller manager initializes nodes and provides load balancers"
@@ -165,7 +167,8 @@ def _up(arguments: argparse.Namespace) -> int:
     given = {**_machine_fields(arguments, load(directory)), **given}
     etcd_files = {name: it for name in external_etcd.FLAGS if (it := getattr(arguments, name))}
     try:
-        spec = bring_up(directory, name, given, arguments.timeout, arguments.owner, etcd_files)
+        timeout_s, owner = arguments.timeout, arguments.owner
+        spec = bring_up(directory, name, given, timeout_s, owner, etcd_files, force=arguments.force)
     except KeyboardInterrupt:
         saved = load(directory)
         if saved is not None and leftovers.locked_by(saved.run) is not None:

@@ -12,8 +12,7 @@ unless it changes links.
 import errno
 import os
 import socket
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any, Final
@@ -21,6 +20,8 @@ from typing import Any, Final
 import orjson
 
 from pybernetes.machinery.dataclass import dataclass
+
+from .files import socket_address
 
 SOCKET: Final = "network.sock"
 FAILURE: Final = "network.failure"
@@ -42,14 +43,9 @@ def port_on_host(port: int) -> int:
     return port if port >= UNPRIVILEGED_PORT_START else port + HOST_PORT_OFFSET
 
 
-@contextmanager
-def socket_path(directory: Path) -> Iterator[str]:
+def socket_path(directory: Path) -> AbstractContextManager[str]:
     """Yield a path of the holder's socket that is short enough for bind(2) and connect(2)."""
-    descriptor = os.open(directory, os.O_PATH | os.O_CLOEXEC)
-    try:
-        yield f"/proc/self/fd/{descriptor}/{SOCKET}"
-    finally:
-        os.close(descriptor)
+    return socket_address(directory / SOCKET)
 
 
 def failure(directory: Path | None) -> str:

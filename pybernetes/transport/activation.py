@@ -23,6 +23,9 @@ NODE_NOT_READY = "node-not-ready"
 ALIVE = "alive"
 """A heartbeat: the event loop runs."""
 
+PREDECESSOR = "predecessor"
+"""In place of an address: the connection to a process that the service takes over from."""
+
 
 @dataclass(frozen=True, slots=True)
 class Activation:
@@ -32,6 +35,8 @@ class Activation:
     """Sockets that listen already, by `host:port`; each is taken once."""
     notify: Callable[[str], None] = lambda _state: None
     """Called with one of the states above at every change."""
+    is_orphaned: Callable[[], bool] = lambda: False
+    """Whether the giver has died."""
 
 
 _current: ContextVar[Activation] = ContextVar("activation", default=Activation())  # noqa: B039
@@ -64,3 +69,8 @@ def place(address: str) -> dict[str, Any]:
 def notify(state: str) -> None:
     """Tell whoever started us how we are."""
     _current.get().notify(state)
+
+
+def is_orphaned() -> bool:
+    """Say whether the supervisor was killed, as in an upgrade: a stop signal then means restart."""
+    return _current.get().is_orphaned()

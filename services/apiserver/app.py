@@ -18,6 +18,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as objects_pb
 from pybernetes.rpc.objects import v1_pb2_grpc as objects_pb_grpc
 from pybernetes.schema import scheme as schemes
+from pybernetes.transport import activation
 
 from . import optional
 from .admission.chain import Chain
@@ -228,7 +229,8 @@ async def _drain(
     rpc: RpcServer,
 ) -> None:
     health.stop()
-    if withdraw is not None:
+    # Workers route Ingress traffic to a listed server; a restart must not move those connections.
+    if withdraw is not None and not activation.is_orphaned():
         await withdraw()
     caches.stop()
     await http.drain(DRAIN_S)  # first: calls of gRPC may be on its connections

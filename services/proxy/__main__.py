@@ -27,6 +27,8 @@ def main() -> int:
         config = told(config)
         if config.data_dir is not None:
             snapshot.remove(config.data_dir)
+        if config.handover_socket is not None:
+            config.handover_socket.unlink(missing_ok=True)
         if has_host_bridge(config):
             networks = cluster_networks(config)
             ServiceNetworks(networks, Firewall(config), PortRules(networks.services)).remove()

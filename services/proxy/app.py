@@ -22,16 +22,19 @@ from pybernetes.component.status_server import StatusServer
 from pybernetes.component.tls import tls_files
 
 from . import anyip
+from .bound import Bound
 from .client_addresses import ClientAddresses
 from .config import Config, cluster_networks, has_host_bridge, joined, reserved_fronts
 from .core.balancer import Load
 from .core.compiler import Compiler
 from .core.outliers import Outliers
 from .core.zone import Zone
-from .dns import start_dns
+from .dns import configure_dns
 from .engine import Engine
 from .firewall import Firewall
 from .follower import Follower
+from .handover import Predecessor
+from .lifecycle import Lifecycle
 from .listeners import Listeners
 from .machines import Machines
 from .metrics import ProxyMetrics
@@ -44,9 +47,9 @@ from .service_warnings import ServiceWarnings
 from .servicer import RoutesServicer
 from .sockets import Network, is_here, raise_descriptor_limit
 from .syncs import Syncs
+from .writers import Writers
 
 FIELD_MANAGER = "kube-proxy"
-RPC_GRACE_S = 1.0
 
 log = get_logger("app")
 
@@ -56,20 +59,22 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     config = joined(config, resources.enter_context(ExitStack()))
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     rpc = RpcServer(config.listen, tls)
-    progress, clock = Progress(), SystemClock()
+    progress, clock, writers = Progress(), SystemClock(), Writers(tasks)
     serve_progress(progress, rpc)
     channel = dial(config.apiserver, tls)
     resources.push_async_callback(channel.close, None)
     client = ObjectsClient(channel, field_manager=FIELD_MANAGER, progress=progress)
-    syncs, load, outliers = Syncs(clock), Load(), Outliers()
-    engine = _engine(config, load, outliers, resources)
+    syncs, load, outliers, bound = Syncs(clock), Load(), Outliers(), Bound()
     log.info("file descriptor limit", limit=raise_descriptor_limit())
+    predecessor = Predecessor.find(bound)
+    engine = _engine(config, load, outliers, bound, resources)
     informers = Informers(client, tasks, managed_fields=False)
     events = EventRecorder(client, component=FIELD_MANAGER, clock=clock, ids=SystemIds())
     warnings = ServiceWarnings(events, informers.of(KubeService))
     networks = cluster_networks(config)
     rules = PortRules(networks.services) if has_host_bridge(config) else None
-    routes = Trigger(Proxy(config, client, informers, events, tasks, engine, load, outliers))
+    proxy = Proxy(config, client, informers, events, tasks, writers, engine, load, outliers)
+    routes = Trigger(proxy)
     unbound = routes.yielding(warnings.unbound)
     listeners = Listeners(engine, load, outliers, random.SystemRandom(), unbound, rules)
     resources.callback(listeners.stop)
@@ -79,49 +84,44 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         informers, compiler, zone, listeners, warnings.refused, config.data_dir, progress, syncs
     )
     policies = Policies(config, client, informers, events, engine.network, listeners)
-    follower.restore()  # before the first await: clients are refused until this has run
+    if predecessor is None:
+        follower.restore()  # before the first await: clients are refused until this has run
     tasks.create_task(engine.run(), name="engine")
 
     metrics = ProxyMetrics(syncs, engine, client, config.apiserver, clock, routes.metrics)
     RoutesServicer(client, listeners, load, outliers).add_to(rpc)
     status = StatusServer(rpc, tls, Callers(client, clock).admit, metrics.collect, tasks, clock)
     await status.start(is_serving=False)
+    dns = None
     if config.dns_address:
-        start_dns(config, zone, engine.network, informers, events, tasks)
+        dns = configure_dns(config, zone, engine.network, informers, events, tasks)
+    lifecycle = Lifecycle(proxy, follower, listeners, routes, dns, rpc, status)
+    if predecessor is None:
+        lifecycle.serve_dns()
     firewall = Firewall(config)
     if rules is not None:
         further = ServiceNetworks(networks, firewall, rules)
         further.restore()  # before the firewall writes its table
-        tasks.create_task(further.run(follower.synced, informers, events), name="service-networks")
-    tasks.create_task(firewall.run(), name="firewall")
-    await _configure_host(config, tasks, informers, events, engine.network)
-
-    async def announce() -> None:
-        await follower.synced.wait()
-        rpc.set_serving(True)
-        log.info("synced", listeners=len(listeners.routes))
+        writers.start(further.run(follower.synced, informers, events), "service-networks")
+    writers.start(firewall.run(), "firewall")
+    await _configure_host(proxy)
 
     if config.kubeconfig is not None and tls is not None:
         from .renewal import renew  # only on a joined machine
 
-        tasks.create_task(renew(config.kubeconfig, tls, client, clock), name="renewal")
+        writers.start(renew(config.kubeconfig, tls, client, clock), "renewal")
     tasks.create_task(events.run(), name="events")
-    tasks.create_task(follower.run(), name="follower")
-    tasks.create_task(follower.save(), name="save")
-    tasks.create_task(policies.run(follower.synced), name="policies")
-    tasks.create_task(announce(), name="announce")
+    writers.start(follower.save(), "save")
+    writers.start(policies.run(follower.synced), "policies")
     listeners.on_release = routes.released
-    routes.start(listeners.routes)
+    tasks.create_task(lifecycle.run(predecessor), name="lifecycle")
     informers.start()
-
-    async def drain() -> None:
-        await status.drain(RPC_GRACE_S)
-        await routes.drain_with(engine.drain())
-
-    return Service(drain)
+    return Service(lifecycle.drain)
 
 
-def _engine(config: Config, load: Load, outliers: Outliers, resources: AsyncExitStack) -> Engine:
+def _engine(
+    config: Config, load: Load, outliers: Outliers, bound: Bound, resources: AsyncExitStack
+) -> Engine:
     inside = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
     if inside is None:
         pods = IPv4Network(config.cluster_cidr)
@@ -130,7 +130,7 @@ def _engine(config: Config, load: Load, outliers: Outliers, resources: AsyncExit
             return IPv4Address(address) not in pods and is_here(address)
 
         clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
-        host = Network(clients)
+        host = Network(clients, bound)
         if anyip.is_needed(config.service_cidr):
             from .steering import attached  # only as root
 
@@ -138,23 +138,18 @@ def _engine(config: Config, load: Load, outliers: Outliers, resources: AsyncExit
         return Engine(load, outliers, network=host)
     from .rootless import BothNetworks  # most proxies have one network
 
-    network = BothNetworks(inside)
+    network = BothNetworks(inside, bound)
     engine = Engine(load, outliers, network=network)
     network.relay_egress(engine, outliers, config.dns_address, config.dns_port)
     return engine
 
 
-async def _configure_host(
-    config: Config,
-    tasks: asyncio.TaskGroup,
-    informers: Informers,
-    events: EventRecorder,
-    network: Network,
-) -> None:
+async def _configure_host(proxy: Proxy) -> None:
     """Set up routes; without the right to, log that and serve the rest."""
+    config = proxy.config
     if anyip.is_needed(config.service_cidr):
-        elsewhere = Machines(config, informers, events, network.clients)
-        tasks.create_task(elsewhere.run(), name="machines")
+        elsewhere = Machines(config, proxy.informers, proxy.events, proxy.engine.network.clients)
+        proxy.writers.start(elsewhere.run(), "machines")
     service_cidr = config.service_cidr
     try:
         await asyncio.to_thread(anyip.install, service_cidr)

@@ -67,6 +67,12 @@ class Config:
     rootless_network: Path | None = option(
         None, "run directory of a rootless cluster whose pods get their own network"
     )
+    handover_socket: Path | None = option(
+        None, "Unix socket on which the supervisor asks for the listeners during an upgrade"
+    )
+    handover_drain_s: float = option(
+        300.0, "how long open connections are served after that", minimum=0
+    )
     tls_ca: Path | None = option(
         None, "CA certificate that verifies the API server and clients (PEM)"
     )

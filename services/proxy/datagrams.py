@@ -68,6 +68,11 @@ class Datagrams:
             self._end(flow)
         sock.close()
 
+    def stop_receiving(self) -> None:
+        """Read nothing more from clients; responses are still sent."""
+        for sock in self._fronts:
+            self._loop.remove_reader(sock)
+
     def stop(self) -> None:
         """Let go of every socket."""
         for sock in list(self._fronts):

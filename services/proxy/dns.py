@@ -21,9 +21,9 @@ from .config import Config
 from .core.answers import decide
 from .core.zone import Zone
 from .datagrams import DATAGRAM_BYTES_MAX, DATAGRAMS_MAX
-from .forwarder import Forwarder, Resolvers, Send
+from .forwarder import RESOLVER_TIMEOUT_S, Forwarder, Resolvers, Send
 from .on_demand import first_object
-from .sockets import Create, Network, datagram_socket, host_socket, listening_socket
+from .sockets import Network, Place
 
 RECEIVE_BYTES = 4 << 20
 """Questions that may wait in the kernel while the loop is busy elsewhere."""
@@ -40,15 +40,15 @@ SETTINGS_FILE = "dns.json"
 log = get_logger("dns")
 
 
-def start_dns(
+def configure_dns(
     config: Config,
     zone: Zone,
     network: Network,
     informers: Informers,
     events: EventRecorder,
     tasks: asyncio.TaskGroup,
-) -> None:
-    """Serve the zone, and follow the kube-dns ConfigMap once there is one."""
+) -> "DnsServer":
+    """Return the zone's server, to be run; follow the kube-dns ConfigMap once there is one."""
     host = Resolvers(config.resolv_conf, ours=(config.dns_address,))
     forwarder = Forwarder(host, tasks, random.SystemRandom(), network)
     maps = informers.of(ConfigMap, namespace="kube-system", field_selector="metadata.name=kube-dns")
@@ -62,9 +62,7 @@ def start_dns(
         await DnsConfig(config, saved, maps, forwarder, events).run()
 
     tasks.create_task(configure(), name="dns-config")  # first: saved settings apply to all queries
-    create = partial(network.socket_for, config.dns_address)
-    server = DnsServer(config.dns_address, config.dns_port, zone, forwarder, create)
-    tasks.create_task(server.run(), name="dns")
+    return DnsServer(config.dns_address, config.dns_port, zone, forwarder, network)
 
 
 class DnsServer:
@@ -76,7 +74,7 @@ class DnsServer:
         port: int,
         zone: Zone,
         forwarder: Forwarder,
-        create: Create = host_socket,
+        network: Network | None = None,
     ) -> None:
         self.address = address
         self.port = port
@@ -84,12 +82,13 @@ class DnsServer:
         """Set once both sockets answer."""
         self._zone = zone
         self._forwarder = forwarder
-        self._create = create
+        self._network = network or Network()
+        self._is_replaced = asyncio.Event()
         self._turn = 0
         self._tcp_clients: set[_TcpClient] = set()
 
     async def run(self) -> None:
-        """Bind, retrying for ever, and answer until cancelled."""
+        """Bind, retrying for ever, and answer until cancelled or replaced."""
         loop = asyncio.get_running_loop()
         udp_sock, tcp_sock = await self._bind()
         with udp_sock, tcp_sock, ExitStack() as held:
@@ -100,10 +99,17 @@ class DnsServer:
             log.info("serving DNS", address=self.address, port=self.port)
             self.bound.set()
             try:
-                await loop.create_future()
+                await self._is_replaced.wait()
+                loop.remove_reader(udp_sock.fileno())
+                server.close()
+                await asyncio.sleep(RESOLVER_TIMEOUT_S)  # for forwarded queries, and those by TCP
             finally:
                 for client in list(self._tcp_clients):
                     client.end()
+
+    def stop_receiving(self) -> None:
+        """Leave new queries to the next proxy."""
+        self._is_replaced.set()
 
     def _read_datagrams(self, sock: socket.socket) -> None:
         cached, receive, send = self._zone.responses.get, sock.recvfrom, sock.sendto
@@ -121,14 +127,15 @@ class DnsServer:
                 log.debug("response dropped", error=str(error))
 
     async def _bind(self) -> tuple[socket.socket, socket.socket]:
-        complained = ""
+        complained, network = "", self._network
+        place = Place(self.address, self.port, partial(network.socket_for, self.address))
         while True:
             try:
-                tcp_sock = listening_socket(self.address, self.port, self._create)
+                tcp_sock = network.listen_directly(place)
                 try:
                     port = tcp_sock.getsockname()[1]
-                    udp_sock = datagram_socket(
-                        self.address, port, self._create, receive_bytes=RECEIVE_BYTES
+                    udp_sock = network.listen_for_datagrams(
+                        place._replace(port=port), RECEIVE_BYTES
                     )
                 except OSError:
                     tcp_sock.close()

@@ -22,7 +22,7 @@ from .core.table import UDP, Backend, Front, Origin, Route
 from .datagrams import Datagrams
 from .engine import Engine
 from .port_rules import PortRules
-from .sockets import Place, datagram_socket, is_here
+from .sockets import Place, is_here
 
 if TYPE_CHECKING:
     from .health_checks import HealthChecks
@@ -111,6 +111,16 @@ class Listeners:
                 changes=len(changes),
             )
 
+    def freeze(self) -> None:
+        """Stop trying the fronts that could not be bound."""
+        self._unbound.clear()
+
+    async def drain_datagrams(self, grace_s: float) -> None:
+        """Leave new datagrams to the next proxy, and pass on responses for `grace_s` seconds."""
+        self._datagrams.stop_receiving()
+        await asyncio.sleep(grace_s)
+        self.stop()
+
     def stop(self) -> None:
         """Try nothing again, and carry no datagrams. Other sockets are the engine's."""
         self._datagrams.stop()
@@ -147,7 +157,7 @@ class Listeners:
     def _listen(self, route: Route, place: Place) -> None:
         front = route.front
         if front.protocol == UDP:
-            sock = datagram_socket(*place, receive_bytes=RECEIVE_BYTES)
+            sock = self._engine.network.listen_for_datagrams(place, RECEIVE_BYTES)
         else:
             sock = self._engine.network.listen(place)
         try:

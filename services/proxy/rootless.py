@@ -20,6 +20,7 @@ from pybernetes.component.rootless_network import (
     port_on_host,
 )
 
+from .bound import Bound
 from .client_addresses import ClientAddresses
 from .core import firewall, nft
 from .core.outliers import Outliers
@@ -27,7 +28,7 @@ from .core.table import LOOPBACK, Backend, Front
 from .engine import Engine
 from .firewall import is_bridge_filtered
 from .nftables import NETLINK_NETFILTER, Nftables
-from .sockets import Network, Place, listening_socket
+from .sockets import Network, Place
 
 TABLE: Final = "egress"
 EGRESS_PORT: Final = 15_001
@@ -42,8 +43,8 @@ log = get_logger("rootless")
 class BothNetworks(Network):
     """The host's network and the pod network."""
 
-    def __init__(self, inside: RootlessNetwork) -> None:
-        super().__init__(ClientAddresses(inside.pods, lambda ip: not _is_pod(inside, ip)))
+    def __init__(self, inside: RootlessNetwork, bound: Bound) -> None:
+        super().__init__(ClientAddresses(inside.pods, lambda ip: not _is_pod(inside, ip)), bound)
         self.nftables: Nftables = Nftables(self._netfilter_socket)
         self._inside = inside
         self._spare: dict[int, list[socket.socket]] = {}
@@ -75,7 +76,7 @@ class BothNetworks(Network):
         """Carry the connections that leave the pod network; log it if the kernel cannot."""
         dns = Backend(dns_address, dns_port) if dns_address else None
         try:
-            listener = listening_socket(LOOPBACK, EGRESS_PORT, self._socket_inside)
+            listener = self.listen(Place(LOOPBACK, EGRESS_PORT, self._socket_inside))
             engine.open_transparent(listener, partial(_OriginalDestination, outliers))
             self.nftables.commit(_table(self._inside, dns))
             if is_bridge_filtered():

@@ -5,6 +5,7 @@ import socket
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, NamedTuple, cast
 
+from .bound import Bound, Key
 from .client_addresses import ClientAddresses
 from .core.table import TCP, Backend, Front
 from .nftables import Nftables
@@ -39,6 +40,10 @@ class Place(NamedTuple):
     port: int
     create: Create = host_socket
 
+    def key(self, kind: int = socket.SOCK_STREAM) -> Key:
+        """Return what identifies its socket to the next proxy."""
+        return Key(int(kind), self.address, self.port, self.create is host_socket)
+
 
 class _Excluded(frozenset[Backend]):
     """The backends that were tried; those that are not allowed also count as members."""
@@ -52,7 +57,7 @@ class _Excluded(frozenset[Backend]):
 class Network:
     """How the proxy reaches backends. Here, every socket is in its own network namespace."""
 
-    def __init__(self, clients: ClientAddresses | None = None) -> None:
+    def __init__(self, clients: ClientAddresses | None = None, bound: Bound | None = None) -> None:
         self.clients = clients
         """None where pods share the host's network."""
         self.steering: Steering | None = None
@@ -61,6 +66,7 @@ class Network:
         """Set while the cluster has NetworkPolicies."""
         self.nftables: Nftables | None = None if clients is None else Nftables()
         """The ruleset of the namespace that has the pod bridge."""
+        self.bound = bound or Bound()
 
     def pick(
         self,
@@ -94,9 +100,28 @@ class Network:
 
     def listen(self, place: Place) -> socket.socket:
         """Return a non-blocking TCP listener. Raises OSError."""
-        if self.steering is not None and self.steering.covers(place.address):
-            return self.steering.listen(place.address, place.port)
-        return listening_socket(*place)
+
+        def make(inherited: socket.socket | None) -> socket.socket:
+            if self.steering is not None and self.steering.covers(place.address):
+                return self.steering.listen(place.address, place.port, inherited)
+            if inherited is not None and inherited.getsockname() == place[:2]:
+                return inherited
+            if inherited is not None:  # the previous proxy had steering, and we do not
+                inherited.close()
+            return listening_socket(*place)
+
+        return self.bound.claim(place.key(), make)
+
+    def listen_directly(self, place: Place) -> socket.socket:
+        """Return a non-blocking TCP listener that holds its port. Raises OSError."""
+        return self.bound.claim(place.key(), lambda old: old or listening_socket(*place))
+
+    def listen_for_datagrams(self, place: Place, receive_bytes: int) -> socket.socket:
+        """Return a non-blocking UDP socket. Raises OSError."""
+        return self.bound.claim(
+            place.key(socket.SOCK_DGRAM),
+            lambda old: old or datagram_socket(*place, receive_bytes=receive_bytes),
+        )
 
     def places(self, front: Front) -> list[Place]:
         """Return where to listen for a front."""

@@ -49,9 +49,12 @@ class Steering:
         """Tell whether `listen` is for this address. Node ports must conflict with host servers."""
         return IPv4Address(address) in self._services
 
-    def listen(self, address: str, port: int) -> socket.socket:
-        """Return a non-blocking listener for the connections to an address. Raises OSError."""
-        sock = listening_socket(str(UNROUTED + next(self._numbers)), self._port)
+    def listen(self, address: str, port: int, sock: socket.socket | None = None) -> socket.socket:
+        """Return a non-blocking listener for the connections to an address. Raises OSError.
+
+        `sock` is the previous proxy's. Its program and ours then select the same socket.
+        """
+        sock = sock or listening_socket(str(UNROUTED + next(self._numbers)), self._port)
         key = ctypes.create_string_buffer(KEY.pack(socket.inet_aton(address), port))
         value = ctypes.c_uint64(sock.fileno())
         try:

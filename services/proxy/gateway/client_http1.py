@@ -123,7 +123,7 @@ class Http1Client(asyncio.Protocol):
         reader = self._reader
         self._is_discarding = False
         self._is_head = request.method == b"HEAD"
-        self._is_last = self._is_last or not reader.keeps_alive
+        self._is_last = self._is_last or not (reader.keeps_alive and self._site.is_open)
         body = b"" if reader.is_complete else reader.read_body()
         is_end = reader.is_complete and not reader.trailers
         self._awaits_continue = request.expects_continue and not reader.is_complete

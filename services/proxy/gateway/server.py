@@ -111,10 +111,20 @@ class GatewayServer:
         if len(self._contexts) + len(self._gateway.metrics) >= self._prune_at:
             self._prune()
 
-    async def drain(self) -> None:
-        """Stop listening, and return when the last client connection has closed."""
-        self._stop_listening()
-        while self._gateway.clients:  # noqa: ASYNC110  (an event would cost every connection)
+    def freeze(self) -> None:
+        """Keep the ports as they are, and stop trying those that could not be bound."""
+        self._is_serving = False
+        self._unbound.clear()
+
+    async def drain(self, *, keeps_idle: bool = False) -> None:
+        """Stop listening, and return when the last client connection has closed.
+
+        With `keeps_idle`, an idle HTTP/1 connection is closed only after its next response: the
+        client may be sending that request right now.
+        """
+        self._stop_listening(keeps_idle=keeps_idle)
+        clients = self._gateway.clients
+        while clients or self._accepted or self._handshakes:  # noqa: ASYNC110  (events cost more)
             await asyncio.sleep(DRAIN_POLL_S)
 
     def metrics(self) -> "Iterator[Metric]":
@@ -156,24 +166,24 @@ class GatewayServer:
         if site.is_open:
             self._loop.add_reader(sock.fileno(), self._accept, sock, site)
 
-    def _close(self, site: Site) -> None:
+    def _close(self, site: Site, *, keeps_idle: bool = False) -> None:
         site.is_open = False
         for place, sock in site.sockets.items():
             self._dialer.own_addresses.discard(place[:2])
             self._loop.remove_reader(sock.fileno())
             sock.close()
-        self._drain_connections(site)
+        self._drain_connections(site, keeps_idle=keeps_idle)
 
-    def _drain_connections(self, site: Site) -> None:
+    def _drain_connections(self, site: Site, *, keeps_idle: bool = False) -> None:
         for connection in list(site.connections):
-            connection.drain()
+            if not (keeps_idle and isinstance(connection, Http1Client)):
+                connection.drain()
 
-    def _stop_listening(self) -> None:
-        self._is_serving = False
-        self._unbound.clear()
+    def _stop_listening(self, *, keeps_idle: bool = False) -> None:
+        self.freeze()
         while self._sites:
             for site in self._sites.popitem()[1].values():
-                self._close(site)
+                self._close(site, keeps_idle=keeps_idle)
 
     # --- accepting ---
 

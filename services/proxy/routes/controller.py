@@ -36,8 +36,8 @@ class Controller:
         self._lookups = Lookups(proxy.informers, proxy.tasks, self._changed.set)
         self.publisher = Publisher(proxy, claimed, self._lookups, self._writer)
         proxy.client.progress.add(self)
-        proxy.tasks.create_task(self._run(), name="routes")
-        proxy.tasks.create_task(self._writer.run(), name="route-writer")
+        proxy.writers.start(self._run(), "routes")
+        proxy.writers.start(self._writer.run(), "route-writer")
 
     def left(self) -> Iterator[str]:
         """Say whether there are changes to compile."""

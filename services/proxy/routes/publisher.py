@@ -218,11 +218,13 @@ class Publisher:
         remembered, chosen = addresses.localhost_ports(service), dict[int, int]()
         held = {x for x in owner.on_host.values() if (LOOPBACK, x) not in owner.unbound}
         reserved = ingress_ports.parse(self._proxy.config.ingress).values()
+        inherited = self._proxy.engine.network.bound.inherited
         for number in numbers:
             for port in _candidates(number, remembered.get(number) or owner.on_host.get(number)):
                 if port in (*chosen.values(), *reserved) or Front(LOOPBACK, port) in self._claimed:
                     continue
-                if port in held or _bind_error(Place(LOOPBACK, port)) is None:
+                place = Place(LOOPBACK, port)
+                if port in held or place.key() in inherited or _bind_error(place) is None:
                     chosen[number] = port
                     break
         return chosen

@@ -42,8 +42,8 @@ class Trigger:
             with suppress(OSError):  # none; or the disk fails, which the controller reports
                 (config.data_dir / URLS_FILE).unlink()
         if serves_ingress(config):
-            self._proxy.tasks.create_task(self._ingresses(), name="ingress-trigger")
-            self._proxy.tasks.create_task(self._gateways(), name="gateway-trigger")
+            self._proxy.writers.start(self._ingresses(), "ingress-trigger")
+            self._proxy.writers.start(self._gateways(), "gateway-trigger")
 
     def yielding(self, report: Report) -> Report:
         """Wrap the L4 proxy's report of a port in use: if it is our localhost port, we move."""
@@ -59,11 +59,16 @@ class Trigger:
         if self._controller is not None:
             self._controller.publisher.released(front)
 
-    async def drain_with(self, others: Awaitable[None]) -> None:
+    def freeze(self) -> None:
+        """Open no further port."""
+        if self._controller is not None:
+            self._controller.publisher.server.freeze()
+
+    async def drain_with(self, others: Awaitable[None], *, keeps_idle: bool = False) -> None:
         """Finish the requests in flight, while the rest of the proxy drains too."""
         async with asyncio.TaskGroup() as tasks:
             if self._controller is not None:
-                tasks.create_task(self._controller.publisher.server.drain())
+                tasks.create_task(self._controller.publisher.server.drain(keeps_idle=keeps_idle))
             await others
 
     def metrics(self) -> "Iterator[Metric]":

@@ -15,6 +15,7 @@ from ..config import Config
 from ..core.balancer import Load
 from ..core.outliers import Outliers
 from ..engine import Engine
+from ..writers import Writers
 
 
 class Metadata(msgspec.Struct, frozen=True):
@@ -47,6 +48,7 @@ class Proxy(NamedTuple):
     informers: Informers
     events: EventRecorder
     tasks: asyncio.TaskGroup
+    writers: Writers
     engine: Engine
     load: Load
     outliers: Outliers

@@ -1,0 +1,58 @@
+"""The proxy that outlived its supervisor, as in an upgrade.
+
+It keeps serving until its successor has its listening sockets (`services/proxy/handover.py`). One
+that cannot pass them on, because it is hung or of an earlier release, is killed.
+"""
+
+import socket
+import struct
+from typing import Final
+
+from pybernetes.component.files import socket_address
+
+from . import leftovers
+from .plan import HANDOVER_SOCKET, NETWORK
+from .spec import ClusterSpec
+
+PROXY: Final = "proxy"
+OLD_PROXY: Final = "proxy-old"
+"""Its name in the run directory once it has a successor. There is at most one."""
+NAMES: Final = (PROXY, OLD_PROXY)
+RESPONSE_TIMEOUT_S: Final = 5.0
+UCRED: Final = struct.Struct("=3i")
+
+
+def begin_handover(spec: ClusterSpec) -> socket.socket | None:
+    """Make way for a new proxy; return its connection to the one that serves, if any. Blocks."""
+    living = {pid for name in NAMES if (pid := leftovers.pid_of(spec.run, name))}
+    has_lost_network = spec.has_rootless_network and not leftovers.pid_of(spec.run, NETWORK)
+    if living and not has_lost_network:
+        connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        try:
+            _ask(spec, connection, living)
+        except OSError as error:
+            connection.close()
+            print(f"{PROXY}: no handover ({error}); open connections break", flush=True)
+        else:
+            return connection
+    leftovers.end(living, 0)
+    return None
+
+
+def _ask(spec: ClusterSpec, connection: socket.socket, living: set[int]) -> None:
+    """Return once the proxy that serves has closed its status port. Raises OSError."""
+    connection.settimeout(RESPONSE_TIMEOUT_S)
+    with socket_address(spec.run / HANDOVER_SOCKET) as address:
+        connection.connect(address)
+    peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size)
+    pid, _, _ = UCRED.unpack(peer)
+    leftovers.end(living - {pid}, 0)  # it has not taken over yet, or is draining
+    leftovers.remember(spec.run, OLD_PROXY, pid)
+    if not connection.recv(1, socket.MSG_PEEK):
+        raise ConnectionResetError("it has exited")
+
+
+def end(spec: ClusterSpec) -> None:
+    """Kill a proxy that is still draining."""
+    leftovers.end(filter(None, [leftovers.pid_of(spec.run, OLD_PROXY)]), 0)
+    leftovers.forget(spec.run, OLD_PROXY)

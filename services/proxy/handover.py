@@ -1,0 +1,143 @@
+"""Passes the listening sockets of a running proxy to its successor, so that no client is refused.
+
+1. The supervisor connects to the old proxy's Unix socket. The old proxy stops changing its table,
+   its files and the kernel's rules, closes its status port, and sends its listening sockets.
+2. The supervisor gives that connection to the new proxy, which takes these sockets instead of
+   binding its own once its caches have synced. Both accept from the same queues.
+3. The new proxy sends DONE. The old one stops accepting, finishes its connections, and exits.
+
+If the new proxy dies before DONE, the old one keeps serving, and the next one starts at step 1.
+The two are different releases, so the messages must stay compatible. The old proxy's package has
+been replaced on disk, so its part must import nothing late.
+"""
+
+import asyncio
+import os
+import socket
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from pybernetes.component.files import socket_address
+from pybernetes.component.logs import get_logger
+from pybernetes.transport import activation
+
+from .bound import Bound, Key
+
+DONE: Final = b"done"
+SOCKETS_MAX: Final = 250
+"""In one message; the kernel allows 253. A message lists their keys, and an empty list ends."""
+MESSAGE_BYTES_MAX: Final = 64 << 10
+TIMEOUT_S: Final = 10.0
+"""For each message with sockets."""
+UNCLAIMED_S: Final = 5.0
+"""How long Ingresses and Gateways have to claim a socket, after the Services have synced."""
+
+log = get_logger("handover")
+
+
+class Predecessor:
+    """The new proxy's side."""
+
+    def __init__(self, connection: socket.socket, bound: Bound) -> None:
+        """Receive the sockets into `bound`. Blocks. Raises OSError."""
+        self._connection = connection
+        self._bound = bound
+        connection.settimeout(TIMEOUT_S)
+        while True:
+            message, descriptors, _, _ = socket.recv_fds(connection, MESSAGE_BYTES_MAX, SOCKETS_MAX)
+            keys = msgspec.json.decode(message, type=list[Key]) if message else []
+            if not keys:
+                break
+            for key, descriptor in zip(keys, descriptors, strict=True):
+                os.set_inheritable(descriptor, False)
+                bound.inherit(key, socket.socket(fileno=descriptor))
+        connection.setblocking(False)
+        log.info("received listening sockets", count=len(bound.inherited))
+
+    @classmethod
+    def find(cls, bound: Bound) -> "Predecessor | None":
+        """Return the proxy that the supervisor has left running, if any. Raises OSError."""
+        connection = activation.take(activation.PREDECESSOR)
+        return None if connection is None else cls(connection, bound)
+
+    async def lasts_until(self, synced: Callable[[], Awaitable[object]]) -> bool:
+        """Wait for `synced`; return False as soon as the old proxy has exited."""
+        loop = asyncio.get_running_loop()
+
+        async def watch() -> None:
+            with suppress(ConnectionResetError):
+                await loop.sock_recv(self._connection, 1)
+            waiting.cancel()
+
+        async def wait() -> None:
+            await synced()
+            watching.cancel()
+
+        async with asyncio.TaskGroup() as tasks:
+            watching, waiting = tasks.create_task(watch()), tasks.create_task(wait())
+        return not waiting.cancelled()
+
+    async def release(self, settled: Callable[[], Awaitable[object]]) -> None:
+        """Let the old proxy go once we serve all its sockets, or have `settled` without some."""
+        try:
+            await asyncio.wait_for(self._bound.is_all_claimed.wait(), UNCLAIMED_S)
+        except TimeoutError:
+            await settled()
+        log.info("took over", unclaimed=len(self._bound.inherited))
+        self._bound.close_inherited()
+        with self._connection, suppress(ConnectionError):  # it has exited already
+            self._connection.send(DONE)
+
+
+async def wait_for_successor(
+    listener: socket.socket, bound: Bound, freeze: Callable[[], Awaitable[None]]
+) -> None:
+    """Return once a successor serves our sockets. `freeze` is called once, before they are sent."""
+    loop, is_frozen = asyncio.get_running_loop(), False
+    while True:
+        connection, _ = await loop.sock_accept(listener)
+        with connection:
+            if not is_frozen:
+                is_frozen = True
+                await freeze()
+            try:
+                connection.settimeout(TIMEOUT_S)
+                await asyncio.to_thread(_send, connection, bound.all())
+                connection.setblocking(False)
+                if await loop.sock_recv(connection, len(DONE)) == DONE:
+                    return
+            except OSError as error:
+                log.warning("cannot pass on the listening sockets", error=str(error))
+        log.warning("the new proxy has not taken over; serving the last table until one does")
+
+
+def _send(connection: socket.socket, sockets: list[tuple[Key, socket.socket]]) -> None:
+    for first in range(0, len(sockets), SOCKETS_MAX):
+        keys, some = zip(*sockets[first : first + SOCKETS_MAX], strict=True)
+        socket.send_fds(connection, [msgspec.json.encode(keys)], [each.fileno() for each in some])
+    connection.send(b"[]")
+
+
+@contextmanager
+def listening(path: Path | None) -> Iterator[socket.socket | None]:
+    """Yield the socket for a successor; None if there is none. Its file may outlive it."""
+    if path is None:
+        yield None
+        return
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK) as listener:
+        try:
+            path.unlink(missing_ok=True)
+            with socket_address(path) as address:
+                listener.bind(address)
+            path.chmod(0o600)
+            listener.listen()
+        except OSError as error:
+            log.warning("an upgrade will break connections", path=str(path), error=str(error))
+        else:
+            yield listener
+            return
+    yield None

@@ -1,0 +1,117 @@
+"""When the proxy begins to serve and when it stops: on SIGTERM, or by a handover."""
+
+import asyncio
+import signal
+from contextlib import suppress
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.status_server import StatusServer
+
+from . import handover
+from .dns import DnsServer
+from .follower import Follower
+from .listeners import Listeners
+from .routes.trigger import Trigger
+from .routes.wiring import Proxy
+
+RPC_GRACE_S: Final = 1.0
+RESPONSES_S: Final = 2.0
+"""After a handover, responses to datagrams are still passed on for this long."""
+SETTLE_S: Final = 30.0
+"""The longest wait for Ingresses and Gateways that may want an inherited socket."""
+FIRST_REVISION: Final = 1
+"""Every cache that has listed is past it."""
+
+log = get_logger("app")
+
+
+class Lifecycle:
+    """Starts and stops the parts that have listening sockets."""
+
+    def __init__(
+        self,
+        proxy: Proxy,
+        follower: Follower,
+        listeners: Listeners,
+        routes: Trigger,
+        dns: DnsServer | None,
+        rpc: RpcServer,
+        status: StatusServer,
+    ) -> None:
+        self._proxy = proxy
+        self._follower = follower
+        self._listeners = listeners
+        self._routes = routes
+        self._dns = dns
+        self._rpc = rpc
+        self._status = status
+        self._is_frozen = self._is_replaced = False
+
+    def serve_dns(self) -> None:
+        """Start responding from the zone as it is."""
+        if self._dns is not None:
+            self._proxy.tasks.create_task(self._dns.run(), name="dns")
+
+    async def run(self, predecessor: handover.Predecessor | None) -> None:
+        """Follow the API server until a successor takes over; then drain, and end the process."""
+        if predecessor is None:
+            self._follow()
+        else:
+            await self._take_over(predecessor)
+        with handover.listening(self._proxy.config.handover_socket) as listener:
+            self._proxy.writers.start(self._announce(), "announce")
+            if listener is None:
+                return
+            bound = self._proxy.engine.network.bound
+            await handover.wait_for_successor(listener, bound, self._freeze)
+        await self._retire()
+        signal.raise_signal(signal.SIGTERM)
+
+    async def drain(self) -> None:
+        """Finish what is in flight, after SIGTERM."""
+        if not self._is_frozen:
+            await self._status.drain(RPC_GRACE_S)
+        if not self._is_replaced:
+            await self._routes.drain_with(self._proxy.engine.drain())
+
+    def _follow(self) -> None:
+        self._proxy.writers.start(self._follower.run(), "follower")
+        self._routes.start(self._listeners.routes)
+
+    async def _announce(self) -> None:
+        await self._follower.synced.wait()
+        self._rpc.set_serving(True)
+        log.info("synced", listeners=len(self._listeners.routes))
+
+    async def _take_over(self, predecessor: handover.Predecessor) -> None:
+        """Accept nothing before the caches have synced, unless the predecessor dies."""
+        proxy = self._proxy
+        if await predecessor.lasts_until(lambda: proxy.informers.wait_synced(None)):
+            self._follow()
+            await self._follower.synced.wait()
+        else:
+            self._follower.restore()
+            self._follow()
+        self.serve_dns()
+        await predecessor.release(lambda: proxy.client.progress.wait(FIRST_REVISION, SETTLE_S))
+
+    async def _freeze(self) -> None:
+        log.info("passing the listening sockets to a new proxy")
+        self._is_frozen = True
+        self._proxy.writers.stop()
+        self._listeners.freeze()
+        self._routes.freeze()
+        await self._status.drain(0)
+
+    async def _retire(self) -> None:
+        engine, drain_s = self._proxy.engine, self._proxy.config.handover_drain_s
+        log.info("replaced; finishing open connections", sockets=engine.connections, max_s=drain_s)
+        self._is_replaced = True
+        if self._dns is not None:
+            self._dns.stop_receiving()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(drain_s), asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._listeners.drain_datagrams(RESPONSES_S))
+                await self._routes.drain_with(engine.drain(), keeps_idle=True)
