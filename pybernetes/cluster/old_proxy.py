@@ -11,7 +11,7 @@ from typing import Final
 from pybernetes.component.files import socket_address
 
 from . import leftovers
-from .plan import HANDOVER_SOCKET, NETWORK
+from .plan import HANDOVER_SOCKET
 from .spec import ClusterSpec
 
 PROXY: Final = "proxy"
@@ -24,9 +24,7 @@ UCRED: Final = struct.Struct("=3i")
 
 def begin_handover(spec: ClusterSpec) -> socket.socket | None:
     """Make way for a new proxy; return its connection to the one that serves, if any. Blocks."""
-    living = {pid for name in NAMES if (pid := leftovers.pid_of(spec.run, name))}
-    has_lost_network = spec.has_rootless_network and not leftovers.pid_of(spec.run, NETWORK)
-    if living and not has_lost_network:
+    if living := _living(spec):
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         try:
             _ask(spec, connection, living)
@@ -37,6 +35,10 @@ def begin_handover(spec: ClusterSpec) -> socket.socket | None:
             return connection
     leftovers.end(living, 0)
     return None
+
+
+def _living(spec: ClusterSpec) -> set[int]:
+    return {pid for name in NAMES if (pid := leftovers.pid_of(spec.run, name))}
 
 
 def _ask(spec: ClusterSpec, connection: socket.socket, living: set[int]) -> None:
@@ -52,7 +54,7 @@ def _ask(spec: ClusterSpec, connection: socket.socket, living: set[int]) -> None
         raise ConnectionResetError("it has exited")
 
 
-def end(spec: ClusterSpec) -> None:
-    """Kill a proxy that is still draining."""
-    leftovers.end(filter(None, [leftovers.pid_of(spec.run, OLD_PROXY)]), 0)
+def kill(spec: ClusterSpec) -> None:
+    """Kill every proxy that is left, also one that is draining."""
+    leftovers.end(_living(spec), 0)
     leftovers.forget(spec.run, OLD_PROXY)

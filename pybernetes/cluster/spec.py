@@ -52,6 +52,17 @@ CHANGEABLE = (
 )
 """What `up` may change of a cluster that there is; while it is up, `nodes` and backups only."""
 
+NOT_ROOTLESS = (
+    "needs root. A rootless cluster cannot become one, not even through a backup, because its pod"
+    " and Service IPs are loopback addresses: create a new cluster as root, and apply your"
+    ' manifests there. See "Adding machines to a local cluster" in docs/operations.md'
+)
+ONE_MEMBER = (
+    "has one store member on each machine; use --stores 1. To convert an existing cluster, run"
+    " `pybernetes backup FILE.tar.gz`, `down`, `restore FILE.tar.gz --stores 1`, `down`, and this"
+    " command again. See docs/backup.md"
+)
+
 
 class ClusterError(Exception):
     """A cluster cannot be brought up or down as asked; the text says why and what to do."""
@@ -329,9 +340,9 @@ def _validate_machine(spec: ClusterSpec) -> None:
     if problems := machine_name_problems(spec.machine):
         raise ClusterError(f"--machine-name: Invalid value: {spec.machine!r}: {problems[0]}")
     for is_wrong, text in (
-        (not spec.privileged, "needs root, and a cluster that root created"),
+        (not spec.privileged, NOT_ROOTLESS),
         (spec.api_address.startswith("127."), "needs an address that other machines can reach"),
-        (spec.stores > 1, "has one store member on each machine; use --stores 1"),
+        (spec.stores > 1, ONE_MEMBER),
         (spec.has_simulated or bool(spec.kind_nodes), "cannot have simulated or kind nodes"),
     ):
         if is_wrong:

@@ -228,6 +228,8 @@ class Supervisor:
 
     def _start_network(self) -> None:
         """Start or adopt the holder of a rootless cluster's namespaces. Raises ClusterError."""
+        if not leftovers.pid_of(self._spec.run, NETWORK):
+            old_proxy.kill(self._spec)  # its sockets are in a network that no pod will have
         try:
             pid = rootless.start(self._spec, lambda: self._let_go(""))
             if pid is not None:
@@ -350,7 +352,7 @@ class Supervisor:
         self._publish()
         for group in self._processes.to_stop():
             self._stop(group)
-        old_proxy.end(self._spec)
+        old_proxy.kill(self._spec)
         try:
             cleaning.clean(self._spec, lambda: self._let_go(""))
         finally:

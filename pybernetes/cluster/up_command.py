@@ -164,7 +164,8 @@ def _up(arguments: argparse.Namespace) -> int:
     given = {name: value for name, value in given.items() if value is not None}
     name = "" if arguments.name == places.DEFAULT else arguments.name or ""
     directory = data_dir(arguments)
-    given = {**_machine_fields(arguments, load(directory)), **given}
+    before = load(directory)
+    given = {**_machine_fields(arguments, before), **given}
     etcd_files = {name: it for name in external_etcd.FLAGS if (it := getattr(arguments, name))}
     try:
         timeout_s, owner = arguments.timeout, arguments.owner
@@ -176,6 +177,10 @@ def _up(arguments: argparse.Namespace) -> int:
                 "\nThe cluster is still starting; stop it with `pybernetes down`.", file=sys.stderr
             )
         raise
+    if before and before.images != spec.images == "always":
+        from .host_programs import warn_of_pods
+
+        warn_of_pods(spec, before.images)
     if note := rootless.note(spec):
         print(note)
     if spec.worker:
