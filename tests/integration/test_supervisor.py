@@ -125,6 +125,7 @@ def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_setting
             "scheduler": ("stopped", 0),
         }
         cluster.up()
+        assert leftovers.wait_gone(before["proxy"]["pid"], 60)  # once it has drained
         assert all(leftovers.wait_gone(each["pid"], 0) for each in before.values())
         assert container_of(cluster) == container
         tried = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
