@@ -237,6 +237,12 @@ def test_pods_keep_their_network_when_services_are_killed(rootless: Rootless) ->
         faults.kill(rootless.spec, name)
     rootless.run("up")
     rootless.assert_pods_are_connected()
+    old_proxy = leftovers.living(rootless.spec.run)["proxy"]
+    faults.kill(rootless.spec, "supervisor")
+    rootless.run("up")
+    assert 'event="took over" unclaimed=0' in (rootless.spec.logs / "proxy.log").read_text()
+    assert leftovers.wait_gone(old_proxy, WAIT_S)
+    rootless.assert_pods_are_connected()
     assert before == [
         pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()
     ]
