@@ -20,8 +20,9 @@ from .machines import cli as machines_cli
 from .machines import local
 from .rotation import commands as rotation_commands
 from .spec import ClusterError, load
+from .systemd import commands as systemd_commands
 from .table import table
-from .up import prepare, purge, stop, supervise
+from .up import purge, stop
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -112,7 +113,7 @@ def build_parser() -> argparse.ArgumentParser:
     env.add_argument("--store", action="store_true", help="print those for etcdctl and snapshots")
     protos = command("protos", _protos, "Write the .proto files of the gRPC APIs to a directory.")
     protos.add_argument("directory", metavar="DIR", type=Path, help="output, for protoc -I DIR")
-    of_one("supervise", _supervise, "Run an existing cluster in the foreground.")
+    systemd_commands.add_commands(commands)
     command("kind", _kind, "Manage clusters with kind's arguments.")
     return parser
 
@@ -308,12 +309,3 @@ def _protos(arguments: argparse.Namespace) -> int:
     directory = places.expand(arguments.directory)
     print(f"Wrote {write(directory)} .proto files to {directory}")
     return 0
-
-
-def _supervise(arguments: argparse.Namespace) -> int:
-    saved = existing(arguments)
-    if leftovers.locked_by(saved.run) is not None:
-        raise ClusterError(f"{saved.data_dir}: this cluster is already running")
-    spec, held = prepare(saved, saved, {})
-    os.chdir(spec.data_dir)
-    return supervise(spec, [control.listen(spec), *held])

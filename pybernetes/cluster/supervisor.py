@@ -36,6 +36,7 @@ from .listeners import Listeners
 from .plan import NETWORK, processes, uses_network
 from .renewal import Renewal
 from .spec import ClusterError, ClusterSpec, load
+from .systemd.service import notify_started
 
 if TYPE_CHECKING:
     from .backup.schedule import Schedule
@@ -79,6 +80,7 @@ class Supervisor:
         gc.disable()  # while modules are loaded: nothing of them is garbage
         self._listen_to_signals()  # first: who finds the lock may send one
         leftovers.lock(self._spec.run)
+        notify_started()
         if owner is not None:
             self._end_with(owner)
         self._control.setblocking(False)

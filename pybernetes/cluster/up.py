@@ -47,6 +47,7 @@ from .spec import (
     save,
     validate,
 )
+from .systemd import service as systemd
 
 STOP_TIMEOUT_S = 60
 TAKEOVER_GRACE_S = 3.0
@@ -77,6 +78,7 @@ def bring_up(
     started_s = time.monotonic()
     if owner is not None and not 0 < owner < 2**31:
         raise ClusterError(f"--owner: Invalid value: {owner}: there is no such process")
+    systemd.before_up(directory, owner)
     saved = load(directory)
     spec = _wanted(directory, name, given, saved)
     etcd_content = external_etcd.check(spec, saved, etcd_files)
@@ -278,6 +280,10 @@ def _take_over(spec: ClusterSpec) -> list[str]:
 
 def _fork(spec: ClusterSpec, held: list[socket.socket], owner: int | None) -> int:
     """Start the supervisor in the background; return its pid."""
+    if (unit := systemd.find(spec.data_dir)) is not None:
+        for each in held:  # the service reserves them again
+            each.close()
+        return systemd.start(spec, unit)
     held = [control.listen(spec), *held]
 
     def run() -> int:
@@ -367,6 +373,8 @@ def _failure(spec: ClusterSpec, process: Mapping[str, Any], started: int | None)
 
 def stop(spec: ClusterSpec, supervisor: int | None) -> None:
     """End a cluster's processes, then what they made on this machine. Raises ClusterError."""
+    if systemd.stop(spec.data_dir):
+        supervisor = leftovers.locked_by(spec.run)
     was_killed = supervisor is None or leftovers.end([supervisor], STOP_TIMEOUT_S)
     if was_killed or any(spec.run.glob("*.pid")):  # otherwise it has cleaned up itself
         leftovers.end_all(spec.run, STOP_TIMEOUT_S)
@@ -379,6 +387,7 @@ def purge(directory: Path) -> None:
     """Remove a cluster's data; those with names, which live below the home directory, stay."""
     from pybernetes.services.nodeagent.images.folders import remove
 
+    systemd.remove(directory)
     for each in directory.iterdir():
         if each.is_dir() and not each.is_symlink():
             if each.name != CLUSTERS:

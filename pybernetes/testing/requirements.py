@@ -79,6 +79,7 @@ REQUIREMENTS = {
         check=lambda: _output("docker", "version") is not None,
         implies=("root", "busybox"),
     ),
+    "dockerd": Requirement("docker.io", implies=("root", "busybox")),
     "containerd": Requirement("containerd", implies=("root", "busybox", "ctr")),
     "ctr": Requirement("containerd"),
     "busybox": Requirement("busybox-static", check=_has_static_busybox),
@@ -105,11 +106,22 @@ REQUIREMENTS = {
     "openssl": Requirement("openssl"),
     "prometheus": Requirement("prometheus"),
     "setpriv": Requirement("util-linux"),
+    "systemd": Requirement(
+        "systemd",
+        check=lambda: os.path.exists("/lib/systemd/systemd"),
+        implies=("root", "setpriv", "cgroup-v1"),
+    ),
     "victoria-metrics": Requirement("victoria-metrics"),
     "chromium": Requirement("chromium"),
     # Debian does not package these, so a CI machine may have no way to get them.
+    "cgroup-v1": Requirement(
+        advice="boot with cgroup v1",
+        check=lambda: os.path.isdir("/sys/fs/cgroup/systemd"),
+        required_in_ci=False,
+    ),
     "actionlint": Requirement(advice="install actionlint", required_in_ci=False),
     "coredns": Requirement(advice="install coredns", required_in_ci=False),
+    "docker-compose": Requirement(advice="install Docker Compose 2", required_in_ci=False),
     "minio": Requirement(advice="install minio-server", required_in_ci=False),
     "grpcurl": Requirement(advice="install grpcurl", required_in_ci=False),
     "kube-scheduler": Requirement(

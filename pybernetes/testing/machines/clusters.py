@@ -47,6 +47,15 @@ def wait_until_ready(through: Machine, *machines: Machine) -> None:
 
 def load_busybox(*machines: Machine, programs: Sequence[Path] = ()) -> None:
     """Load IMAGE on machines that are part of a cluster; `programs` of the host go into /bin."""
+    archive = busybox_archive(programs)
+    for machine in machines:
+        path = machine.directory / "busybox.tar"
+        path.write_bytes(archive)
+        machine.pybernetes("load", path)
+
+
+def busybox_archive(programs: Sequence[Path] = ()) -> bytes:
+    """Return IMAGE as `docker save` writes it."""
     more = [link(f"bin/{name}", "busybox") for name in MORE_APPLETS]
     more += [Entry(f"bin/{each.name}", each.read_bytes(), mode=0o755) for each in programs]
     for library in sorted(shared_libraries(list(programs)) if programs else ()):
@@ -55,8 +64,4 @@ def load_busybox(*machines: Machine, programs: Sequence[Path] = ()) -> None:
     config = image(*layers.values(), packed=layers.values(), Env=["PATH=/bin"], Cmd=["sh"]).config
     manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": list(layers)}]
     files = {**layers, "config.json": config, "manifest.json": json.dumps(manifest).encode()}
-    archive = layer(*(Entry(name, content) for name, content in files.items()))
-    for machine in machines:
-        path = machine.directory / "busybox.tar"
-        path.write_bytes(archive)
-        machine.pybernetes("load", path)
+    return layer(*(Entry(name, content) for name, content in files.items()))

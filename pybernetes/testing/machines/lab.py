@@ -11,14 +11,17 @@ process that created them, even if it is killed.
 
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Self
+from typing import Self, TypeVar
 
 from .machine import BIN, LOG_LINES, Machine
 from .router import Port, Router
+from .systemd_machine import SystemdMachine
 
 __all__ = ["Lab", "Machine"]
 
 FIRST_HOST = 11
+
+M = TypeVar("M", bound=Machine)
 
 
 class Lab:
@@ -44,15 +47,19 @@ class Lab:
 
     def add(self, name: str, subnet: int = 0) -> Machine:
         """Boot a new machine with this hostname in subnet 0 or 1."""
-        return self._boot(name, Port(subnet, FIRST_HOST + len(self.machines)))
+        return self._boot(Machine, name, Port(subnet, FIRST_HOST + len(self.machines)))
+
+    def add_with_systemd(self, name: str) -> SystemdMachine:
+        """Boot a new machine in subnet 0, with systemd as its process 1."""
+        return self._boot(SystemdMachine, name, Port(0, FIRST_HOST + len(self.machines)))
 
     def replace(self, old: Machine, name: str) -> Machine:
         """Boot a new machine, with an empty disk, at the address of one that is off."""
         assert not old.is_on, f"{old.name} is still on"
-        return self._boot(name, old.port)
+        return self._boot(Machine, name, old.port)
 
-    def _boot(self, name: str, port: Port) -> Machine:
-        machine = Machine(name, self.directory / name, self.router, port, self.env)
+    def _boot(self, kind: type[M], name: str, port: Port) -> M:
+        machine = kind(name, self.directory / name, self.router, port, self.env)
         machine.bin = self.bin
         self.machines[name] = machine
         self._held.callback(machine.power_off)

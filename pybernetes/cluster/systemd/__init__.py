@@ -1,0 +1,1 @@
+"""Runs a cluster's supervisor as a systemd service."""
