@@ -25,11 +25,6 @@ def check(
     spec: ClusterSpec, saved: ClusterSpec | None, files: Mapping[str, Path]
 ) -> dict[str, bytes]:
     """Return the content of `files`, for `install`. Raises ClusterError, OSError."""
-    if saved is not None and bool(saved.etcd_servers) != bool(spec.etcd_servers):
-        raise ClusterError(
-            "--etcd-servers: the cluster's data would stay behind; move it with `pybernetes backup`"
-            " and `pybernetes restore` (docs/backup.md)"
-        )
     is_tls = bool(spec.etcd_servers) and _is_tls(spec.etcd_servers)
     if files and not is_tls:
         raise ClusterError(f"{FLAGS[next(iter(files))]} needs --etcd-servers with https URLs")

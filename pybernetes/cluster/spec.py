@@ -466,5 +466,10 @@ def reconcile(saved: ClusterSpec | None, wanted: ClusterSpec, given: frozenset[s
                 f"--{flag}: Invalid value: {new}: this cluster was created with {old}, which"
                 f" cannot be changed; {advice}"
             )
+    if "etcd_servers" in given and bool(saved.etcd_servers) != bool(wanted.etcd_servers):
+        raise ClusterError(
+            "--etcd-servers: the cluster's data would stay behind; move it with `pybernetes backup`"
+            " and `pybernetes restore` (docs/backup.md)"
+        )
     changes = {name: getattr(wanted, name) for name in CHANGEABLE}
     return replace(saved, **{name: changes[name] for name in changes if name in given})
