@@ -4,6 +4,7 @@ import dataclasses
 import re
 
 BLOCK = re.compile(r"<!-- runs: ([a-z ]+) -->\n```console\n(.*?)```\n", re.DOTALL)
+PROMPT = re.compile(r"(?:\$|([a-z]+)#) (.*)")
 
 
 @dataclasses.dataclass
@@ -12,6 +13,8 @@ class Step:
 
     command: str
     wanted: list[str]
+    machine: str = ""
+    """From a prompt such as `one# `."""
 
     def check(self, lines: list[str]) -> None:
         """Raise AssertionError unless these are the lines."""
@@ -30,8 +33,8 @@ def steps(text: str, name: str) -> list[Step]:
         for line in block.splitlines():
             if goes_on:
                 found[-1].command += "\n" + line
-            elif line.startswith("$ "):
-                found.append(Step(line[2:], []))
+            elif prompt := PROMPT.fullmatch(line):
+                found.append(Step(prompt[2], [], prompt[1] or ""))
             else:
                 found[-1].wanted.append(line)
             goes_on = line.endswith("\\")
