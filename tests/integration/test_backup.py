@@ -93,6 +93,7 @@ def test_a_backup_brings_back_objects_keys_and_settings_also_elsewhere(tmp_path,
         pybernetes(elsewhere, "restore", file, "--api-address=127.0.0.2")
         assert names(elsewhere) == {"kept"}
         assert revision(elsewhere, "kept") > seen
+        assert elsewhere.spec.api_endpoint in elsewhere.kubectl("get", "endpointslices")
         server = f"--server=https://127.0.0.2:{cluster.api_port}"
         as_before = ("kubectl", f"--kubeconfig={kubeconfig}", server, "get")
         assert json.loads(run(*as_before, "secret", "s", "-ojson"))["data"] == {"k": "dg=="}

@@ -7,9 +7,11 @@ from typing import Any
 
 import msgspec
 
+from pybernetes.machinery.errors import BadRequest
+
 from .. import control_plane_files, launch
 from ..control_plane_files import COPIES, SERVICES, Shared
-from ..machines import roster
+from ..machines import core, roster
 from ..machines.core import Machine, Machines
 from ..plan import AUTHORITIES, SIGNING_KEY
 from ..spec import ClusterError, ClusterSpec
@@ -67,7 +69,9 @@ def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared, Machine
     try:
         found = msgspec.json.decode(content, type=_Content)
         spec = ClusterSpec(data_dir, **{**checked(found.spec), **checked(found.settings)})
-    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        for each in core.present(found.machines).values():
+            core.check_report(each.report, is_control_plane=each.is_control_plane)
+    except (msgspec.DecodeError, UnicodeError, RecursionError, BadRequest) as error:
         raise ClusterError(f"the archive's settings are invalid: {error}") from None
     shared = Shared(found.settings, found.environment, found.files)
     control_plane_files.check(shared)

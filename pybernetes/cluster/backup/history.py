@@ -47,7 +47,8 @@ def read(spec: ClusterSpec) -> History:
 
 def update(spec: ClusterSpec, **changes: Any) -> None:
     """Change fields of the history. Raises OSError."""
-    lock = os.open(spec.data_dir, os.O_RDONLY)
+    spec.run.mkdir(exist_ok=True, mode=0o700)
+    lock = os.open(spec.run, os.O_RDONLY)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)  # a manual and a scheduled backup may end together
         content = json.dumps(asdict(replace(read(spec), **changes)), indent=2)

@@ -1,6 +1,7 @@
 """The record of a restore that has not finished, which keeps a half-restored cluster down."""
 
 import json
+import shlex
 from dataclasses import asdict
 from pathlib import Path
 
@@ -22,6 +23,7 @@ class Progress:
     is_replacing: bool = False
     """Whether the data directory has been changed."""
     is_recovery: bool = False
+    is_copy: bool = False
 
 
 def read(data_dir: Path) -> Progress | None:
@@ -43,7 +45,9 @@ def refuse_half_restored(data_dir: Path) -> None:
     """Raise ClusterError if a restore has changed the data directory and not finished."""
     found = read(data_dir)
     if found is not None and found.is_replacing:
-        command = "recover" if found.is_recovery else f"restore {found.archive}"
+        command = "recover" if found.is_recovery else f"restore {shlex.quote(found.archive)}"
+        command += " --copy" * found.is_copy
         raise ClusterError(
-            f"{data_dir}: a restore is running or was interrupted; run `pybernetes {command}` again"
+            f"{data_dir}: a restore is running or was interrupted; run `pybernetes {command}`"
+            " again, with the same flags"
         )

@@ -5,6 +5,7 @@ import shutil
 import sys
 from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import Path
 
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.files import sync_directory
@@ -33,7 +34,9 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
             progress.refuse_half_restored(spec.data_dir)
             run = _begin(spec, is_confirmed=is_confirmed)
         backup = restoring.read(run.archive, None)
-        kept = replacing.new_directory(spec.data_dir)
+        kept = Path(run.archive).parent
+        if any(kept.glob("store-*")):  # by an interrupted run
+            kept = replacing.new_directory(spec.data_dir)
         shutil.copy(spec.data_dir / "cluster.json", kept)
         replacing.set_aside(spec.data_dir, kept)
         spec = takeover.new_epoch(spec, (spec,), SystemClock().now().timestamp())

@@ -1,6 +1,7 @@
 """`pybernetes restore`: checks an archive and the machine, then replaces the data directory."""
 
 import asyncio
+import os
 import secrets
 import shutil
 from collections.abc import Mapping
@@ -12,6 +13,7 @@ from typing import Any
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.config import environment_prefix
 from pybernetes.component.files import sync_directory
+from pybernetes.component.rpc_pair import VARIABLE
 from pybernetes.machinery.dataclass import dataclass
 
 from .. import control_plane_files, external_etcd, launch, leftovers, networks, ports, preflight
@@ -185,8 +187,10 @@ def _write(
 ) -> ClusterSpec:
     earlier = progress.read(spec.data_dir) or Progress(secrets.token_hex(16), request.location)
     if spec.etcd_servers:
+        os.environ.setdefault(VARIABLE, spec.transport)  # ngh2 may not be installed
         asyncio.run(_load_etcd(spec, shared, backup, earlier))
-    progress.write(spec.data_dir, Progress(earlier.id, request.location, is_replacing=True))
+    run = Progress(earlier.id, request.location, is_replacing=True, is_copy=request.is_copy)
+    progress.write(spec.data_dir, run)
     sync_directory(spec.data_dir)
     if old is not None:
         _set_aside(old)

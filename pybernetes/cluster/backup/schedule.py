@@ -15,6 +15,8 @@ RETRY_MAX_S = 300.0
 """After a failure; the interval if that is shorter."""
 DURATION_MAX_S = 3_600
 """A backup that takes longer, such as to a hung network file system, is killed."""
+START_S = 60.0
+"""How long a backup waits for a cluster that starts. After that it is tried, and may fail."""
 NICE = 10
 FAILED = 3
 """The exit code of a worker that has recorded its failure."""
@@ -27,6 +29,7 @@ class Schedule:
         self._worker = 0
         self._started_s = 0.0
         self._retry_at_s = 0.0
+        self._waits_until_s = time.monotonic() + START_S
         self._spec: ClusterSpec | None = None
         self._history = history.History()
 
@@ -36,7 +39,8 @@ class Schedule:
             return
         if spec is not self._spec:
             self._spec, self._history, self._retry_at_s = spec, history.read(spec), 0.0
-        if not (spec.backup_to and is_ready) or time.monotonic() < self._retry_at_s:
+        is_starting = not is_ready and time.monotonic() < self._waits_until_s
+        if not spec.backup_to or is_starting or time.monotonic() < self._retry_at_s:
             return
         now_s = SystemClock().now().timestamp()
         if now_s < history.due_s(spec, self._history, now_s):

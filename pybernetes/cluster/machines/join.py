@@ -19,7 +19,6 @@ from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 
 from .. import control_plane_files, pki, plan, store_data
-from ..backup import replacing
 from ..spec import ClusterError, ClusterSpec, load, save
 from . import client as calls
 from . import fencing, local, token_text
@@ -137,6 +136,8 @@ def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
         raise RefusedError(f"{target} is from before the cluster was restored; join a current one")
     if epoch == spec.epoch or spec.worker:
         return spec
+    from ..backup import replacing  # loads the store's code, which other joins need not wait for
+
     replacing.stop_control_plane(spec)
     save(replace(load(spec.data_dir) or spec, fenced_by=target, fenced_epoch=epoch))
     if any(spec.data_dir.glob("store-*")):
