@@ -59,7 +59,7 @@ def _begin(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
         _refuse_quorum(spec)
     replacing.stop_control_plane(spec)
     target = Directory(replacing.new_directory(spec.data_dir))
-    saving.save(spec, target, ARCHIVE, saving.read_offline(spec).state)
+    saving.save(spec, target, ARCHIVE, saving.read_offline(spec, warns=False).state)
     run = Progress(secrets.token_hex(16), target.url(ARCHIVE), is_replacing=True, is_recovery=True)
     progress.write(spec.data_dir, run)
     sync_directory(spec.data_dir)

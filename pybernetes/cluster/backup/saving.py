@@ -57,7 +57,7 @@ def save(spec: ClusterSpec, target: Destination, name: str, state: State | None 
         return Saved(content.manifest, content.keys, file.seek(0, os.SEEK_END))
 
 
-def read_offline(spec: ClusterSpec) -> Replayed:
+def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
     """Return the state of this machine's member with the most recent log. Raises ClusterError."""
     found, problems = [], []
     for member in stores.members(spec):
@@ -67,7 +67,7 @@ def read_offline(spec: ClusterSpec) -> Replayed:
             problems.append(str(error))
     if not found:
         raise ClusterError("\n".join([*problems, f"See {store_data.GUIDE}."]))
-    for problem in problems:
+    for problem in problems if warns else ():
         print(f"Warning: a store member is left out: {problem}")
     return max(found, key=lambda each: (each.term, each.index))
 

@@ -49,7 +49,7 @@ def lines(found: Json) -> Iterator[str]:
     if "machines_error" in found:
         yield found["machines_error"]
         if "fenced_by" not in found:
-            yield 'If most control-plane machines are lost, see "Quorum loss" in docs/runbook.md.'
+            yield 'If most control-plane machines are lost, see "Quorum loss" in docs/backup.md.'
         return
     rows = (
         (
