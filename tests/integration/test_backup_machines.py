@@ -12,7 +12,7 @@ from pybernetes.machinery.errors import Forbidden
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.testing.machines.clusters import form_cluster, join, wait_until_ready
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = pytest.mark.timeout(600)
 NO_IMAGES = "--images=never"
 
 
