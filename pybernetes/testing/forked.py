@@ -85,6 +85,7 @@ def _server() -> "subprocess.Popen[bytes]":
     server = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert server.stdin is not None
     assert server.stdout is not None
+    atexit.register(server.stdout.close)
     atexit.register(server.wait)
     atexit.register(server.stdin.close)
     assert server.stdout.readline(), "the process that forks did not start"
