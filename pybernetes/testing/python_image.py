@@ -19,8 +19,9 @@ ENV = ("PATH=/usr/local/bin:/usr/bin:/bin", "LD_LIBRARY_PATH=/usr/local/lib:/lib
 
 SKIPPED = re.compile(
     r"/(site-packages|dist-packages|test|tests|idlelib|tkinter|turtledemo|ensurepip|lib2to3"
-    r"|__pycache__|config-[^/]+)(/|$)"
+    r"|distutils|pydoc_data|config-[^/]+)(/|$)|\.opt-\d\.pyc$"
 )
+"""Bytecode is kept: without it, a container spends half a second on importing http.server."""
 
 
 def ensure_python_image() -> None:
@@ -45,7 +46,7 @@ def ensure_python_image() -> None:
 def python_layer() -> bytes:
     """Return the files of the image as an archive."""
     archive = io.BytesIO()
-    with tarfile.open(fileobj=archive, mode="w") as tar:
+    with tarfile.open(fileobj=archive, mode="w", format=tarfile.GNU_FORMAT) as tar:
         for source, target in _content():
             tar.add(source.resolve(), target, recursive=False)
         links = {"python3": "/usr/local/bin/python3", "sh": "busybox", "tar": "busybox"}
