@@ -1,5 +1,6 @@
 """A real cluster for a test: brought up with `pybernetes up`, driven with stock kubectl."""
 
+import asyncio
 import json
 import os
 import signal
@@ -93,8 +94,17 @@ class LocalCluster:
         assert spec is not None, f"there is no cluster in {self.data_dir}"
         return spec
 
-    def components(self) -> AbstractAsyncContextManager[Components]:
-        """Connect to all that acts on objects, to wait until nothing is left to do."""
+    def settle(self, *only: str) -> None:
+        """Wait until no component, or none of those named, has pending work."""
+
+        async def settle() -> None:
+            async with self.components(*only) as connected:
+                await connected.settle()
+
+        asyncio.run(settle())
+
+    def components(self, *only: str) -> AbstractAsyncContextManager[Components]:
+        """Connect to all that acts on objects, or to those named, to wait until they are idle."""
         spec = self.spec
         addresses = {
             each.name: each.health
@@ -102,7 +112,8 @@ class LocalCluster:
             if not each.name.startswith("store-")
         }
         admin = TlsFiles(spec.pki / "ca.crt", spec.pki / "admin.crt", spec.pki / "admin.key")
-        return components(addresses.pop("apiserver"), addresses, admin)
+        apiserver = addresses.pop("apiserver")
+        return components(apiserver, {name: addresses[name] for name in only or addresses}, admin)
 
     def processes(self) -> dict[str, dict[str, Any]]:
         """Return the status of each process, by name."""

@@ -12,6 +12,8 @@ from contextlib import ExitStack
 import pytest
 import yaml
 
+from pybernetes.cluster.leftovers import pause_marker
+
 from .test_pod_egress import SEEN_AS, SERVER, pod
 from .test_two_machines import REACHED, WAIT, machines
 
@@ -106,6 +108,7 @@ def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_pa
 
         processes = json.loads(lab.pybernetes("status", "--json"))["processes"]
         pids = {each["name"]: each["pid"] for each in processes}
+        pause_marker(lab.directory / "run", "proxy").touch()  # or it is restarted in 5 s
         host.kill(pids["proxy"], signal.SIGSTOP)
         change = {"spec": {"externalIPs": ["198.51.100.7"]}}
         lab.kubectl("patch", "service/neighbor", "--patch", json.dumps(change))

@@ -29,6 +29,7 @@ def guestbook(cluster: LocalCluster) -> LocalCluster:
     cluster.kubectl("apply", "-f", str(MANIFEST), "--validate=false", "--openapi-patch=false")
     for name in ("statefulset/guestbook-db", "deployment/guestbook"):
         cluster.kubectl("rollout", "status", name, "--timeout=90s")
+    cluster.settle("controller", "proxy")  # a ready pod is not yet an endpoint
     return cluster
 
 
@@ -56,6 +57,7 @@ def node_url(cluster: LocalCluster, path: str) -> str:
 def ingress_ports(cluster: LocalCluster) -> dict[int, int]:
     """Return the Ingress controller's ports on 127.0.0.1, once it serves the guestbook."""
     cluster.kubectl("wait", "ingress/guestbook", "--for=jsonpath={.status.loadBalancer.ingress}")
+    cluster.settle("proxy")  # the status may be from before its restart
     service = cluster.kubectl_json("get", "service", "pybernetes-ingress", "-n", "kube-system")
     pairs = service["metadata"]["annotations"]["pybernetes.io/localhost-ports"].split(",")
     return {int(port): int(local) for port, local in (each.split("=") for each in pairs)}
@@ -167,6 +169,7 @@ def test_the_database_keeps_its_entries_when_its_pod_is_replaced(guestbook: Loca
     guestbook.kubectl("delete", "pod", "guestbook-db-0")
     guestbook.kubectl("rollout", "status", "statefulset/guestbook-db", "--timeout=60s")
     assert pods(guestbook, "guestbook-db")[0]["metadata"]["uid"] != before
+    guestbook.settle("controller", "proxy")
     assert "kept" in json.loads(get(url))
 
 
@@ -201,6 +204,7 @@ def test_a_broken_version_stalls_without_hurting_and_is_undone(guestbook: LocalC
 def test_scaling_to_twenty_and_back(guestbook: LocalCluster) -> None:
     guestbook.kubectl("scale", "deployment/guestbook", "--replicas=20")
     rolled_out(guestbook)
+    guestbook.settle("controller", "proxy")
     assert len(names(guestbook)) == 20
     assert who(service_url(guestbook), times=300) == names(guestbook)
     guestbook.kubectl("scale", "deployment/guestbook", "--replicas=3")

@@ -253,6 +253,7 @@ def test_gateway_api_works_from_when_its_crds_are_added_until_they_are_removed(s
     assert "main-pybernetes already exists" in programmed["message"]
     shop.delete("services", "main-pybernetes")
     address = shop.wait("gateways", "main", "Programmed")["status"]["addresses"][0]["value"]
+    shop.settle()
     local = localhost_ports(shop.get(Service, "main-pybernetes"))[port]
     assert get(port, "shop.localhost", ip=address) == get(local, "shop.localhost") == (200, "/")
     assert get(local, "foreign")[0] == 500

@@ -64,17 +64,11 @@ def policy(name, pods, **rules):
 class World:
     def __init__(self, cluster):
         self.cluster, self.spec, self.kubectl = cluster, cluster.spec, cluster.kubectl
+        self.settle = cluster.settle
         self.ip, self._namespaces = {}, {}
 
     def apply(self, *objects):
         self.kubectl("apply", "--warnings-as-errors", "-f-", stdin=yaml.safe_dump_all(objects))
-
-    def settle(self):
-        async def settle():
-            async with self.cluster.components() as components:
-                await components.settle(WAIT_S)
-
-        asyncio.run(settle())
 
     def look(self):
         self.kubectl("wait", "pods", "--all", "--for=condition=Ready", f"--timeout={WAIT_S}s")
@@ -89,24 +83,23 @@ class World:
                 self.ip[f"svc/{meta['name']}"] = each["spec"]["clusterIP"]
 
     @contextmanager
-    def connection(self, client, address, port):
+    def connection(self, client, address, port, timeout_s):
         """Yield None if the SYN is dropped."""
         with socket_inside(self._namespaces[client], socket.AF_INET) as sock:
-            sock.settimeout(DROPPED_S)
+            sock.settimeout(timeout_s)
             try:
                 sock.connect((self.ip.get(address, address), port))
             except TimeoutError:
                 yield None
             else:
-                sock.settimeout(WAIT_S)
                 yield sock
 
     def connects(self, client, address, port=80):
-        with self.connection(client, address, port) as sock:
+        with self.connection(client, address, port, DROPPED_S) as sock:
             return sock is not None
 
     def answer(self, client, address, port=80, request=b""):
-        with self.connection(client, address, port) as sock:
+        with self.connection(client, address, port, WAIT_S) as sock:
             assert sock is not None
             sock.sendall(request)
             return sock.recv(999).decode()

@@ -12,6 +12,8 @@ from contextlib import ExitStack
 import pytest
 import yaml
 
+from pybernetes.cluster.leftovers import pause_marker
+
 from .test_two_machines import WAIT, machines
 
 __all__ = ["machines"]
@@ -126,6 +128,7 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
             pass
         processes = json.loads(host.run(pybernetes, "status", data, "--json"))["processes"]
         proxy = next(each["pid"] for each in processes if each["name"] == "proxy")
+        pause_marker(tmp_path / "cluster" / "run", "proxy").touch()  # or it is restarted in 5 s
         host.kill(proxy, signal.SIGSTOP)
         try:  # egress does not pass through the proxy
             assert seen_as("client", f"tcp:{outside.address}:8000") == [host.address]

@@ -181,6 +181,7 @@ def test_the_host_and_pods_reach_a_load_balancer(rootless: Rootless) -> None:
 def test_an_ingress_redirects_each_client_to_a_port_that_it_reaches(rootless: Rootless) -> None:
     rootless.pyb.apply(ingress("web", "", nginx={"force-ssl-redirect": "true"}))
     found = rootless.pyb.wait("ingress", "web", lambda it: it["status"]["loadBalancer"])
+    rootless.pyb.settle()
     address = found["status"]["loadBalancer"]["ingress"][0]["ip"]
     program = (
         "import ssl, sys, urllib.request as u; any_certificate = ssl._create_unverified_context();"
