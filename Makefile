@@ -83,7 +83,7 @@ test: setup  ## run the tests, including integration tests (LANES=5 workers)
 	$(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder -m 'not long'
 
 .PHONY: test-long
-test-long: setup  ## interrupt the node agent at every step, on Docker and CRI; needs root
+test-long: setup  ## run the slow variants: more seeds, runtimes, stores and transports; needs root
 	$(BIN)/pytest -q -m long
 
 unit: setup  ## run the tidy, unit and property tests

@@ -30,7 +30,10 @@ DURATIONS = TESTS / "durations.json"
 WORTH_NOTING_S = 1.0
 UNKNOWN_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
 """What a file may take that is not in there, by its folder."""
+SHARED = frozenset({"pyb_cluster", "transport_clusters"})
+"""Session fixtures that keep a cluster running."""
 
+_with_clusters: set[str] = set()
 _seconds: Counter[str] = Counter()
 _missing: list[list[str]] = []
 """The unmet requirements of each skipped test."""
@@ -51,6 +54,12 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Leave the Docker variant of a test that is marked `any_runtime` to `make test-long`."""
+    if item.get_closest_marker("any_runtime") and item.get_closest_marker("docker"):
+        item.add_marker(pytest.mark.long)
 
 
 @pytest.hookimpl(trylast=True)
@@ -83,9 +92,11 @@ def _group(item: pytest.Item) -> str:
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
-    """Stop a large cluster after its last test: even idle, it takes 5% of a core."""
+    """Stop shared clusters after a group of tests: even idle, each takes 3 to 5% of a core."""
     group = _group(item)
-    if nextitem and group.startswith("cluster ") and _group(nextitem) != group:
+    if group.startswith("cluster ") or not SHARED.isdisjoint(getattr(item, "fixturenames", ())):
+        _with_clusters.add(group)
+    if nextitem and group in _with_clusters and _group(nextitem) != group:
         item.session._setupstate.teardown_exact(None)  # pytest has no scope for a group
 
 

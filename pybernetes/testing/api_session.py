@@ -5,13 +5,12 @@ Source: Kubernetes API conventions, "HTTP status codes", "Warnings"
 
 from dataclasses import field
 from http.client import HTTPConnection
-from select import select
 from typing import Any
 
 import orjson
 
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
+from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess, is_over
 
 JSON = "application/json"
 MERGE = "application/merge-patch+json"
@@ -58,7 +57,7 @@ class ApiSession:
         accept: str = JSON,
     ) -> Answer:
         """Send one request; the answer may be a refusal."""
-        if self._connection is not None and _is_over(self._connection):
+        if self._connection is not None and is_over(self._connection):
             self.close()
         if self._connection is None:
             self._connection = self.server.connect(self.user)
@@ -120,11 +119,6 @@ class ApiSession:
         answer = self.ask(method, path, body, **media)
         assert answer.status in (200, 201, 202), (method, path, answer)
         return answer.body
-
-
-def _is_over(connection: HTTPConnection) -> bool:
-    """Whether the server has ended a connection that was idle: nothing else comes unasked."""
-    return connection.sock is not None and bool(select([connection.sock], (), (), 0)[0])
 
 
 def version_of(obj: Any) -> int:

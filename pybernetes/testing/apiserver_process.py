@@ -8,10 +8,11 @@ import ssl
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import field
 from http.client import HTTPConnection, HTTPResponse, HTTPSConnection
 from pathlib import Path
+from select import select
 from typing import Any
 
 import orjson
@@ -28,6 +29,8 @@ START_S = 30.0
 COMMAND_S = 60.0
 ADMIN, BOB = "kubernetes-admin", "bob"
 BOB_TOKEN = "bobs-secret-token"
+REUSED_AFTER = (200, 201, 409, 422)
+"""With these statuses the server has read the whole request, and keeps the connection."""
 
 
 @dataclass
@@ -43,6 +46,8 @@ class ApiServerProcess:
     """More of the API server's."""
     store_flags: tuple[str, ...] = field(default=(), kw_only=True)
     _running: dict[str, subprocess.Popen[bytes] | Forked] = field(default_factory=dict)
+    _idle: list[HTTPConnection] = field(default_factory=list, init=False)
+    """The administrator's connections: a TLS handshake costs as much as ten requests."""
 
     def __post_init__(self) -> None:
         self.store_port, self.peer_port = free_port(), free_port()
@@ -111,6 +116,7 @@ class ApiServerProcess:
         process = self._running.pop(name)
         process.send_signal(signal.SIGKILL)
         process.wait(10)
+        self._close_idle()
 
     def signal(self, name: str, number: signal.Signals) -> None:
         """Send `store` or `apiserver` a signal that does not end it, such as SIGSTOP."""
@@ -118,6 +124,7 @@ class ApiServerProcess:
 
     def stop(self, name: str) -> int:
         """End `store` or `apiserver` in order; return its exit code."""
+        self._close_idle()
         process = self._running.pop(name)
         process.terminate()
         return process.wait(20)
@@ -126,6 +133,7 @@ class ApiServerProcess:
         """End what still runs."""
         for name in list(self._running):
             self.kill(name)
+        self._close_idle()
 
     def log(self, name: str) -> str:
         """Return what a process has said."""
@@ -194,12 +202,14 @@ class ApiServerProcess:
         headers: dict[str, str] | None = None,
     ) -> tuple[int, Any]:
         """Send one request; return the status, and the body as JSON if it is."""
-        connection = self.connect(user)
-        try:
+        connection = (user == ADMIN and self._take_idle()) or self.connect(user)
+        with ExitStack() as closing:
+            closing.callback(connection.close)
             response = _send(connection, method, path, body, headers or {})
             raw = response.read()
-        finally:
-            connection.close()
+            if user == ADMIN and response.status in REUSED_AFTER:
+                closing.pop_all()
+                self._idle.append(connection)
         is_json = "json" in (response.getheader("content-type") or "")
         return response.status, orjson.loads(raw) if is_json and raw else raw.decode()
 
@@ -222,6 +232,17 @@ class ApiServerProcess:
         finally:
             connection.close()
 
+    def _take_idle(self) -> HTTPConnection | None:
+        with suppress(IndexError):  # none is left; several threads may ask
+            while is_over(connection := self._idle.pop()):
+                connection.close()
+            return connection
+        return None
+
+    def _close_idle(self) -> None:
+        while connection := self._take_idle():
+            connection.close()
+
     def _start(self, name: str, command: Sequence[str]) -> None:
         program, *flags = command
         path = self.directory / f"{name}.log"
@@ -240,6 +261,11 @@ class ApiServerProcess:
                     return
             time.sleep(0.005)  # there is no event to wait for in another process
         raise AssertionError(f"{name} did not listen within {START_S} s: {self.log(name)}")
+
+
+def is_over(connection: HTTPConnection) -> bool:
+    """Say whether the server has ended an idle connection: nothing else comes unasked."""
+    return connection.sock is not None and bool(select([connection.sock], (), (), 0)[0])
 
 
 def _send(

@@ -1,4 +1,4 @@
-"""One API server for every test of this directory, and a namespace for each."""
+"""One API server for each file, and a namespace for each test."""
 
 import itertools
 from collections.abc import Iterator
@@ -11,13 +11,13 @@ from pybernetes.testing.apiserver_process import ApiServerProcess, running_apise
 NUMBERS = itertools.count(1)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def kube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
     with running_apiserver(tmp_path_factory.mktemp("conformance"), "pybernetes") as server:
         yield server
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def api(kube: ApiServerProcess) -> Iterator[ApiSession]:
     session = ApiSession(kube)
     yield session

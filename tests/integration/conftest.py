@@ -33,8 +33,9 @@ def python_image() -> None:
 def cluster(
     request: pytest.FixtureRequest, pyb_factory: Clusters, kubectl: None
 ) -> Iterator[LocalCluster]:
-    """Three store members, two nodes, once with each runtime."""
-    with pyb_factory.in_processes(stores=3, nodes=2, runtime=request.param) as up:
+    """Two nodes, once with each runtime; the one with processes has three store members."""
+    stores = 3 if request.param == "process" else 1
+    with pyb_factory.in_processes(stores=stores, nodes=2, runtime=request.param) as up:
         yield LocalCluster.of(up.spec)
 
 

@@ -9,7 +9,6 @@ import pytest
 from pybernetes.testing.apiserver_process import (
     BOB_TOKEN,
     ApiServerProcess,
-    engines,
     running_apiserver,
 )
 
@@ -17,7 +16,10 @@ MAPS = "/api/v1/namespaces/default/configmaps"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
 
 
-@pytest.fixture(scope="module", params=engines())
+ETCD = pytest.param("etcd", marks=[pytest.mark.needs("etcd"), pytest.mark.long])
+
+
+@pytest.fixture(scope="module", params=[ETCD, "pybernetes"])
 def api(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ApiServerProcess]:

@@ -11,14 +11,16 @@ import yaml
 from pybernetes.testing.apiserver_process import (
     BOB,
     ApiServerProcess,
-    engines,
     running_apiserver,
 )
 
 pytestmark = pytest.mark.usefixtures("kubectl")
 
 
-@pytest.fixture(scope="module", params=engines())
+ETCD = pytest.param("etcd", marks=[pytest.mark.needs("etcd"), pytest.mark.long])
+
+
+@pytest.fixture(scope="module", params=[ETCD, "pybernetes"])
 def api(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ApiServerProcess]:

@@ -243,7 +243,7 @@ def test_a_list_of_many_segments_comes_whole_plain_and_compressed(api: ApiServer
     for name in names:
         body = config_map(name, text="x" * 1000)
         body["metadata"]["labels"] = {"many": "yes"}
-        assert spoken(api, "POST", MAPS, body)["code"] == 201
+        assert api.request("POST", MAPS, body)[0] == 201
     plain = spoken(api, "GET", MAPS)
     found = {item["metadata"]["name"] for item in plain["items"]}
     assert found >= set(names)

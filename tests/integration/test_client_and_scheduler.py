@@ -107,7 +107,10 @@ def _tls(files: TlsFiles, prefix: str) -> tuple[str, ...]:
     )
 
 
-@pytest.fixture(params=["pybernetes", pytest.param("etcd", marks=pytest.mark.needs("etcd"))])
+ETCD = pytest.param("etcd", marks=[pytest.mark.needs("etcd"), pytest.mark.long])
+
+
+@pytest.fixture(params=["pybernetes", ETCD])
 async def plane(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[ControlPlane]:
     """A running control plane; its processes' logs are printed when a test fails."""
     running = ControlPlane(tmp_path, request.param)

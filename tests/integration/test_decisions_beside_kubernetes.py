@@ -156,7 +156,9 @@ def world(api: ApiServerProcess, request: pytest.FixtureRequest) -> Iterator[Wor
     api.request("DELETE", "/api/v1/nodes")
 
 
-@pytest.mark.parametrize("world", [(1, {}), (2, {}), (5, changed())], indirect=True)
+@pytest.mark.parametrize(
+    "world", [(1, {}), pytest.param((2, {}), marks=pytest.mark.long), (5, changed())], indirect=True
+)
 def test_the_same_nodes_can_run_a_pod_and_have_the_same_scores(world: World) -> None:
     world.add_nodes(10)
     world.add_services()
@@ -196,7 +198,9 @@ def test_many_nodes_have_the_same_scores_by_arithmetic(world: World) -> None:
         world.seen(pod)
 
 
-@pytest.mark.parametrize("world", [(3, {}), (4, {})], indirect=True)
+@pytest.mark.parametrize(
+    "world", [(3, {}), pytest.param((4, {}), marks=pytest.mark.long)], indirect=True
+)
 def test_the_same_pods_make_room_for_more_important_ones(world: World) -> None:
     world.add_nodes(5)
     nominations = Nominations(world.cluster)

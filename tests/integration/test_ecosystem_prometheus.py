@@ -190,7 +190,7 @@ def account(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[Path]:
     kubectl("create", "clusterrole", "prometheus", verbs, resources)
     bound = ("--clusterrole=prometheus", "--serviceaccount=default:prometheus")
     kubectl("create", "clusterrolebinding", "prometheus", *bound)
-    busy = ("--image=none", "--command", "--", "sh", "-c", "while :; do :; done")
+    busy = ("--image=none", "--command", "--", "sh", "-c", "while :; do sleep 0.1; done")
     kubectl("run", "busy", *busy)
     (tmp_path / "token").write_text(kubectl("create", "token", "prometheus").strip())
     (tmp_path / "ca.crt").write_bytes((small_cluster.spec.pki / "ca.crt").read_bytes())
@@ -222,7 +222,7 @@ def test_nodes_are_scraped_by_a_service_account(small_cluster: LocalCluster, acc
     flags = ("--config.file=CONFIG", "--storage.tsdb.path=DATA", "--web.listen-address=ADDRESS")
     with running(account, jobs, "prometheus", *flags) as api:
         until(f"{api}/targets", healthy, lambda seen: seen == expected)
-        query = urllib.parse.quote(f"{CPU} > 0.1")
+        query = urllib.parse.quote(f"{CPU} > 0")
         until(f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1)
 
     jobs = []

@@ -35,7 +35,7 @@ BUILD_AND_RUN = {
 @pytest.mark.parametrize(
     "language",
     [
-        pytest.param("Go", marks=pytest.mark.needs("grpc-go")),
+        pytest.param("Go", marks=[pytest.mark.needs("grpc-go"), pytest.mark.long]),
         pytest.param("grpcurl", marks=pytest.mark.needs("grpcurl", "jq")),
         pytest.param("Node", marks=pytest.mark.needs("grpc-js")),
         "Python",
@@ -59,3 +59,13 @@ def test_an_example_deploys_watches_and_reads_logs(
         env["PYBERNETES_DATA_DIR"] = str(transport_clusters(transport).data_dir)
         lines = shell(f'eval "$(pybernetes env)"; {start}').splitlines()
         assert lines[-2:] == ["2 of 2 replicas are ready", f"Hello from {language}"]
+
+
+@pytest.mark.needs("grpc-go")
+def test_go_stubs_are_generated(tmp_path: Path) -> None:
+    """Compiling them, and gRPC itself, takes half a minute: `make test-long` does that."""
+    path = f"{Path(PYBERNETES).parent}{os.pathsep}{os.environ['PATH']}"
+    env = {**os.environ, "PATH": path, "PROTOC": PROTOC}
+    run("bash", "-ec", f"cd {tmp_path}; {EXAMPLES}/go/generate.sh", env=env)
+    stubs = "".join(each.read_text() for each in tmp_path.glob("kube/apps/**/*_grpc.pb.go"))
+    assert "func NewDeploymentsClient(" in stubs

@@ -18,7 +18,8 @@ def test_who_works_takes_more_than_who_sleeps(cluster: LocalCluster) -> None:
     cluster.kubectl("wait", "pod", "-l", "app=topped", "--for=condition=Ready", "--timeout=60s")
     told = cluster.kubectl("top", "pod", "-l", "app=topped", "--no-headers").splitlines()
     cores = {name: quantity.parse(cpu) for name, cpu, _ in map(str.split, told)}
-    assert cores["worker"] > 0.1 > 0.05 > cores["sleeper"]
+    assert cores["worker"] > cores["sleeper"] + quantity.parse("10m")  # little on a busy machine
+    assert cores["sleeper"] < 0.05
     nodes = cluster.kubectl("top", "node", "--no-headers").splitlines()
     assert [line.split()[0] for line in nodes] == ["node-1", "node-2"]
     assert all(quantity.parse(line.split()[3].removesuffix("i") + "i") > 0 for line in nodes)

@@ -54,7 +54,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def installed(wheel: Path, tmp_path: Path) -> Iterator[dict[str, str]]:
     """The environment of a program that has the wheel, with this one's dependencies."""
     there = tmp_path / "site-packages"
-    said(*PIP, "install", "--quiet", "--no-deps", f"--target={there}", wheel)
+    said(*PIP, "install", "--quiet", "--no-compile", "--no-deps", f"--target={there}", wheel)
     env = {**os.environ, "PYTHONPATH": str(there), "PYBERNETES_DATA_DIR": str(tmp_path / "home")}
     yield env
     if (tmp_path / "home").exists():

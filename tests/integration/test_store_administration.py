@@ -11,7 +11,7 @@ from pybernetes.testing.etcdctl import Transcript
 from pybernetes.testing.ports import free_port
 from pybernetes.testing.side_by_side import Compare, side_by_side
 
-pytestmark = pytest.mark.needs("etcd", "etcdctl")
+pytestmark = [pytest.mark.needs("etcd", "etcdctl"), pytest.mark.timeout(180)]
 
 SETTLE_S, POLL_S = 20.0, 0.5
 

@@ -20,7 +20,9 @@ CALL_S = 10.0
 Token = tuple[tuple[str, str], ...]
 
 
-@pytest.fixture(params=[1, 3], ids=["one member", "three members"])
+@pytest.fixture(
+    params=[pytest.param(1, marks=pytest.mark.long), 3], ids=["one member", "three members"]
+)
 def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LocalStore]:
     members: int = request.param
     with local_store(tmp_path, members=members) as store:

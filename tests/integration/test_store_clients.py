@@ -14,9 +14,10 @@ from pybernetes.testing.requirements import require
 
 PROGRAMS = Path(__file__).with_name("etcd_clients")
 CLIENT_S = 50
+LONG = [pytest.param(each, marks=pytest.mark.long) for each in ("one member", "etcd")]
 
 
-@pytest.fixture(scope="module", params=["one member", "three members", "etcd"])
+@pytest.fixture(scope="module", params=["three members", *LONG])
 def address(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[str]:

@@ -99,6 +99,7 @@ def test_a_member_that_is_far_behind_gets_a_snapshot_and_all_restart_from_theirs
         assert states(store) == {before}
 
 
+@pytest.mark.long
 @pytest.mark.timeout(150)
 def test_a_member_killed_while_it_takes_snapshots_loses_nothing(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:

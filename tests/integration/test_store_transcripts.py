@@ -10,7 +10,11 @@ from pybernetes.testing.side_by_side import Compare, side_by_side
 pytestmark = pytest.mark.needs("etcd", "etcdctl")
 
 
-@pytest.fixture(scope="module", params=[1, 3], ids=["one member", "three members"])
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param(1, marks=pytest.mark.long), 3],
+    ids=["one member", "three members"],
+)
 def compare(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Compare]:

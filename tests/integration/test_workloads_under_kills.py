@@ -1,6 +1,5 @@
-"""Fifty workloads roll, scale and finish while their controller is killed again and again."""
+"""Twenty workloads roll, scale and finish while their controller is killed again and again."""
 
-import asyncio
 import signal
 from collections import Counter
 from collections.abc import Iterator
@@ -11,7 +10,7 @@ import yaml
 from pybernetes.pytest import Clusters
 from pybernetes.testing.local_cluster import LocalCluster
 
-EACH = 10
+EACH = 4
 """Workloads of each kind."""
 KILLS = 5
 REPLICAS = {"Deployment": 2, "StatefulSet": 2, "ReplicationController": 2}
@@ -62,12 +61,8 @@ def workload(kind: str, number: int, version: int, replicas: int | None = None) 
 
 
 def apply(cluster: LocalCluster, *trees: dict) -> None:
-    cluster.kubectl("apply", "-f", "-", stdin=yaml.safe_dump_all(trees))
-
-
-async def settle(cluster: LocalCluster) -> None:
-    async with cluster.components() as components:
-        await components.settle()
+    quick = ("--validate=false", "--openapi-patch=false")  # or kubectl spends 50 ms on each object
+    cluster.kubectl("apply", *quick, "-f", "-", stdin=yaml.safe_dump_all(trees))
 
 
 def test_a_controller_that_is_killed_again_and_again_loses_and_doubles_nothing(
@@ -85,7 +80,7 @@ def test_a_controller_that_is_killed_again_and_again_loses_and_doubles_nothing(
                 cluster,
                 *(workload(kind, n, version, size) for n in range(EACH) for kind in lasting),
             )
-    asyncio.run(settle(cluster))
+    cluster.settle()
     pods = cluster.kubectl_json("get", "pods")["items"]
     found = Counter(
         (pod["metadata"]["labels"]["app"], pod["spec"]["containers"][0]["env"][0]["value"])

@@ -18,6 +18,7 @@ def test_no_invariant_is_broken(tmp_path):
     assert result.history.entries
 
 
+@pytest.mark.long
 def test_no_invariant_is_broken_on_grpcio(tmp_path):
     result = run(Plan(seed=12, seconds=5, converge_s=120, transport="grpcio"), tmp_path, print)
     assert violations(result.history) == {}

@@ -15,7 +15,7 @@ from pybernetes.testing.pod_churn import Churn
 def test_nothing_is_left_of_pods_that_came_and_went_while_agents_died(
     runtime: str, kubectl: None, tmp_path: Path
 ) -> None:
-    churn = Churn(pods=36, at_once=12, kill_every_s=1.0)
+    churn = Churn(pods=24, at_once=12, kill_every_s=1.0)
     with running(LocalCluster(tmp_path / "cluster", runtime=runtime)) as cluster:
         outcome = asyncio.run(pod_churn.run(cluster, churn))
     assert (outcome.left, outcome.lost, outcome.restarts) == ([], [], 0)

@@ -8,6 +8,7 @@ from pybernetes.testing.soak.judge import MEMORY
 from pybernetes.testing.soak.run import run
 
 
+@pytest.mark.long
 @pytest.mark.needs("kubectl", "helm")
 @pytest.mark.timeout(600)
 def test_a_short_soak_run_passes(tmp_path: Path) -> None:

@@ -49,7 +49,9 @@ async def judge(plan: Plan, directory: Path) -> Report:
 
 
 @pytest.mark.timeout(150)
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize(
+    "seed", [1, *(pytest.param(each, marks=pytest.mark.long) for each in (2, 3))]
+)
 async def test_our_store_keeps_every_promise(
     seed: int, tmp_path: Path, possible: tuple[str, ...]
 ) -> None:
@@ -62,6 +64,7 @@ async def test_a_single_member_keeps_every_promise(tmp_path: Path) -> None:
     await judge(Plan(members=1, seconds=seconds, faults=("kill", "pause", "term")), tmp_path)
 
 
+@pytest.mark.long
 @pytest.mark.needs("etcd")
 @pytest.mark.timeout(150)
 async def test_etcd_keeps_every_promise_that_we_expect_of_it(

@@ -96,7 +96,9 @@ def followers_of(world: World, leader: Member) -> list[Member]:
 
 
 @pytest.mark.parametrize("members", [3, 5])
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize(
+    "seed", [*range(4), *(pytest.param(n, marks=pytest.mark.long) for n in range(4, 12))]
+)
 def test_what_is_committed_stays_whatever_fails(seed: int, members: int) -> None:
     world = World(seed, members)
     for _ in range(STEPS):
