@@ -202,6 +202,20 @@ class ApiServerProcess:
         headers: dict[str, str] | None = None,
     ) -> tuple[int, Any]:
         """Send one request; return the status, and the body as JSON if it is."""
+        response, raw = self.exchange(method, path, body, user=user, headers=headers)
+        is_json = "json" in (response.getheader("content-type") or "")
+        return response.status, orjson.loads(raw) if is_json and raw else raw.decode()
+
+    def exchange(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        *,
+        user: str | None = ADMIN,
+        headers: dict[str, str] | None = None,
+    ) -> tuple[HTTPResponse, bytes]:
+        """Send one request; return the response and its body."""
         connection = (user == ADMIN and self._take_idle()) or self.connect(user)
         with ExitStack() as closing:
             closing.callback(connection.close)
@@ -210,8 +224,7 @@ class ApiServerProcess:
             if user == ADMIN and response.status in REUSED_AFTER:
                 closing.pop_all()
                 self._idle.append(connection)
-        is_json = "json" in (response.getheader("content-type") or "")
-        return response.status, orjson.loads(raw) if is_json and raw else raw.decode()
+        return response, raw
 
     def add_namespace(self, name: str) -> None:
         """Make a namespace, with the service account that a controller would give it."""

@@ -16,15 +16,10 @@ ORPHAN = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Orp
 
 
 def spoken(kube: ApiServerProcess, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-    connection = kube.connect()
-    try:
-        raw = closed(body) if body is not None else None
-        headers = {"Accept": f"{PROTOBUF},application/json", "Content-Type": PROTOBUF}
-        connection.request(method, path, raw, headers)
-        response = connection.getresponse()
-        return response.status, opened(response.read())
-    finally:
-        connection.close()
+    raw = closed(body) if body is not None else None
+    headers = {"Accept": f"{PROTOBUF},application/json", "Content-Type": PROTOBUF}
+    response, said = kube.exchange(method, path, raw, headers=headers)
+    return response.status, opened(said)
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)
