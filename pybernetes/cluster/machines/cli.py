@@ -15,6 +15,7 @@ from pybernetes.machinery.errors import ApiError
 from .. import forks, leftovers, places, ports, preflight
 from ..commands import Commands, add_timeout, control_plane, data_dir, existing
 from ..spec import CONTAINERD, ClusterError, ClusterSpec, load, save, validate
+from ..systemd import service as systemd
 from ..table import table
 from ..up import bring_up, purge, stop
 from . import local, token_text
@@ -170,6 +171,7 @@ def _join(arguments: argparse.Namespace) -> int:
     text = arguments.token_file.read_text() if arguments.token_file else arguments.token
     token = None if text is None else token_text.parse(text)
     given = {name: value for name in OWN if (value := getattr(arguments, name)) is not None}
+    systemd.before_up(directory, None)  # a rejoin may kill the supervisor
     saved = load(directory)
     markers = (directory / local.REMOVED, directory / local.JOINING)
     is_new = saved is None or any(each.exists() for each in markers)

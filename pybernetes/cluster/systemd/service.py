@@ -1,6 +1,6 @@
 """Starts and stops the supervisor of an installed cluster through systemd.
 
-systemd restarts a killed supervisor whenever it likes. So whoever prepares a start (`up`,
+systemd restarts a killed supervisor whenever it likes. So whoever prepares a start (`up`, `join`,
 `recover`, the service itself) holds a lock on the data directory, and the others wait for it.
 """
 
