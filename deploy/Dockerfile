@@ -12,6 +12,6 @@ ENV PYBERNETES_DATA_DIR=/var/lib/pybernetes
 # Pods' overlay mounts cannot be on the container's own overlay.
 VOLUME /var/lib/pybernetes
 EXPOSE 6443
-HEALTHCHECK --interval=2s --start-period=3m CMD ["test", "-e", "/run/ready"]
+HEALTHCHECK --interval=5s --start-period=5m CMD ["test", "-e", "/run/ready"]
 ENTRYPOINT ["sh", "/usr/local/bin/entrypoint.sh"]
 CMD ["up", "--images=always"]

@@ -6,9 +6,9 @@ set -eu
 data=$PYBERNETES_DATA_DIR
 case ${1-} in up | join) ;; *) exec pybernetes "$@" ;; esac
 
-# The shell handles signals, and reaps orphans, only while it is in `wait`.
+# The shell, which also reaps orphans, handles signals only while it is in `wait`.
 run() { "$@" & wait $!; }
-trap 'kill ${!-} 2>/dev/null || true; pybernetes down; exit' TERM INT
+trap 'kill ${!-} 2>/dev/null || true; pybernetes down; exit $?' TERM INT
 rm -f /run/ready
 
 # In cgroup v2, a group with processes cannot pass controllers on to the pods' groups.

@@ -21,6 +21,8 @@ for top in $(grep ' cgroup2\\? ' /proc/mounts | cut -d' ' -f2); do
     for file in cpuset.cpus cpuset.mems; do
         [ ! -e "$top/cpuset.mem_exclusive" ] || cat "$top/$file" >"$top/$CGROUP/$file"
     done
+    # Otherwise all its processes together get the CPU time of one process of the host.
+    [ ! -e "$top/cpu.shares" ] || echo 8192 >"$top/$CGROUP/cpu.shares"
     echo $$ >"$top/$CGROUP/cgroup.procs"
 done
 exec setpriv --pdeathsig=KILL --bounding-set=-sys_boot,-sys_time,-sys_module \
