@@ -224,7 +224,10 @@ def test_installed_machines_reboot_leave_rejoin_and_recover(lab: Lab) -> None:
     assert show(one, "ActiveState") == "active"
 
 
-def test_install_explains_a_machine_without_systemd(lab: Lab) -> None:
-    done = lab.add("one").attempt("pybernetes", "install")
+def test_install_needs_root_and_systemd(lab: Lab) -> None:
+    machine = lab.add("one")
+    done = machine.attempt("unshare", "--user", "pybernetes", "install")  # as the user nobody
+    assert (done.returncode, "needs root" in done.stderr) == (1, True)
+    done = machine.attempt("pybernetes", "install")
     assert done.returncode == 1
     assert "systemd is not running on this machine" in done.stderr
