@@ -199,3 +199,18 @@ def test_a_cluster_with_three_local_members_is_converted_as_the_error_says(lab, 
     first.pybernetes("up", "--multi-machine")
     join(second, first, control_plane=True)
     assert contents(second, "services,secrets") == before
+
+
+def test_up_replaces_the_services_of_a_running_release(lab, release):
+    machine = lab.add("one")
+    machine.pybernetes("up", f"--data-dir={machine.data_dir}", RUNTIME, bin=release[1])
+    create(machine, OBJECTS)
+    deploy(machine, "web", "not-loaded", "exec python3 -m http.server 8000")
+    address = machine.kubectl_json("get", "service/web")["spec"]["clusterIP"]
+    container = "-o=jsonpath={.items[*].status.containerStatuses[*].containerID}"
+    before = machine.kubectl("get", "pods", container)
+    assert "The package has changed" in machine.pybernetes("up")
+    until(lambda: "Directory listing" in Endpoint.of_machine(machine).get(address))
+    assert machine.kubectl("get", "pods", container) == before
+    machine.pybernetes("down")
+    until(machine.pids, set())

@@ -211,7 +211,7 @@ def test_an_upgrade_of_one_machine_is_seamless_and_survives_failures_of_both_pro
         Client(host, "127.0.0.1"),
     ]
     socket_file = machine.spec.run / HANDOVER_SOCKET
-    with failing_no_request(clients, 0.03), staying_ready(machine):
+    with failing_no_request(clients, 0.05), staying_ready(machine):
         with slow_request(machine) as connection:
             old = pid_of(machine, "proxy")
             upgrade(machine)

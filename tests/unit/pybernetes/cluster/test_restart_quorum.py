@@ -1,0 +1,18 @@
+"""Which restarts of a control-plane machine `up` refuses."""
+
+import pytest
+
+from pybernetes.cluster.machines.quorum import would_lose_quorum
+
+
+@pytest.mark.parametrize(
+    ("health", "is_refused"),
+    [
+        *(("+", False), ("++", False), ("+++", False), ("++++", False), ("++++-", False)),
+        *(("++-", True), ("+++-", True), ("+++--", True)),
+        *(("-++", False), ("---", False)),  # the first machine is no part of a quorum
+    ],
+)
+def test_the_first_machine_may_restart_unless_the_quorum_needs_it(health, is_refused):
+    is_healthy = {str(number): mark == "+" for number, mark in enumerate(health)}
+    assert would_lose_quorum("0", is_healthy) == is_refused
