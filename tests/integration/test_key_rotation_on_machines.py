@@ -93,3 +93,25 @@ def test_a_machine_that_is_down_blocks_until_it_returns_or_is_removed(lab: Lab) 
     a.pybernetes("rotate", "start", "--only=ca")
     a.pybernetes("rotate", "finish")
     assert {each["state"] for each in status(c)["machines"]} == {"Ready"}
+
+
+@pytest.mark.needs("etcd")
+def test_a_restore_undoes_a_rotation_and_the_ca_of_an_external_etcd_is_not_ours(lab: Lab) -> None:
+    a, b, worker, host = (lab.add(name) for name in ("a", "b", "w", "host"))
+    url = f"http://{host.address}:2379"
+    host.start("etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
+    form_cluster([a, b], [worker], "--images=never")
+    a.pybernetes("backup", "backup.tar.gz")
+    old_ca = pki(a, "ca.crt")
+    a.pybernetes("rotate", "start")
+    b.pybernetes("down")
+    a.pybernetes("down")
+    a.pybernetes("restore", "backup.tar.gz", f"--etcd-servers={url}")
+    join(b, a, control_plane=True)
+    until(lambda: [pki(each, "ca.crt") for each in (b, worker)], [old_ca] * 2)
+
+    assert "external etcd" in refusal(b, "rotate", "start", "--only=store-ca")
+    assert "in use: ca, service-account-key." in b.pybernetes("rotate", "start")
+    a.pybernetes("rotate", "finish")
+    assert old_ca != pki(worker, "ca.crt") == pki(a, "ca.crt")
+    assert a.kubectl("get", "--raw=/api/v1/nodes/w/proxy/healthz") == "ok"
