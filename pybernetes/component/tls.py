@@ -118,11 +118,6 @@ def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
     return _rpc_client_ssl_context(_Loaded(files))
 
 
-def renew(files: TlsFiles) -> None:
-    """Check that replaced files can be used; servers reload them by themselves. Raises OSError."""
-    server_ssl_context(files)
-
-
 class _Loaded:
     """TLS files, equal to others that are in the same place and hold the same.
 
