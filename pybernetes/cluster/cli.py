@@ -15,11 +15,11 @@ import pybernetes
 
 from . import control, forks, leftovers, places, plan, renewal, status, up_command
 from .backup import commands as backup_commands
-from .commands import Commands, control_plane, data_dir, existing, require_control_plane, running
+from .commands import Commands, control_plane, data_dir, existing, require_control_plane
 from .machines import cli as machines_cli
 from .machines import local
 from .rotation import commands as rotation_commands
-from .spec import ClusterError, load
+from .spec import ClusterError, ClusterSpec, load
 from .systemd import commands as systemd_commands
 from .table import table
 from .up import purge, stop
@@ -233,7 +233,7 @@ def _chaos(arguments: argparse.Namespace) -> int:
     seed = int.from_bytes(os.urandom(2)) if arguments.seed is None else arguments.seed
     kinds = arguments.faults.split(",")
     targets = arguments.targets.split(",") if arguments.targets else []
-    return run(running(arguments), seed, arguments.seconds, kinds, targets, arguments.url)
+    return run(control_plane(arguments), seed, arguments.seconds, kinds, targets, arguments.url)
 
 
 def _kind(arguments: argparse.Namespace) -> int:
@@ -268,7 +268,7 @@ def _list(arguments: argparse.Namespace) -> int:
             "state": found.state,
             "nodes": found.spec.nodes if found.spec else 0,
             "simulated_nodes": found.spec.simulated_nodes if found.spec else None,
-            "api": f"{found.spec.api_address}:{found.spec.api_port}" if found.spec else "",
+            "api": _api_of(found.spec),
             "data_dir": str(found.directory),
         }
         for found in places.find()
@@ -283,6 +283,10 @@ def _list(arguments: argparse.Namespace) -> int:
         lines.append([str(cell or "-") for cell in cells])
     print(*table(("NAME", "STATE", "NODES", "API", "DATA DIRECTORY"), lines), sep="\n")
     return 0
+
+
+def _api_of(spec: ClusterSpec | None) -> str:
+    return f"{spec.api_address}:{spec.api_port}" if spec and not spec.worker else ""
 
 
 def _kubeconfig(arguments: argparse.Namespace) -> int:

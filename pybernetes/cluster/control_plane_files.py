@@ -20,6 +20,7 @@ from .spec import EXTERNAL_ETCD, ClusterError, ClusterSpec
 WORKER_SETTINGS = (
     *("pod_cidr", "service_cidr", "cluster_domain", "context", "certificate_lifetime", "images"),
     *("no_masquerade", "load_balancer", "load_balancer_cidr", "cloud_provider", "epoch", "vxlan"),
+    "cluster_id",
 )
 """The fields of ClusterSpec that every machine takes over from the cluster."""
 SETTINGS = (
@@ -73,16 +74,25 @@ def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
         files[f"{COPIES}/{name}"] = path.read_bytes()
         return f"{COPIES}/{name}"
 
-    prefixes = tuple(environment_prefix(f"pybernetes-{each}") for each in services)
     variables = {**spec.environment, **launch.read(spec).settings}
     environment = {
         name: portable(name, value)
         for name, value in variables.items()
-        if name.startswith(prefixes)
+        if name.startswith(_prefixes(services))
     }
     settings = settings_of(spec, SETTINGS)
     settings["scheduler_config"] = portable("scheduler_config", spec.scheduler_config)
     return Shared(settings, environment, files)
+
+
+def with_variables(own: Mapping[str, str], shared: Mapping[str, str]) -> dict[str, str]:
+    """Return a machine's variables, with those of the control plane replaced by `shared`."""
+    prefixes = _prefixes(SERVICES)
+    return {**{name: it for name, it in own.items() if not name.startswith(prefixes)}, **shared}
+
+
+def _prefixes(services: Iterable[str]) -> tuple[str, ...]:
+    return tuple(environment_prefix(f"pybernetes-{each}") for each in services)
 
 
 def check(shared: Shared) -> None:

@@ -17,8 +17,6 @@ HELP = {
     "client.crt": "client certificate for etcd",
     "client.key": "private key for --etcd-certfile",
 }
-PREFIX = b"/registry/"
-TIMEOUT_S = 10.0
 
 
 def check(
@@ -37,7 +35,7 @@ def check(
         raise ClusterError(f"--etcd-servers with https URLs needs {', '.join(missing)}")
     content = {name: path.read_bytes() for name, path in files.items()}
     is_changed = saved is None or bool(files) or saved.etcd_servers != spec.etcd_servers
-    if is_changed and forks.wait(forks.fork(lambda: _probe(spec, paths, is_new=saved is None))):
+    if is_changed and forks.wait(forks.fork(lambda: _probe(spec, saved, paths))):
         raise ClusterError("--etcd-servers cannot be used; nothing was changed")
     return content
 
@@ -64,34 +62,36 @@ def _is_tls(servers: str) -> bool:
     return schemes == {"https"}
 
 
-def _probe(spec: ClusterSpec, paths: Mapping[str, Path], *, is_new: bool) -> int:
+def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Path]) -> int:
     """Read from etcd, in a fork: the supervisor must not inherit gRPC. Return the exit code."""
     import asyncio
 
-    import grpc
-
-    from pybernetes.component.rpc_channel import dial
     from pybernetes.component.trust import TlsFiles
-    from pybernetes.rpc.etcd.rpc_pb2 import RangeRequest
-    from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
+
+    from .backup import etcd, stores
 
     async def count() -> int:
-        target = ",".join(urlsplit(each).netloc for each in spec.etcd_servers.split(","))
-        async with dial(
-            target, TlsFiles(*paths.values()) if paths else None, keepalive=False
-        ) as it:
-            request = RangeRequest(key=PREFIX, range_end=PREFIX[:-1] + b"0", count_only=True)
-            return int((await KVStub(it).Range(request, timeout=TIMEOUT_S)).count)
+        tls = TlsFiles(*paths.values()) if paths else None
+        async with etcd.connect(etcd.Servers(stores.servers(spec).addresses, tls)) as store:
+            return await store.count(etcd.REGISTRY)
 
     try:
-        is_taken = asyncio.run(count()) > 0 and is_new
-        taken = "it holds another cluster; to add a machine to that, use `pybernetes join`"
-        problem = taken if is_taken else ""
-
-    except grpc.aio.AioRpcError as error:
-        problem = error.details() or error.code().name
+        problem = _content_problem(spec, saved, has_keys=asyncio.run(count()) > 0)
+    except ClusterError as error:
+        problem = str(error)
     except OSError as error:
         problem = f"check {', '.join(FLAGS.values())}: {error}"
     if problem:
         print(f"pybernetes: etcd at {spec.etcd_servers}: {problem}", file=sys.stderr)
     return int(bool(problem))
+
+
+def _content_problem(spec: ClusterSpec, saved: ClusterSpec | None, *, has_keys: bool) -> str:
+    if saved is None and has_keys:
+        return "it holds another cluster; to add a machine to that, use `pybernetes join`"
+    if saved is not None and saved.etcd_servers != spec.etcd_servers and not has_keys:
+        return (
+            "it is empty, and the cluster's data would stay behind; move that with `pybernetes"
+            " backup` and `pybernetes restore --etcd-servers` (docs/backup.md)"
+        )
+    return ""

@@ -97,6 +97,12 @@ def hand_over(spec: ClusterSpec, supervisor: int) -> dict[str, str]:
     return settings
 
 
+def replace_settings(spec: ClusterSpec, settings: dict[str, str]) -> None:
+    """Change what the next supervisor gets, if the cluster is not down. Raises OSError."""
+    if exists(spec):
+        _write(spec, replace(read(spec), settings=settings))
+
+
 def _write(spec: ClusterSpec, launch: Launch) -> None:
     replace_file(spec.run / FILE, orjson.dumps(asdict(launch)))
 
@@ -128,7 +134,7 @@ def refuse_other_settings(spec: ClusterSpec, environ: Mapping[str, str]) -> None
     """Raise ClusterError for a setting that the running services are known not to have."""
     launch = read(spec)
     for name, value in settings_of(environ).items():
-        if launch.code and launch.settings.get(name) != value:
+        if launch.code and launch.settings.get(name, "") != value:
             how = "with another value" if name in launch.settings else "without it"
             raise ClusterError(
                 f"{name}: this cluster is running {how}; run `pybernetes down`, then `up` with"

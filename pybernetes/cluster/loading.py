@@ -11,6 +11,9 @@ from tempfile import TemporaryDirectory
 
 from pybernetes.api.core_v1 import Node
 from pybernetes.client import KubeconfigError, connect
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.rpc_channel import dial
+from pybernetes.component.trust import TlsFiles
 from pybernetes.machinery.errors import ApiError
 from pybernetes.services.nodeagent.core.images.manifests import ImageError
 from pybernetes.services.nodeagent.images import archives
@@ -78,11 +81,19 @@ async def _runtime_of(spec: ClusterSpec) -> str:
     if spec.runtime != "auto" or not spec.nodes or leftovers.locked_by(spec.run) is None:
         return await resolve(spec.runtime)
     try:
-        async with connect(spec.kubeconfig) as client:
-            node = await client.get(Node, spec.node_name(1))
+        node = await _first_node(spec)
     except (ApiError, KubeconfigError) as error:
         raise ClusterError(f"cannot find out the nodes' runtime: {error}") from error
     return node.status.node_info.container_runtime_version.partition("://")[0]
+
+
+async def _first_node(spec: ClusterSpec) -> Node:
+    if not spec.worker:
+        async with connect(spec.kubeconfig) as client:
+            return await client.get(Node, spec.node_name(1))
+    tls = TlsFiles(spec.pki / "ca.crt", spec.pki / "node-1.crt", spec.pki / "node-1.key")
+    async with dial(f"file:{spec.api_servers_file}", tls) as channel:
+        return await ObjectsClient(channel).get(Node, spec.machine)
 
 
 def _tagged(images: list[str], name: str) -> list[str]:

@@ -129,7 +129,7 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
         *(
             Certificate(
                 f"store-{i}",
-                _member(spec, i),
+                member_name(spec, i),
                 hosts=(*local, f"store-{i}", *machine),
                 authority=STORE_AUTHORITY,
             )
@@ -271,12 +271,17 @@ def _address(spec: ClusterSpec, listener: str) -> str:
     return f"{host_of(spec, listener)}:{spec.ports[listener]}"
 
 
-def _tls(pki: Path, certificate: str, prefix: str = "tls") -> tuple[str, ...]:
-    return (
-        f"--{prefix}-ca={pki / 'ca.crt'}",
-        f"--{prefix}-cert={pki / f'{certificate}.crt'}",
-        f"--{prefix}-key={pki / f'{certificate}.key'}",
-    )
+def _tls_files(pki: Path, certificate: str) -> tuple[Path, ...]:
+    return pki / "ca.crt", pki / f"{certificate}.crt", pki / f"{certificate}.key"
+
+
+def _tls_flags(prefix: str, files: tuple[Path, ...]) -> tuple[str, ...]:
+    names = ("ca", "cert", "key")
+    return tuple(f"--{prefix}-{name}={file}" for name, file in zip(names, files, strict=False))
+
+
+def _tls(pki: Path, certificate: str) -> tuple[str, ...]:
+    return _tls_flags("tls", _tls_files(pki, certificate))
 
 
 def grpc_access(spec: ClusterSpec) -> dict[str, str]:
@@ -291,44 +296,47 @@ def grpc_access(spec: ClusterSpec) -> dict[str, str]:
 
 def store_environment(spec: ClusterSpec) -> dict[str, str]:
     """Return the variables with which etcdctl and `pybernetes-store snapshot` reach the store."""
-    if spec.etcd_servers:
-        names = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
-        files = (each.partition("=")[2] for each in _store_tls(spec))
-        return {"ETCDCTL_ENDPOINTS": spec.etcd_servers, **dict(zip(names, files, strict=False))}
-    pki = spec.pki / STORE_AUTHORITY
-    return {
-        "ETCDCTL_ENDPOINTS": _store_endpoints(spec),
-        "ETCDCTL_CACERT": str(pki / "ca.crt"),
-        "ETCDCTL_CERT": str(pki / f"{STORE_PROBE}.crt"),
-        "ETCDCTL_KEY": str(pki / f"{STORE_PROBE}.key"),
-        "STORE_MEMBERS": _members(spec),
+    names = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
+    files = map(str, store_tls_files(spec, STORE_PROBE))
+    variables = {
+        "ETCDCTL_ENDPOINTS": store_endpoints(spec),
+        **dict(zip(names, files, strict=False)),
     }
+    return variables if spec.etcd_servers else {**variables, "STORE_MEMBERS": _members(spec)}
 
 
-def _store_endpoints(spec: ClusterSpec) -> str:
-    return ",".join(_address(spec, f"store-{i}") for i in _count(spec.stores))
+def store_endpoints(spec: ClusterSpec) -> str:
+    """Return the external etcd's URLs or the local members' addresses, comma-separated."""
+    return spec.etcd_servers or ",".join(_address(spec, f"store-{i}") for i in _count(spec.stores))
 
 
-def _store_tls(spec: ClusterSpec) -> tuple[str, ...]:
+def store_tls_files(spec: ClusterSpec, client: str) -> tuple[Path, ...]:
+    """Return a store client's CA, certificate and key; none for an etcd without TLS."""
     if not spec.etcd_servers:
-        return _tls(spec.pki / STORE_AUTHORITY, STORE_CLIENT, "etcd")
-    return _tls(spec.etcd_pki, "client", "etcd") if spec.etcd_servers.startswith("https:") else ()
+        return _tls_files(spec.pki / STORE_AUTHORITY, client)
+    return _tls_files(spec.etcd_pki, "client") if spec.etcd_servers.startswith("https:") else ()
 
 
-def _member(spec: ClusterSpec, number: int) -> str:
+def member_name(spec: ClusterSpec, number: int) -> str:
+    """Return the name of the store member whose process is store-NUMBER."""
     return spec.store_member or f"store-{number}"
 
 
+def initial_cluster(spec: ClusterSpec) -> dict[str, str]:
+    """Return the peer addresses of the members that the store starts with, by name."""
+    own = {member_name(spec, i): _address(spec, f"store-{i}-peer") for i in _count(spec.stores)}
+    return own | dict(it.partition("=")[::2] for it in spec.store_peers.split(",") if it)
+
+
 def _members(spec: ClusterSpec) -> str:
-    own = (f"{_member(spec, i)}={_address(spec, f'store-{i}-peer')}" for i in _count(spec.stores))
-    return ",".join(filter(None, (*own, spec.store_peers)))
+    return ",".join(f"{name}={peer}" for name, peer in initial_cluster(spec).items())
 
 
 def _stores(spec: ClusterSpec) -> Iterator[Process]:
     for i in _count(spec.stores):
         name = f"store-{i}"
         flags = (
-            f"--name={_member(spec, i)}",
+            f"--name={member_name(spec, i)}",
             f"--listen={_address(spec, name)}",
             f"--peer-listen={_address(spec, name + '-peer')}",
             f"--initial-cluster={_members(spec)}",
@@ -345,7 +353,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
     flags = (
         f"--listen={spec.api_address}:{spec.api_port}",
         f"--grpc-listen={_address(spec, 'apiserver-grpc')}",
-        f"--etcd-servers={spec.etcd_servers or _store_endpoints(spec)}",
+        f"--etcd-servers={store_endpoints(spec)}",
         f"--service-cidr={spec.service_cidr}",
         *((f"--extra-listen={endpoint}:{spec.api_port}",) if endpoint != spec.api_address else ()),
         f"--advertise-address={endpoint}",
@@ -357,7 +365,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         f"--service-account-issuer=https://kubernetes.default.svc.{spec.cluster_domain}",
         *(("--resource-metrics-discovery=false",) if spec.kind_nodes else ()),  # kind has none
         *_tls(spec.pki, "apiserver"),
-        *_store_tls(spec),
+        *_tls_flags("etcd", store_tls_files(spec, STORE_CLIENT)),
     )
     health = _address(spec, "apiserver-grpc")
     return Process("apiserver", "pybernetes-apiserver", flags, health)

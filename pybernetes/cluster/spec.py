@@ -128,6 +128,8 @@ class ClusterSpec:
     """Whether this machine runs no control plane. It has no CA keys."""
     first_subnet: int = 1
     """Which /24 of the pod network its first node has."""
+    cluster_id: str = ""
+    """Identifies a multi-machine cluster across restores and CA rotations."""
     epoch: int = 0
     """Rises with each restore and each recovery from quorum loss."""
     fenced_by: str = ""
@@ -376,8 +378,6 @@ def _validate_backups(spec: ClusterSpec) -> None:
         raise ClusterError(text) from error
     if spec.backup_keep < 1:
         raise ClusterError(f"--backup-keep: Invalid value: {spec.backup_keep}: must be at least 1")
-    if spec.backup_to and spec.worker:
-        raise ClusterError("--backup-to: this machine is a worker, which has nothing to back up")
 
 
 def _validate_ingress(spec: ClusterSpec) -> None:

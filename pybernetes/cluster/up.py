@@ -178,6 +178,9 @@ def _wanted(
     if spec.machine and not (saved and saved.machine):  # its peer port moves off the loopback
         own = {name: port for name, port in spec.ports.items() if name not in ports.WELL_KNOWN}
         spec = replace(spec, ports=own, store_member="" if saved else spec.machine)
+        spec = replace(spec, cluster_id=local.new_cluster_id())
+    if saved and saved.machine and saved.api_address != spec.api_address:
+        local.require_no_store_peers(saved)
     if spec.has_rootless_network and spec.runtime == "auto":
         spec = replace(spec, runtime="process")
     validate(spec)
@@ -209,9 +212,7 @@ def prepare(
     """
     progress.refuse_half_restored(spec.data_dir)
     local.require_member(spec)
-    kept = {**spec.environment, **launch.read(spec).settings}
-    os.environ.update({**kept, **launch.settings_of(os.environ)})
-    spec = _with_transport(spec, given)
+    spec = _with_transport(_with_kept_variables(spec), given)
     if spec.machine:  # the machines of a cluster must not drift apart because one was restarted
         settings = launch.settings_of(os.environ)
         spec = replace(spec, environment={it: settings[it] for it in settings if it != VARIABLE})
@@ -248,6 +249,16 @@ def prepare(
         local.prepare(spec)
     launch.record(spec, owner)
     return spec, held
+
+
+def _with_kept_variables(spec: ClusterSpec) -> ClusterSpec:
+    """Add the kept variables to the environment. An empty one is removed from cluster.json."""
+    settings = {**spec.environment, **launch.read(spec).settings, **launch.settings_of(os.environ)}
+    os.environ.update(settings)
+    for name, value in settings.items():
+        if not value and (spec.machine or name in spec.environment):
+            del os.environ[name]
+    return replace(spec, environment={k: v for k, v in spec.environment.items() if settings[k]})
 
 
 def _with_transport(spec: ClusterSpec, given: Mapping[str, Any]) -> ClusterSpec:

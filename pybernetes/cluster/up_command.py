@@ -23,12 +23,8 @@ SHAPE = (
 )
 
 CONTROL_PLANE_ONLY = (
-    "api_port",
-    "scheduler_config",
-    "ingress",
-    "tls_sans",
-    "etcd_servers",
-    *BACKUP_SCHEDULE,
+    *("stores", "api_port", "scheduler_config", "certificate_lifetime", "context", "ingress"),
+    *("tls_sans", "etcd_servers", *BACKUP_SCHEDULE),
 )
 
 

@@ -12,6 +12,8 @@ from pybernetes.machinery.errors import Forbidden
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.testing.machines.clusters import form_cluster, join, wait_until_ready
 
+from .test_machines import call
+
 pytestmark = pytest.mark.timeout(600)
 NO_IMAGES = "--images=never"
 
@@ -91,6 +93,34 @@ def test_a_restore_on_a_spare_machine_fences_the_old_one_which_rejoins_with_its_
     assert states(old) == {"old": "Ready", "spare": "Ready"}
     assert (names(old), sleepers(old), len(pod)) == (set(), pod, 1)
     assert len(list(old.data_dir.glob("replaced.*/store-1/member.json"))) == 1
+    assert len(list(old.data_dir.glob("replaced.*/pki/ca.key"))) == 1
+
+
+@pytest.mark.long
+def test_a_machine_that_joined_after_the_backup_rejoins_although_the_ca_was_rotated(lab):
+    a, late, worker = lab.add("a"), lab.add("late"), lab.add("worker")
+    form_cluster([a], [], NO_IMAGES)
+    archive = back_up(a)
+    variable = "PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S"
+    late.env[variable] = "50"
+    join(late, a, control_plane=True)
+    del late.env[variable]
+    join(worker, a)
+    token = a.pybernetes("token", "create").strip()
+    a.pybernetes("rotate", "start")
+    a.pybernetes("rotate", "finish", "--force")
+    request = pb.JoinRequest(secret="s" * 32, token=token)
+    assert call(worker, a, "Join", request) == "Unauthorized"
+    a.pybernetes("down")
+    a.pybernetes("restore", archive, "--replace")
+    join(late, a, control_plane=True)
+    join(worker, a)
+    assert states(late) == dict.fromkeys(lab.machines, "Ready")
+    assert variable not in late.spec.environment
+    a.pybernetes("up", f"--backup-to={a.directory}/scheduled")
+    a.pybernetes("down")
+    a.pybernetes("restore", archive, "--copy")
+    assert (a.spec.backup_to, a.spec.cluster_id == late.spec.cluster_id) == ("", False)
 
 
 @pytest.mark.long

@@ -36,3 +36,6 @@ def test_a_cluster_keeps_its_objects_in_etcd_and_bad_flags_change_nothing(lab):
     assert "would stay behind" in refusal(machine, "up", "--etcd-servers=")
     machine.pybernetes("up")
     assert machine.kubectl("get", "configmap/kept", "-o=name") == "configmap/kept\n"
+    machine.pybernetes("down")
+    machine.run("etcdctl", "del", "--prefix", "/registry/", env=env)
+    assert "it is empty" in refusal(machine, "up", f"{servers},{servers.partition('=')[2]}")

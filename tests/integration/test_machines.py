@@ -18,6 +18,7 @@ from pybernetes.testing.machines.clusters import RUNTIME, form_cluster, join, wa
 
 pytestmark = pytest.mark.timeout(240)
 
+VARIABLE = "PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S"
 ENCRYPTION = {
     "apiVersion": "apiserver.config.k8s.io/v1",
     "kind": "EncryptionConfiguration",
@@ -61,6 +62,7 @@ def assert_bad_tokens_are_refused(server, machine):
     assert "--token: Required value" in refusal(machine, *command)
     assert "malformed" in refusal(machine, *command, f"--token={expiring[:-1]}")
     assert "fingerprint" in refusal(machine, *command, f"--token={expiring[:24]}{'a' * 26}")
+    assert "must be a host name" in machine.attempt("pybernetes", "join", "a..b").stderr
     assert "join port" in refusal(machine, "join", f"{server.address}:6443", f"--token={expiring}")
     time.sleep(max(0.0, expired_s - time.monotonic()))
     assert "the token expired at" in refusal(machine, *command, f"--token={expiring}")
@@ -71,6 +73,8 @@ def assert_bad_tokens_are_refused(server, machine):
     stored = server.kubectl_json("get", "secret", f"join-token-{token[:6]}", "-n=kube-system")
     assert sorted(stored["data"]) == ["expiration", "hash", "role"]
     guessed = pb.JoinRequest(secret="s" * 32, token=f"{token[:7]}{'0' * 16}{token[23:]}")
+    assert call(machine, server, "Join", guessed) == "Unauthorized"
+    guessed.token = f"{token[:24]}{'a' * 26}"
     assert call(machine, server, "Join", guessed) == "Unauthorized"
     server.pybernetes("token", "revoke", token)
     assert call(machine, server, "Join", pb.JoinRequest(secret="s" * 32, token=token)) == (
@@ -89,6 +93,9 @@ def assert_a_worker_gets_no_keys(server, worker):
         "proxy.key",
     ]
     assert "is a worker" in refusal(worker, "token", "create")
+    assert "is a worker" in refusal(worker, "chaos")
+    assert "omit --control-plane" in refusal(worker, "join", server.address, "--control-plane")
+    assert "no effect on a worker" in refusal(worker, "up", "--certificate-lifetime=1h")
     secret, report = (
         local.secret(worker.spec),
         pb.Report(address=worker.address, api_port=1, port=2),
@@ -144,6 +151,48 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
     assert "no longer in its cluster" in refusal(worker, "up")
     assert server.kubectl("get", "nodes", "-o=name").split() == ["node/server"]
     assert server.kubectl("get", "clusterrolebindings", "-l=pybernetes.io/proxy", "-o=name") == ""
+
+
+@pytest.mark.long
+def test_mistakes_change_neither_cluster(lab):
+    one, two, three, other = (lab.add(name) for name in ("one", "two", "three", "other"))
+    form_cluster([one, two, three])
+    other.env[VARIABLE] = "50"
+    form_cluster([other])
+    del other.env[VARIABLE]
+    key, token = (
+        (other.spec.pki / "ca.key").read_bytes(),
+        one.pybernetes("token", "create", "--control-plane"),
+    )
+    command = ("join", one.address, f"--token={token.strip()}")
+    assert "add --control-plane" in refusal(other, *command)
+    assert "belongs to another cluster" in refusal(other, *command, "--control-plane")
+    assert ((other.spec.pki / "ca.key").read_bytes(), machines_of(other)) == (
+        key,
+        {"other": "Ready"},
+    )
+    assert list(machines_of(one)) == ["one", "three", "two"]
+    other.pybernetes("down")
+    other.pybernetes("up", env={VARIABLE: ""})
+    other.pybernetes("up", env={VARIABLE: ""})
+    assert VARIABLE not in other.spec.environment
+
+    other.pybernetes("down", "--purge")
+    other.pybernetes(*command)  # with --runtime=auto, `images` asks the API for the runtime
+    assert other.pybernetes("images").split() == ["NAME", "ID", "SIZE"]
+    assert [each["api"] for each in json.loads(other.pybernetes("list", "--json"))] == [""]
+
+    three.pybernetes("down")
+    assert "run `pybernetes leave`" in refusal(three, "up", "--api-address=192.0.2.99")
+    assert "remove the dead machine first" in refusal(two, "leave")
+    listed = json.loads(one.attempt("pybernetes", "status", "--json").stdout)["machines"]
+    assert [each["state"] for each in listed if each["name"] == "two"] == ["Ready"]
+    assert not one.kubectl_json("get", "node/two")["spec"].get("unschedulable")
+    one.pybernetes("remove", "three")
+    (two.data_dir / "backup-credentials.json").touch()
+    (two.data_dir / "replaced.1").mkdir()
+    assert "replaced.1 still has keys" in two.pybernetes("leave")
+    assert not (two.data_dir / "backup-credentials.json").exists()
 
 
 @pytest.mark.long

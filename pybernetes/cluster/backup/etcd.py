@@ -81,13 +81,17 @@ class Connection:
             found[id] = max(0, (await self._leases.LeaseTimeToLive(request, timeout=CALL_S)).TTL)
         return found
 
+    async def count(self, keys: tuple[bytes, bytes]) -> int:
+        """Return the number of keys in a range."""
+        request = pb.RangeRequest(key=keys[0], range_end=keys[1], count_only=True)
+        return int((await self._kv.Range(request, timeout=CALL_S)).count)
+
     async def require_empty(self, restore_id: str) -> None:
         """Raise ClusterError if there are keys, unless the restore with this ID wrote them."""
         marker = await self._kv.Range(pb.RangeRequest(key=LOADING), timeout=CALL_S)
         if [each.value for each in marker.kvs] == [restore_id.encode()]:
             return
-        request = pb.RangeRequest(key=EVERYTHING[0], range_end=EVERYTHING[1], count_only=True)
-        if count := (await self._kv.Range(request, timeout=CALL_S)).count:
+        if count := await self.count(EVERYTHING):
             raise ClusterError(
                 f"--etcd-servers: this etcd is not empty (keys: {count}); a backup is restored only"
                 " into an empty one"

@@ -1,4 +1,4 @@
-"""Looks at a cluster's other control-plane machines before `restore` or `recover` replaces them."""
+"""Looks at a cluster's other control-plane machines before a restore, recovery or restart."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -46,7 +46,7 @@ def responding(found: Mapping[str, str]) -> dict[str, str]:
 
 
 def with_quorum(spec: ClusterSpec, found: Mapping[str, str]) -> dict[str, str]:
-    """Return those that can read from their store."""
+    """Return those whose own store member serves a linearizable read, so has caught up."""
 
     async def has_quorum(server: str) -> bool:
         request = pb.ListMachinesRequest(secret=local.secret(spec))

@@ -14,14 +14,13 @@ from pybernetes.component.files import sync_directory
 from pybernetes.services.store import backups
 from pybernetes.services.store.disk import DiskFailed
 
-from .. import launch, leftovers
+from .. import launch, leftovers, plan
 from ..machines import local
 from ..spec import ClusterError, ClusterSpec
 from . import progress, stores
 from .archive import Backup
 
 REVISION_BUMP_MIN = 1_000_000
-CONTROL_PLANE = ("machine", "store-", "apiserver", "scheduler", "controller")
 
 
 def first_revision(backup_revision: int, now_s: float) -> int:
@@ -51,8 +50,7 @@ def stop_control_plane(spec: ClusterSpec) -> None:
     if (supervisor := leftovers.locked_by(spec.run)) is not None:
         launch.hand_over(spec, supervisor)
         leftovers.end([supervisor], 0)  # on SIGTERM it would stop the pods
-    living = leftovers.living(spec.run).items()
-    leftovers.end([pid for name, pid in living if name.startswith(CONTROL_PLANE)], 0)
+    local.kill_control_plane(spec, plan.MACHINE)
 
 
 def new_directory(data_dir: Path) -> Path:

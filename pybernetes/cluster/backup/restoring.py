@@ -69,6 +69,8 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     backup = read(request.location, old)
     original, shared, machines = control_plane.decode(backup.control_plane, directory)
     spec = takeover.restored_spec(replace(original, name=request.name), old, request.given)
+    if request.is_copy:
+        spec = replace(spec, backup_to="", cluster_id=spec.cluster_id and local.new_cluster_id())
     if spec.machine:
         spec = _as_machine(spec, original, old, machines, request)
     spec = takeover.new_epoch(spec, (original, old or original), SystemClock().now().timestamp())

@@ -1,6 +1,5 @@
-"""A machine's store members and etcd servers, as its process plan has them."""
+"""A machine's store members and etcd servers."""
 
-from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.component.tls import TlsFiles
@@ -23,29 +22,15 @@ class Member:
 
 def members(spec: ClusterSpec) -> list[Member]:
     """Return the store members of this machine."""
+    peers = plan.initial_cluster(spec)
     return [
-        Member(
-            flags["--name"],
-            Path(flags["--data-dir"]),
-            dict(each.partition("=")[::2] for each in flags["--initial-cluster"].split(",")),
-        )
-        for flags in _flags(spec, "pybernetes-store")
+        Member(plan.member_name(spec, number), spec.data_dir / f"store-{number}", peers)
+        for number in range(1, spec.stores + 1)
     ]
 
 
 def servers(spec: ClusterSpec) -> Servers:
     """Return how this machine's API server reaches its store."""
-    (flags,) = _flags(spec, "pybernetes-apiserver")
-    urls = flags["--etcd-servers"].split(",")
-    addresses = tuple(url.rpartition("://")[2].rstrip("/") for url in urls)
-    if "--etcd-ca" not in flags:
-        return Servers(addresses, None)
-    files = (Path(flags[f"--etcd-{name}"]) for name in ("ca", "cert", "key"))
-    return Servers(addresses, TlsFiles(*files))
-
-
-def _flags(spec: ClusterSpec, program: str) -> list[dict[str, str]]:
-    found = (
-        each for each in plan.processes(replace(spec, fenced_by="")) if each.program == program
-    )
-    return [dict(flag.partition("=")[::2] for flag in each.flags) for each in found]
+    addresses = tuple(url.rpartition("://")[2] for url in plan.store_endpoints(spec).split(","))
+    files = plan.store_tls_files(spec, plan.STORE_CLIENT)
+    return Servers(addresses, TlsFiles(*files) if files else None)

@@ -43,7 +43,7 @@ def restored_spec(
     if old is not None:
         spec = replace(spec, **{name: getattr(old, name) for name in KEPT})
         if old.machine and not original.machine:  # it has grown since the backup
-            spec = replace(spec, machine=old.machine, images=old.images)
+            spec = replace(spec, machine=old.machine, images=old.images, cluster_id=old.cluster_id)
     if "machine" in given and not spec.machine:
         raise ClusterError("--machine-name: the backup is of a single-machine cluster")
     if spec.machine and stores:

@@ -58,7 +58,7 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
         from . import fencing, server
 
         if spec.fenced_by:
-            fencing.stop_control_plane(spec)  # the previous agent may have died before it did
+            fencing.enforce(spec)  # the previous agent may have died before it did
             return await server.start_fenced(spec, tasks)
         service = await server.start(spec, tasks, resources, report_now)
     client = await resources.enter_async_context(

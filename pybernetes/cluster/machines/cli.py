@@ -87,6 +87,7 @@ def _server(text: str) -> tuple[str, int]:
     host, has_port, port = text.removeprefix("https://").removesuffix("/").partition(":")
     port = port if has_port else str(ports.MACHINES_PORT)
     is_host = host.isascii() and host.replace(".", "").replace("-", "").isalnum()
+    is_host = is_host and all(0 < len(it) < 64 for it in host.removesuffix(".").split("."))
     if not (is_host and port.isascii() and port.isdigit() and 0 < int(port) < 1 << 16):
         raise argparse.ArgumentTypeError(f"must be a host name or an IPv4 address: {text!r}")
     return host, int(port)
@@ -220,6 +221,14 @@ def _joining(
         raise ClusterError("`pybernetes join` needs root")
     if "api_port" in given and not arguments.control_plane:
         raise ClusterError("--api-port needs --control-plane")
+    worker = not arguments.control_plane
+    if saved is not None and not is_new and saved.worker != worker:
+        role, flag = ("a worker", "omit") if saved.worker else ("a control-plane machine", "add")
+        raise ClusterError(
+            f"{saved.machine} is {role}; to rejoin its cluster, {flag} --control-plane. To change"
+            " its role or its cluster, first run `pybernetes leave`, or `pybernetes down --purge`"
+            " to delete a cluster that has only this machine"
+        )
     if saved is None or is_new:
         try:
             address = given.get("api_address") or local.address_towards(host)
@@ -234,10 +243,8 @@ def _joining(
             api_address=address,
             ports=saved.ports if saved else {},
         )
-    worker = not arguments.control_plane
-    spec = replace(
-        saved, **given, worker=worker, stores=0 if worker else 1
-    )  # or etcd: the reply says
+    # If the cluster has an external etcd, the reply sets `stores` to 0.
+    spec = replace(saved, **given, worker=worker, stores=0 if worker else 1)
     validate(spec)
     preflight.check_flags(spec, given)
     preflight.check_address(spec, "--address")
@@ -289,6 +296,8 @@ def _leave(arguments: argparse.Namespace) -> int:
     leave.delete_credentials(spec)
     print(f"{spec.machine} has left the cluster. Its images and volumes are in {spec.data_dir};")
     print("`pybernetes down --purge` deletes them.")
+    for kept in sorted(spec.data_dir.glob("replaced.*")):
+        print(f"{kept} still has keys or store data from before a restore.")
     return 0
 
 

@@ -136,26 +136,23 @@ def check_report(report: Report, *, is_control_plane: bool) -> None:
             raise BadRequest(f"a report's texts must be printable, and at most {TEXT_MAX} long")
 
 
-def admit(machines: Machines, id: str, wanted: Machine, nodes: Mapping[str, int]) -> Machine:
+def admit(
+    machines: Machines, id: str, wanted: Machine, nodes: Mapping[str, int], *, is_node: bool = False
+) -> Machine:
     """Return the record of a machine that joins, perhaps again. Raises ApiError.
 
     `nodes` has the subnet of every Node by its name; 0 if it has none in the pod network.
+    `is_node`: the caller has the client certificate of the Node with its name.
     """
     if problems := machine_name_problems(wanted.name):
         raise BadRequest(f"--machine-name: Invalid value: {wanted.name!r}: {problems[0]}")
     check_report(wanted.report, is_control_plane=wanted.is_control_plane)
     others = [each for other, each in present(machines).items() if other != id]
-    for other in others:
-        if wanted.name in other.node_names or other.report.address == wanted.report.address:
-            raise Conflict(
-                f"the cluster already has the machine {other.name} at {other.report.address}; if"
-                f" this one replaces it, first run `pybernetes remove {other.name}` on a"
-                " control-plane machine; otherwise use another --machine-name and --address"
-            )
+    _require_unique(wanted, others)
     if (known := machines.get(id)) is not None:
         return _readmit(known, wanted)
     # A machine that joined after a restored backup was taken has registered its Node again.
-    is_own_node = 0 < wanted.subnet <= NODES_MAX and nodes.get(wanted.name) == wanted.subnet
+    is_own_node = is_node and nodes.get(wanted.name) == wanted.subnet
     if wanted.name in nodes and not is_own_node:
         raise Conflict(
             f"the cluster already has a Node named {wanted.name}; delete it if this machine"
@@ -164,6 +161,16 @@ def admit(machines: Machines, id: str, wanted: Machine, nodes: Mapping[str, int]
     taken = [subnet for name, subnet in nodes.items() if name != wanted.name]
     subnet = free_subnet(wanted.subnet, others, taken)
     return replace(wanted, state=JOINING, subnet=subnet)
+
+
+def _require_unique(wanted: Machine, others: Iterable[Machine]) -> None:
+    for other in others:
+        if wanted.name in other.node_names or other.report.address == wanted.report.address:
+            raise Conflict(
+                f"the cluster already has the machine {other.name} at {other.report.address}; if"
+                f" this one replaces it, first run `pybernetes remove {other.name}` on a"
+                " control-plane machine; otherwise use another --machine-name and --address"
+            )
 
 
 def _readmit(known: Machine, wanted: Machine) -> Machine:
@@ -182,6 +189,20 @@ def _readmit(known: Machine, wanted: Machine) -> Machine:
             " `pybernetes leave` first"
         )
     return replace(known, report=wanted.report)
+
+
+def reported(machines: Machines, id: str, report: Report) -> Changes:
+    """Return the change after a report. Raises Conflict for another machine's address.
+
+    A machine is a member from its first report on; a store member has been promoted by then.
+    """
+    machine = machines.get(id)
+    if machine is None or machine.state in (LEAVING, REMOVED, MUST_REJOIN):
+        return {}
+    changed = replace(machine, state=MEMBER, report=report, unfenced="")
+    if report.address != machine.report.address:
+        _require_unique(changed, (each for other, each in present(machines).items() if other != id))
+    return {} if changed == machine else {id: changed}
 
 
 def free_subnet(preferred: int, others: Iterable[Machine], taken: Iterable[int] = ()) -> int:
@@ -204,10 +225,21 @@ def begin_leaving(machines: Machines, id: str) -> Changes:
     return {} if machine.state == REMOVED else {id: replace(machine, state=LEAVING)}
 
 
+def cancel_leaving(machines: Machines, id: str) -> Changes:
+    """Return the change that puts a machine back in service."""
+    return {id: replace(machines[id], state=MEMBER)} if machines[id].state == LEAVING else {}
+
+
 def forget(machines: Machines, id: str, now: str) -> Changes:
     """Return the changes that leave only a note that a machine was removed."""
     removed = [other for other, each in machines.items() if each.state == REMOVED and other != id]
     removed.sort(key=lambda other: machines[other].removed_at, reverse=True)
     machine = machines[id]
-    note = Machine(name=machine.name, state=REMOVED, removed_at=now, unfenced=machine.unfenced)
+    note = Machine(
+        name=machine.name,
+        state=REMOVED,
+        removed_at=now,
+        epoch=machine.epoch,
+        unfenced=machine.unfenced,
+    )
     return {**dict.fromkeys(removed[REMOVED_MAX - 1 :]), id: note}

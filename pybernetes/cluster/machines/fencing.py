@@ -28,7 +28,6 @@ from . import local
 
 INTERVAL_S: Final = 5.0
 TIMEOUT_S: Final = 3.0
-CONTROL_PLANE: Final = ("store-1", "apiserver", "scheduler", "controller")
 
 log = get_logger("fencing")
 
@@ -99,7 +98,7 @@ class Fence:
             if supervisor := leftovers.locked_by(spec.run):
                 leftovers.end([supervisor], 0)
         self.known = epoch
-        stop_control_plane(spec)
+        enforce(spec)
 
 
 class Fenced(MachinesServicer):
@@ -118,10 +117,9 @@ class Fenced(MachinesServicer):
     Join = Sync = Leave = List = _refuse
 
 
-def stop_control_plane(spec: ClusterSpec) -> None:
+def enforce(spec: ClusterSpec) -> None:
     """Make the processes match the cluster.json of a fenced machine."""
     if supervisor := leftovers.locked_by(spec.run):
         os.kill(supervisor, signal.SIGUSR1)
     else:
-        living = leftovers.living(spec.run)
-        leftovers.end([living[name] for name in CONTROL_PLANE if name in living], 0)
+        local.kill_control_plane(spec)

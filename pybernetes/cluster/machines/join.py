@@ -6,6 +6,7 @@ machine whose join was interrupted.
 
 import asyncio
 import http.client
+import shutil
 import ssl
 from dataclasses import replace
 from pathlib import Path
@@ -13,12 +14,16 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 import orjson
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 
+from pybernetes.component.files import replace_file
+from pybernetes.component.trust import TlsFiles
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 
-from .. import control_plane_files, pki, plan, store_data
+from .. import control_plane_files, launch, pki, plan, renewal, store_data
 from ..spec import ClusterError, ClusterSpec, load, save
 from . import client as calls
 from . import fencing, local, token_text
@@ -42,27 +47,62 @@ class Invitation:
     """None for a machine that the cluster knows."""
     timeout_s: float
 
+    @property
+    def target(self) -> str:
+        """The address of the Machines service."""
+        return f"{self.host}:{self.port}"
+
 
 def join(spec: ClusterSpec, invitation: Invitation, given: frozenset[str]) -> None:
     """Register, and save all that `up` needs. The fields in `given` override the cluster's.
 
     Raises ClusterError, OSError.
     """
-    target = f"{invitation.host}:{invitation.port}"
+    target = invitation.target
     with TemporaryDirectory(prefix="pybernetes-join-") as scratch:
-        ca = spec.pki / calls.CA
+        ca, cluster_id = spec.pki / calls.CA, ""
         if invitation.token is not None:
+            pinned = _pinned_ca(invitation, invitation.token)
+            if _is_new(spec):  # so that `leave` can undo an interrupted join
+                replace_file(ca, pinned, 0o644)
+                replace_file(local.servers_file(spec), f"{target}\n".encode())
+            elif invitation.token.fingerprint not in token_text.by_fingerprint(ca.read_bytes()):
+                cluster_id = spec.cluster_id  # another cluster, or its CA was rotated
             ca = Path(scratch, calls.CA)
-            ca.write_bytes(_pinned_ca(invitation, invitation.token))
+            ca.write_bytes(pinned)
         try:
-            asyncio.run(_join(spec, invitation, given, target, ca))
+            asyncio.run(_join(spec, invitation, given, _tls(spec, invitation, ca), cluster_id))
         except ApiError as error:
             raise ClusterError(f"{target}: {error.message}") from error
 
 
+def _is_new(spec: ClusterSpec) -> bool:
+    return (spec.data_dir / local.JOINING).exists()
+
+
+def _tls(spec: ClusterSpec, invitation: Invitation, ca: Path) -> TlsFiles | Path:
+    """Return the CA, with the certificate that proves a rejoining machine's role or its Node."""
+    if _is_new(spec):
+        return ca
+    if invitation.token is None:
+        return ca if spec.worker else fencing.credentials(spec)
+    node = spec.pki / "node-1.crt"
+    is_valid = not renewal.has_expired(renewal.expiry(spec)) and _is_issued_by(node, ca)
+    return TlsFiles(ca, node, node.with_suffix(".key")) if is_valid else ca
+
+
+def _is_issued_by(certificate: Path, ca: Path) -> bool:
+    try:
+        leaf, issuer = (x509.load_pem_x509_certificate(it.read_bytes()) for it in (certificate, ca))
+        leaf.verify_directly_issued_by(issuer)
+    except (FileNotFoundError, ValueError, TypeError, InvalidSignature):
+        return False
+    return True
+
+
 def _pinned_ca(invitation: Invitation, token: Token) -> bytes:
     """Download the CA without trusting the server; the token's fingerprint verifies it."""
-    target = f"{invitation.host}:{invitation.port}"
+    target = invitation.target
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     connection = http.client.HTTPSConnection(
@@ -90,9 +130,13 @@ def _pinned_ca(invitation: Invitation, token: Token) -> bytes:
 
 
 async def _join(
-    spec: ClusterSpec, invitation: Invitation, given: frozenset[str], target: str, ca: Path
+    spec: ClusterSpec,
+    invitation: Invitation,
+    given: frozenset[str],
+    tls: TlsFiles | Path,
+    cluster_id: str,
 ) -> None:
-    is_new = (spec.data_dir / local.JOINING).exists()
+    is_new, target = _is_new(spec), invitation.target
     request = pb.JoinRequest(
         secret=local.secret(spec),
         token=str(invitation.token or ""),
@@ -100,9 +144,9 @@ async def _join(
         control_plane=not spec.worker,
         report=calls.report(spec),
         subnet=0 if is_new else spec.first_subnet,
+        cluster_id=cluster_id,
     )
-    has_keys = not (is_new or spec.worker or invitation.token)
-    async with calls.connect(target, fencing.credentials(spec) if has_keys else ca) as client:
+    async with calls.connect(target, tls) as client:
         try:
             reply = await client.call(client.stub.Join, request, invitation.timeout_s)
         except (Unavailable, Timeout):
@@ -131,7 +175,7 @@ async def _join(
 
 
 def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
-    """If the cluster has been restored, end the old control plane and set its store data aside."""
+    """If the cluster has been restored, end the old control plane and keep its data and keys."""
     if epoch < max(spec.epoch, spec.fenced_epoch):
         raise RefusedError(f"{target} is from before the cluster was restored; join a current one")
     if epoch == spec.epoch or spec.worker:
@@ -140,10 +184,10 @@ def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
 
     replacing.stop_control_plane(spec)
     save(replace(load(spec.data_dir) or spec, fenced_by=target, fenced_epoch=epoch))
-    if any(spec.data_dir.glob("store-*")):
-        kept = replacing.new_directory(spec.data_dir)
-        replacing.set_aside(spec.data_dir, kept)
-        print(f"The store data from before the restore is kept in {kept}")
+    kept = replacing.new_directory(spec.data_dir)
+    shutil.copytree(spec.pki, kept / spec.pki.name)  # a copy: a repeated join needs them
+    replacing.set_aside(spec.data_dir, kept)
+    print(f"The store data and keys from before the restore are kept in {kept}")
     return replace(spec, fenced_by="", fenced_epoch=0, store_peers="")
 
 
@@ -151,9 +195,16 @@ def _install(spec: ClusterSpec, reply: pb.JoinReply, given: frozenset[str]) -> C
     settings = {name: it for name, it in orjson.loads(reply.settings).items() if name not in given}
     shared = control_plane_files.Shared(settings, dict(reply.environment), dict(reply.files))
     installed = control_plane_files.install(spec, shared)
+    environment = spec.environment
+    if reply.files:  # the variables come with the keys
+        environment = control_plane_files.with_variables(environment, installed.environment)
+        running = launch.read(spec).settings
+        launch.replace_settings(
+            spec, control_plane_files.with_variables(running, installed.environment)
+        )
     spec = replace(
         installed,
-        environment={**spec.environment, **installed.environment},
+        environment=environment,
         first_subnet=reply.subnet,
         stores=0 if installed.etcd_servers else spec.stores,
     )

@@ -12,6 +12,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery.errors import NotFound, Unauthorized
 from pybernetes.rpc.machines import v1_pb2 as pb
 
+from ..backup.settings import CREDENTIALS
 from ..control_plane_files import COPIES
 from ..spec import ClusterError, ClusterSpec, save
 from . import client as calls
@@ -34,7 +35,7 @@ async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
 
 
 def delete_credentials(spec: ClusterSpec) -> None:
-    """Delete all that a stopped machine has of its cluster, except images, volumes and logs."""
+    """Delete a stopped machine's keys and data, except images, volumes, logs and replaced.*."""
     (spec.data_dir / local.REMOVED).touch()
     for name in (spec.pki.name, "store-1", COPIES):
         if (spec.data_dir / name).exists():
@@ -44,6 +45,7 @@ def delete_credentials(spec: ClusterSpec) -> None:
         spec.api_servers_file,
         local.servers_file(spec),
         spec.data_dir / local.ROSTER,
+        spec.data_dir / CREDENTIALS,
     ):
         file.unlink(missing_ok=True)
     save(replace(spec, environment={}))

@@ -99,6 +99,16 @@ def require_member(spec: ClusterSpec) -> None:
         raise ClusterError(fenced_text(spec))
 
 
+def require_no_store_peers(spec: ClusterSpec) -> None:
+    """Raise ClusterError if other store members know this machine's address."""
+    servers = servers_file(spec).read_text().split() if servers_file(spec).exists() else []
+    if spec.stores and (spec.store_peers or len(servers) > 1):
+        raise ClusterError(
+            f"--api-address: this machine's store member is at {spec.api_address}; to change that,"
+            " run `pybernetes leave`, then `pybernetes join --address`"
+        )
+
+
 def fenced_text(spec: ClusterSpec) -> str:
     """Return what `up` and `status` say on a fenced machine."""
     return (
@@ -119,6 +129,18 @@ def stop_removed(spec: ClusterSpec) -> None:
     (spec.data_dir / REMOVED).touch()
     if supervisor := leftovers.locked_by(spec.run):
         os.kill(supervisor, signal.SIGTERM)
+
+
+def kill_control_plane(spec: ClusterSpec, *more: str) -> None:
+    """Kill the control plane of a machine without a supervisor, and the processes `more`."""
+    prefixes = ("store-", "apiserver", "scheduler", "controller", *more)
+    living = leftovers.living(spec.run).items()
+    leftovers.end([pid for name, pid in living if name.startswith(prefixes)], 0)
+
+
+def new_cluster_id() -> str:
+    """Return the ID of a cluster that no machine has joined yet."""
+    return secrets.token_hex(16)
 
 
 def default_name() -> str:

@@ -1,17 +1,12 @@
 """Checks that the store keeps its quorum while this machine's member restarts."""
 
-import asyncio
 from collections.abc import Mapping
 from typing import Final
 
-from pybernetes.machinery.errors import ApiError
-from pybernetes.rpc.machines import v1_pb2 as pb
-
+from ..backup import former
 from ..spec import ClusterError, ClusterSpec
-from . import client as calls
 from . import local
 
-TIMEOUT_S: Final = 5.0
 MEMBERS_MIN: Final = 3
 """With fewer, every restart pauses the API."""
 
@@ -29,7 +24,8 @@ def require_spare_member(spec: ClusterSpec) -> None:
     servers = file.read_text().split() if file.exists() else []
     if len(servers) < MEMBERS_MIN:
         return
-    is_healthy = asyncio.run(_observe(spec, servers))
+    healthy = former.with_quorum(spec, dict.fromkeys(servers, ""))
+    is_healthy = {each: each in healthy for each in servers}
     if would_lose_quorum(own, is_healthy):
         down = sorted(each.rpartition(":")[0] for each in servers if not is_healthy[each])
         raise ClusterError(
@@ -38,20 +34,3 @@ def require_spare_member(spec: ClusterSpec) -> None:
             " Nothing was restarted. Wait until `pybernetes up` has finished there, or replace"
             " what has failed. `pybernetes up --force` restarts anyway, and the API pauses"
         )
-
-
-async def _observe(spec: ClusterSpec, servers: list[str]) -> dict[str, bool]:
-    async with asyncio.TaskGroup() as tasks:
-        probes = {each: tasks.create_task(_is_healthy(spec, each)) for each in servers}
-    return {server: probe.result() for server, probe in probes.items()}
-
-
-async def _is_healthy(spec: ClusterSpec, server: str) -> bool:
-    """List makes a linearizable read on the machine's own member, so that has caught up."""
-    request = pb.ListMachinesRequest(secret=local.secret(spec))
-    try:
-        async with asyncio.timeout(TIMEOUT_S), calls.connect(server, spec.pki / calls.CA) as client:
-            await client.call(client.stub.List, request, 0)
-    except (ApiError, TimeoutError):
-        return False
-    return True

@@ -8,7 +8,7 @@ from pybernetes.api.rbac_v1 import ClusterRoleBinding
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.errors import NotFound
+from pybernetes.machinery.errors import Conflict, NotFound
 
 from ..joining import PROXY_LABEL
 from ..resizing import delete_nodes
@@ -17,17 +17,22 @@ from .store_members import StoreMembers
 
 
 async def begin(client: ObjectsClient, store: StoreMembers | None, id: str) -> core.Machine:
-    """Cordon its Nodes and remove its store member; return its record.
+    """Remove its store member and cordon its Nodes; return its record.
 
-    A live member must still run: with two members, the removal needs its vote.
+    A live member must still run: with two members, the removal needs its vote. If the store
+    refuses, the machine stays in service.
     """
     machine = (await roster.change(client, lambda found: core.begin_leaving(found, id)))[id]
     if machine.state != core.REMOVED:  # otherwise its name may be another machine's by now
+        if store is not None and machine.peer:
+            try:
+                await store.remove(machine.peer)
+            except Conflict:
+                await roster.change(client, lambda found: core.cancel_leaving(found, id))
+                raise
         for name in machine.node_names:
             with suppress(NotFound):
                 await client.patch(Node, name, {"spec": {"unschedulable": True}})
-        if store is not None and machine.peer:
-            await store.remove(machine.peer)
     return machine
 
 

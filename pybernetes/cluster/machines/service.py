@@ -14,16 +14,17 @@ from pybernetes.api.core_v1 import Node, Secret
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.logs import get_logger
-from pybernetes.component.rpc_server import Context
-from pybernetes.machinery.errors import ApiError, BadRequest, Unauthorized, Unavailable
+from pybernetes.component.rpc_server import Context, Identity, peer_identity
+from pybernetes.machinery.errors import ApiError, BadRequest, Conflict, Unauthorized, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
 
 from .. import control_plane_files, joining
+from ..nodes import is_ready
 from ..spec import ClusterSpec
 from . import client as calls
 from . import core, fencing, local, removal, roster, tokens
-from .core import Changes, Machine, Machines
+from .core import Machine, Machines
 from .store_members import StoreMembers
 
 WAIT_MAX_S: Final = 20.0
@@ -120,9 +121,15 @@ class Service(MachinesServicer):
             raise BadRequest(f"secret: must have at least {SECRET_CHARACTERS_MIN} characters")
         spec, client, id = self._spec, self._client, core.id_of(request.secret)
         if request.token:
-            await tokens.check(client, request.token, is_control_plane=request.control_plane)
+            await tokens.check(client, spec, request.token, is_control_plane=request.control_plane)
         elif id not in await roster.read(client):
             raise Unauthorized("the cluster does not know this machine: it needs a --token")
+        if request.cluster_id not in ("", spec.cluster_id):
+            raise Conflict(
+                f"{request.name} belongs to another cluster; nothing was changed. First run"
+                " `pybernetes leave` on it, or `pybernetes down --purge` if it is that cluster's"
+                " only control-plane machine, which deletes that cluster"
+            )
         report = _report(request.report)
         wanted = Machine(
             name=request.name,
@@ -134,7 +141,12 @@ class Service(MachinesServicer):
         )
         listed = await client.list(Node)
         nodes = {each.metadata.name: _subnet(spec, each.spec.pod_cidr) for each in listed.items}
-        machines = await roster.change(client, lambda it: {id: core.admit(it, id, wanted, nodes)})
+        is_node = peer_identity(context) == Identity(
+            f"system:node:{wanted.name}", ("system:nodes",)
+        )
+        machines = await roster.change(
+            client, lambda it: {id: core.admit(it, id, wanted, nodes, is_node=is_node)}
+        )
         machine = machines[id]
         log.info("machine joins", name=machine.name, role=machine.role, address=report.address)
         reply = pb.JoinReply(subnet=machine.subnet, servers=self._servers_of(machines))
@@ -162,8 +174,8 @@ class Service(MachinesServicer):
         core.check_report(report, is_control_plane=machines[id].is_control_plane)
         if machines[id].state == core.JOINING and self._store and machines[id].peer:
             await self._store.promote(machines[id].peer)
-        if _reported(machines, id, report) != {id: machines[id]}:
-            machines = await roster.change(self._client, lambda found: _reported(found, id, report))
+        if core.reported(machines, id, report):
+            machines = await roster.change(self._client, lambda it: core.reported(it, id, report))
         changed, reply = self._changed, self._news(id, machines, request)
         if reply == pb.SyncReply(servers=request.servers) and request.wait_seconds > 0:
             with suppress(TimeoutError):
@@ -200,11 +212,8 @@ class Service(MachinesServicer):
         machines = core.present(await roster.read(self._client))
         if id not in machines:
             raise Unauthorized("this machine was removed from the cluster")
-        ready = {
-            node.metadata.name
-            for node in (await self._client.list(Node)).items
-            if any((it.type, it.status) == ("Ready", "True") for it in node.status.conditions)
-        }
+        nodes = (await self._client.list(Node)).items
+        ready = {each.metadata.name for each in nodes if is_ready(each)}
         leader = await self._store.leader() if self._store else ""
         reply = pb.ListMachinesReply()
         for each in machines.values():
@@ -243,14 +252,6 @@ class Service(MachinesServicer):
 
 def _report(message: pb.Report) -> core.Report:
     return core.Report(**{name: getattr(message, name) for name in core.Report.__struct_fields__})
-
-
-def _reported(machines: Machines, id: str, report: core.Report) -> Changes:
-    """A machine is a member from its first report on; a store member has been promoted by then."""
-    machine = machines.get(id)
-    if machine is None or machine.state in (core.LEAVING, core.REMOVED, core.MUST_REJOIN):
-        return {id: machine}
-    return {id: msgspec.structs.replace(machine, state=core.MEMBER, report=report, unfenced="")}
 
 
 def _subnet(spec: ClusterSpec, cidr: str) -> int:

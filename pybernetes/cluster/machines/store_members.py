@@ -8,17 +8,18 @@ import grpc
 
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.trust import TlsFiles
-from pybernetes.machinery.errors import Unavailable
+from pybernetes.machinery.errors import Conflict, Unavailable
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import ClusterStub, MaintenanceStub
 
-from ..plan import STORE_AUTHORITY, STORE_PROBE
-from ..spec import LOOPBACK, ClusterSpec
+from .. import plan
+from ..spec import ClusterSpec
 
 T = TypeVar("T")
 
 TIMEOUT_S: Final = 5.0
 SCHEME: Final = "https://"
+UNHEALTHY: Final = "etcdserver: unhealthy cluster"
 
 
 class StoreMembers:
@@ -51,9 +52,18 @@ class StoreMembers:
             await _call(self._cluster.MemberPromote, pb.MemberPromoteRequest(ID=member.ID))
 
     async def remove(self, peer: str) -> None:
-        """Remove a member if it exists."""
-        if (member := (await self._members()).get(peer)) is not None:
+        """Remove a member if it exists. Raises Conflict if the others would have no quorum."""
+        if (member := (await self._members()).get(peer)) is None:
+            return
+        try:
             await _call(self._cluster.MemberRemove, pb.MemberRemoveRequest(ID=member.ID))
+        except Unavailable as error:
+            if not error.message.endswith(UNHEALTHY):
+                raise
+            raise Conflict(
+                "the store would lose its quorum, because another control-plane machine is down;"
+                " start it, or remove the dead machine first with `pybernetes remove NAME`"
+            ) from None
 
     async def advertise(self, peer: str) -> None:
         """Set the address of this machine's member, which was on loopback in a local cluster."""
@@ -78,9 +88,8 @@ async def connect(spec: ClusterSpec) -> AsyncIterator[StoreMembers | None]:
     if not spec.stores:
         yield None
         return
-    pki = spec.pki / STORE_AUTHORITY
-    files = TlsFiles(pki / "ca.crt", pki / f"{STORE_PROBE}.crt", pki / f"{STORE_PROBE}.key")
-    async with dial(f"{LOOPBACK}:{spec.ports['store-1']}", files) as channel:
+    files = TlsFiles(*plan.store_tls_files(spec, plan.STORE_PROBE))
+    async with dial(plan.store_endpoints(spec), files) as channel:
         yield StoreMembers(channel)
 
 

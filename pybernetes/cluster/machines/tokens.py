@@ -47,7 +47,7 @@ class Stored:
 
 async def create(client: ObjectsClient, spec: ClusterSpec, role: str, ttl: timedelta) -> Token:
     """Create a token, and delete the expired ones. Raises ApiError, OSError."""
-    fingerprint = next(iter(token_text.by_fingerprint((spec.pki / "ca.crt").read_bytes())))
+    fingerprint = _fingerprints(spec)[0]
     token = Token(
         random_text(TOKEN_ID_CHARACTERS), random_text(TOKEN_SECRET_CHARACTERS), fingerprint
     )
@@ -74,7 +74,9 @@ async def revoke(client: ObjectsClient, id: str) -> None:
     await client.delete(Secret, PREFIX + id, NAMESPACE)
 
 
-async def check(client: ObjectsClient, text: str, *, is_control_plane: bool) -> None:
+async def check(
+    client: ObjectsClient, spec: ClusterSpec, text: str, *, is_control_plane: bool
+) -> None:
     """Return if a token admits a machine in this role. Raises ApiError."""
     unknown = Unauthorized("the token is unknown: it was revoked, has expired, or is mistyped")
     try:
@@ -87,6 +89,8 @@ async def check(client: ObjectsClient, text: str, *, is_control_plane: bool) -> 
         raise unknown
     if stored.has_expired:
         raise Unauthorized(f"the token expired at {stored.expiration}")
+    if token.fingerprint not in _fingerprints(spec):
+        raise Unauthorized("the token is from before the CA was rotated; create a new one")
     if is_control_plane and stored.role != CONTROL_PLANE:
         raise Forbidden(
             "this token admits only workers; create one with `pybernetes token create"
@@ -105,5 +109,10 @@ def _stored(secret: Secret) -> Stored:
     return Stored(secret.metadata.name.removeprefix(PREFIX), *texts)
 
 
+def _fingerprints(spec: ClusterSpec) -> list[str]:
+    """Return those of the trusted CAs, the signing one first."""
+    return list(token_text.by_fingerprint((spec.pki / "ca.crt").read_bytes()))
+
+
 def _hash(token: Token) -> str:
-    return hashlib.sha256(token.secret.encode()).hexdigest()
+    return hashlib.sha256(str(token).encode()).hexdigest()

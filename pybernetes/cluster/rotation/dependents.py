@@ -50,11 +50,6 @@ def has_agent(node: Node) -> bool:
     return node_labels.SIMULATED not in meta.labels and local_volumes.ROOT in meta.annotations
 
 
-def is_ready(node: Node) -> bool:
-    """Say whether a Node's agent is running."""
-    return any((each.type, each.status) == ("Ready", "True") for each in node.status.conditions)
-
-
 def with_old_tokens(nodes: Iterable[Node], new_key_id: str) -> list[Node]:
     """Return the Nodes that have not reported that their pods have new tokens."""
     return [

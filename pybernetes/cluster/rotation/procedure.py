@@ -17,6 +17,7 @@ from pybernetes.services.controller.core.certificates import account_tokens
 from pybernetes.transport.ca_bundles import CHECK_S
 
 from .. import plan
+from ..nodes import is_ready
 from ..spec import ClusterError, ClusterSpec
 from . import dependents, keys, phases
 from .dependents import names
@@ -157,7 +158,7 @@ class Procedure:
                 with suppress(errors.NotFound):
                     await self._client.patch(Node, meta.name, request)
         own = await self._peers.node_names()  # others may run a version that never reports
-        found = [it.metadata.name for it in behind if dependents.is_ready(it)]
+        found = [it.metadata.name for it in behind if is_ready(it)]
         found = sorted(own.intersection(found))
         return f"nodes to replace their pods' tokens: {names(found)}" if found else ""
 

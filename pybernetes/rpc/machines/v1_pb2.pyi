@@ -83,6 +83,7 @@ class JoinRequest(_message.Message):
     CONTROL_PLANE_FIELD_NUMBER: _builtins.int
     REPORT_FIELD_NUMBER: _builtins.int
     SUBNET_FIELD_NUMBER: _builtins.int
+    CLUSTER_ID_FIELD_NUMBER: _builtins.int
     secret: _builtins.str
     token: _builtins.str
     """From `pybernetes token create`. A machine that has joined before needs it only to get keys."""
@@ -90,6 +91,8 @@ class JoinRequest(_message.Message):
     control_plane: _builtins.bool
     subnet: _builtins.int
     """The /24 of the pod network that it would like to keep, counted from 1; 0 for any."""
+    cluster_id: _builtins.str
+    """The cluster that it belongs to, if it has one and does not know this server's CA."""
     @_builtins.property
     def report(self) -> Global___Report: ...
     def __init__(
@@ -101,10 +104,11 @@ class JoinRequest(_message.Message):
         control_plane: _builtins.bool = ...,
         report: Global___Report | None = ...,
         subnet: _builtins.int = ...,
+        cluster_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["control_plane", b"control_plane", "name", b"name", "report", b"report", "secret", b"secret", "subnet", b"subnet", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "control_plane", b"control_plane", "name", b"name", "report", b"report", "secret", b"secret", "subnet", b"subnet", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -87,6 +87,29 @@ def test_a_removed_machine_frees_its_name_but_its_secret_stays_revoked():
         core.admit(machines, "w", worker("w", 2), {})
 
 
+def test_a_removed_control_plane_machine_does_not_add_itself_back_after_a_restore():
+    machines = {"a": server("a", 1, epoch=5), "b": server("b", 3, epoch=5)}
+    assert (
+        core.register({**machines, **core.forget(machines, "b", "2026")}, "b", machines["b"]) == {}
+    )
+
+
+def test_only_the_holder_of_a_nodes_certificate_takes_that_node_over():
+    late = worker("late", 9, subnet=7)
+    assert core.admit(CLUSTER, "n", late, {"late": 7}, is_node=True).subnet == 7
+    with pytest.raises(Conflict, match="already has a Node named late"):
+        core.admit(CLUSTER, "n", late, {"late": 7})
+
+
+def test_a_machine_can_report_a_new_address_but_not_another_machines():
+    assert core.reported(CLUSTER, "w", CLUSTER["w"].report) == {}
+    assert core.reported(CLUSTER, "w", Report(address="10.0.0.8")) == {
+        "w": worker("w", 8, subnet=4)
+    }
+    with pytest.raises(Conflict, match="already has the machine a"):
+        core.reported(CLUSTER, "w", Report(address="10.0.0.1"))
+
+
 def test_only_the_latest_removals_are_remembered():
     old = {
         f"r{i}": Machine(name="r", state=core.REMOVED, removed_at=f"{i:04}")

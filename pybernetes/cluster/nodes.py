@@ -1,0 +1,8 @@
+"""Reads the status of Nodes. Pure."""
+
+from pybernetes.api.core_v1 import Node
+
+
+def is_ready(node: Node) -> bool:
+    """Say whether a Node's agent is running."""
+    return any((each.type, each.status) == ("Ready", "True") for each in node.status.conditions)
