@@ -208,6 +208,16 @@ def _sign(
     return certificate.public_bytes(serialization.Encoding.PEM) + authority.chain
 
 
+def is_issued_by(certificate: Path, ca: Path) -> bool:
+    """Say whether the first certificate of `ca` has signed that of a file, if that exists."""
+    try:
+        leaf, issuer = (x509.load_pem_x509_certificate(it.read_bytes()) for it in (certificate, ca))
+        leaf.verify_directly_issued_by(issuer)
+    except (FileNotFoundError, ValueError, TypeError, InvalidSignature):
+        return False
+    return True
+
+
 def is_of_another_ca(pem: bytes, authority: Authority) -> bool:
     """Say whether a text begins with a certificate that names another issuer."""
     try:

@@ -142,9 +142,7 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
 
     while (worker.spec.pki / "node-1.crt").read_bytes() == first:  # at half of its lifetime
         time.sleep(0.1)
-    assert pki.is_issued_by(
-        worker.spec.pki / "node-1.crt", pki.make_ca(server.spec.pki).certificate
-    )
+    assert pki.is_issued_by(worker.spec.pki / "node-1.crt", server.spec.pki / "ca.crt")
     worker.power_off()
     server.pybernetes("remove", "worker")
     worker.boot()

@@ -14,8 +14,6 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 import orjson
-from cryptography import x509
-from cryptography.exceptions import InvalidSignature
 
 from pybernetes.component.files import replace_file
 from pybernetes.component.trust import TlsFiles
@@ -87,17 +85,8 @@ def _tls(spec: ClusterSpec, invitation: Invitation, ca: Path) -> TlsFiles | Path
     if invitation.token is None:
         return ca if spec.worker else fencing.credentials(spec)
     node = spec.pki / "node-1.crt"
-    is_valid = not renewal.has_expired(renewal.expiry(spec)) and _is_issued_by(node, ca)
+    is_valid = not renewal.has_expired(renewal.expiry(spec)) and pki.is_issued_by(node, ca)
     return TlsFiles(ca, node, node.with_suffix(".key")) if is_valid else ca
-
-
-def _is_issued_by(certificate: Path, ca: Path) -> bool:
-    try:
-        leaf, issuer = (x509.load_pem_x509_certificate(it.read_bytes()) for it in (certificate, ca))
-        leaf.verify_directly_issued_by(issuer)
-    except (FileNotFoundError, ValueError, TypeError, InvalidSignature):
-        return False
-    return True
 
 
 def _pinned_ca(invitation: Invitation, token: Token) -> bytes:
