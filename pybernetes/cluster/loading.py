@@ -93,7 +93,7 @@ async def _first_node(spec: ClusterSpec) -> Node:
             return await client.get(Node, spec.node_name(1))
     tls = TlsFiles(spec.pki / "ca.crt", spec.pki / "node-1.crt", spec.pki / "node-1.key")
     async with dial(f"file:{spec.api_servers_file}", tls) as channel:
-        return await ObjectsClient(channel).get(Node, spec.machine)
+        return await ObjectsClient(channel, field_manager="pybernetes").get(Node, spec.machine)
 
 
 def _tagged(images: list[str], name: str) -> list[str]:
