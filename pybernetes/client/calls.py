@@ -66,6 +66,12 @@ class Fence:
 
     until_s: float = math.inf
 
+    def left_s(self) -> float:
+        """Return how long a write may take. Raises Unavailable if the term is over."""
+        if (left_s := self.until_s - monotonic()) <= 0:
+            raise errors.Unavailable("this replica does not hold the leader election Lease")
+        return left_s
+
 
 class _Write(Protocol):
     """A request that changes something."""
@@ -292,13 +298,16 @@ class Calls:
         return reply.resources
 
     async def _write(self, method: grpc.aio.UnaryUnaryMultiCallable[W, A], request: W) -> A:
-        if request.ref.resource not in _UNFENCED and monotonic() >= self.fence.until_s:
-            raise errors.Unavailable("this replica does not hold the leader election Lease")
-        try:
-            return await self._call(method, request, self._timeout_s)
-        finally:  # a call that failed may have been carried out
-            if request.ref.resource not in _UNCOUNTED:
-                self._wrote()
+        async def attempt(timeout_s: float) -> A:
+            if request.ref.resource not in _UNFENCED:
+                timeout_s = min(timeout_s, self.fence.left_s())
+            try:
+                return await self._attempt(method, request, timeout_s)
+            finally:  # a call that failed may have been carried out
+                if request.ref.resource not in _UNCOUNTED:
+                    self._wrote()
+
+        return await self._retry(attempt, self._timeout_s, _is_not_attempted)
 
     async def _read(self, method: grpc.aio.UnaryUnaryMultiCallable[Q, A], request: Q) -> A:
         """Call, and again while the server is unavailable."""

@@ -8,16 +8,15 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from pybernetes.transport.ca_bundles import CaBundle, certificates_in
+from pybernetes.transport.ca_bundles import ca_bundle, certificates_in
 from pybernetes.transport.identity import AuthContext, auth_context, peer_name
-from pybernetes.transport.key_pairs import KeyPair
 from pybernetes.transport.metadata import to_headers
 from pybernetes.transport.peer import Peer
 from pybernetes.transport.relay import Relay
 from pybernetes.transport.revocations import Revocations
 from pybernetes.transport.status import NO_CREDENTIALS
 
-from .trust import TlsFiles
+from .tls import TlsFiles, key_pair
 
 if TYPE_CHECKING:
     from pybernetes.transport.server import Failure
@@ -65,8 +64,8 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
 
     def follow_ca(self, tls: TlsFiles) -> None:
         """End the calls of clients whose CA is removed: grpc.aio cannot close a connection."""
-        own = KeyPair(tls.cert, tls.key)
-        self._revocations = Revocations(CaBundle(tls.ca), own, self._end_revoked_streams)
+        own = key_pair(tls.cert, tls.key)
+        self._revocations = Revocations(ca_bundle(tls.ca), own, self._end_revoked_streams)
 
     async def stop(self, grace: float) -> None:
         """Take no new calls, let those in flight finish for `grace` seconds, then cancel them."""

@@ -10,7 +10,7 @@ from typing import Any
 
 import grpc
 
-from pybernetes.transport.ca_bundles import CaBundle
+from pybernetes.transport.ca_bundles import ca_bundle, trust
 from pybernetes.transport.client_certificates import Judge
 from pybernetes.transport.key_pairs import KeyPair, ReloadingContext
 
@@ -31,7 +31,7 @@ def tls_files(ca: Path | None, cert: Path | None, key: Path | None) -> TlsFiles 
 
 def server_credentials(files: TlsFiles, *, require_client: bool = True) -> grpc.ServerCredentials:
     """Return credentials of a gRPC server that judges its clients by our authority."""
-    pair, bundle = KeyPair(files.cert, files.key), CaBundle(files.ca)
+    pair, bundle = key_pair(files.cert, files.key), ca_bundle(files.ca)
     served = pair.newest(), bundle.newest()
 
     def configuration() -> grpc.ServerCertificateConfiguration:
@@ -60,8 +60,8 @@ def server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
     """Return the context of an HTTPS server; a client may come without a certificate."""
     context = ReloadingContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.follow(KeyPair(files.cert, files.key))
-    context.follow_ca(CaBundle(files.ca))
+    context.follow(key_pair(files.cert, files.key))
+    context.follow_ca(ca_bundle(files.ca))
     context.verify_mode = ssl.CERT_OPTIONAL
     return context
 
@@ -71,7 +71,7 @@ def asking_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     Such a certificate names nobody; `Peer.refusal` says why.
     """
-    bundle = CaBundle(files.ca)
+    bundle = ca_bundle(files.ca)
     context = Judge(bundle.newest(), key_pair(files.cert, files.key)).asking
     context.follow_ca(bundle)
     return context
@@ -81,7 +81,7 @@ def client_ssl_context(files: TlsFiles) -> ReloadingContext:
     """Return the context of a TLS client that shows its own certificate."""
     context = ReloadingContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags = VERIFY_FLAGS
-    context.follow_ca(CaBundle(files.ca))
+    context.follow_ca(ca_bundle(files.ca))
     context.follow(key_pair(files.cert, files.key))
     return context
 
@@ -114,7 +114,7 @@ def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
     With a CA file alone, the client has no certificate.
     """
     if isinstance(files, Path):
-        return _anonymous_ssl_context(files.read_text())
+        return _anonymous_ssl_context(files.read_bytes())
     return _rpc_client_ssl_context(_Loaded(files))
 
 
@@ -128,18 +128,13 @@ class _Loaded:
         paths = [each.parent.resolve() / each.name for each in (files.ca, files.cert, files.key)]
         self.files = TlsFiles(*paths)
         pair = key_pair(self.files.cert, self.files.key).newest()
-        self._content = (self.files, pair, _bundle(self.files.ca).removals())
+        self._content = (self.files, pair, ca_bundle(self.files.ca).removals())
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, _Loaded) and self._content == other._content
 
     def __hash__(self) -> int:
         return hash(self._content)
-
-
-@lru_cache(maxsize=100)
-def _bundle(file: Path) -> CaBundle:
-    return CaBundle(file)
 
 
 @lru_cache(maxsize=100)
@@ -156,10 +151,10 @@ def _status_ssl_context(loaded: _Loaded) -> ssl.SSLContext:
 
 
 @lru_cache(maxsize=100)
-def _anonymous_ssl_context(ca_pem: str) -> ssl.SSLContext:
+def _anonymous_ssl_context(ca_pem: bytes) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verify_flags = VERIFY_FLAGS
-    context.load_verify_locations(cadata=ca_pem)
+    trust(context, ca_pem)
     context.set_alpn_protocols(["h2"])
     return context
 

@@ -1,7 +1,10 @@
 """A file of trusted CA certificates that may be replaced while it is in use."""
 
+import asyncio
 import re
 import ssl
+from collections.abc import Callable
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final
 
@@ -27,6 +30,7 @@ class CaBundle:
         self._stamp = self._stamp_now()
         self._pem = file.read_bytes()
         self._removals = 0
+        self._pollers: dict[asyncio.AbstractEventLoop, _Poller] = {}
 
     def newest(self) -> bytes:
         """Return the certificates (PEM). A file that is missing or damaged is ignored."""
@@ -50,12 +54,57 @@ class CaBundle:
         self.newest()
         return self._removals
 
+    def follow(self, on_change: Callable[[], None]) -> Callable[[], None]:
+        """Call `on_change` within CHECK_S of each change; return the function that stops this."""
+        loop = asyncio.get_running_loop()
+        if loop not in self._pollers:
+            self._pollers[loop] = _Poller(self._version)
+        self._pollers[loop].followers[on_change] = self._version()
+        return partial(self._unfollow, loop, on_change)
+
+    def _unfollow(self, loop: asyncio.AbstractEventLoop, on_change: Callable[[], None]) -> None:
+        if (poller := self._pollers.get(loop)) is not None:
+            poller.followers.pop(on_change, None)
+            if not poller.followers:
+                self._pollers.pop(loop).timer.cancel()
+
+    def _version(self) -> object:
+        return self.newest(), self._removals
+
     def _stamp_now(self) -> object:
         try:
             found = self._file.stat()
         except OSError:
             return None
         return found.st_ino, found.st_size, found.st_mtime_ns
+
+
+class _Poller:
+    """One timer for all followers of a bundle on an event loop."""
+
+    def __init__(self, version: Callable[[], object]) -> None:
+        self._version = version
+        self.followers: dict[Callable[[], None], object] = {}
+        """The version that each has seen."""
+        self.timer = asyncio.get_running_loop().call_later(CHECK_S, self._check)
+
+    def _check(self) -> None:
+        self.timer = asyncio.get_running_loop().call_later(CHECK_S, self._check)
+        version = self._version()
+        for on_change in list(self.followers):
+            if self.followers.get(on_change, version) != version:
+                self.followers[on_change] = version
+                on_change()
+
+
+def ca_bundle(file: Path) -> CaBundle:
+    """Return the bundle that the process shares for a file. Raises OSError."""
+    return _shared(file.parent.resolve() / file.name)
+
+
+@lru_cache(maxsize=100)
+def _shared(file: Path) -> CaBundle:
+    return CaBundle(file)
 
 
 def certificates_in(pem: bytes) -> list[bytes]:

@@ -4,6 +4,8 @@ import asyncio
 import ssl
 import time
 from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 from typing import Any, Final, Protocol
 
 import grpc
@@ -36,6 +38,13 @@ class Waiter(Protocol):
 
     def unavailable(self, details: str) -> None:
         """Fail: none can be had."""
+
+
+def _for_one_server(limits: Limits) -> Limits:
+    """Return the limits for a connection that has no other server to fail over to."""
+    if limits.suspect_s is None:
+        return limits
+    return CLIENT_LIMITS if limits.keepalive_s else replace(CLIENT_LIMITS, keepalive_s=None)
 
 
 class Connector:
@@ -235,6 +244,8 @@ class Connector:
             reason = "no response"
         except OSError as error:  # of which ssl.SSLError and ConnectionError are two
             reason = error.strerror or str(error) or type(error).__name__
+        except UnicodeError:
+            reason = "invalid host name"
         self._error = f"failed to connect to all addresses; last error: {target}: {reason}"
         return None
 
@@ -253,7 +264,7 @@ class Connector:
                 ready.set_result(None)
 
         connection = ClientConnection(
-            self._limits,
+            _for_one_server(self._limits),
             on_ready=answered,
             on_lost=lost,
             on_goaway=self._leaving,
@@ -278,8 +289,8 @@ class Connector:
                 ssl=self._context,
                 server_hostname=(self._server_name or host) if self._tls else None,
             )
-            if self._limits.unacknowledged_s is not None:
-                end_when_unacknowledged(transport, self._limits.unacknowledged_s)
+            connection.before_tick = partial(self._prepare_failover, connection, transport)
+            connection.before_tick()
         self._connections[connection] = target
         try:
             await ready
@@ -289,6 +300,15 @@ class Connector:
         if not connection.is_usable:
             transport.abort()
         return connection
+
+    def _prepare_failover(
+        self, connection: ClientConnection, transport: asyncio.BaseTransport
+    ) -> None:
+        """Apply the limits for failover once there is another server; a file may gain one later."""
+        if connection.limits is not self._limits and len(self._targets.in_order()) > 1:
+            connection.limits = self._limits
+            if self._limits.unacknowledged_s is not None:
+                end_when_unacknowledged(transport, self._limits.unacknowledged_s)
 
     # --- what connections say ---
 

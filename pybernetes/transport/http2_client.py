@@ -69,6 +69,8 @@ class ClientConnection(Carrier):
         on_silent: Callable[["ClientConnection"], None] = lambda connection: None,
     ) -> None:
         super().__init__(limits)
+        self.before_tick: Callable[[], None] = lambda: None
+        """Called once in a keepalive period; it may replace `limits`."""
         self._on_ready = on_ready
         self._on_lost = on_lost
         self._on_goaway = on_goaway
@@ -105,6 +107,10 @@ class ClientConnection(Carrier):
         if self._asked and self._heard and self.limits.suspect_s is not None:
             self.listen_anew()
         return stream
+
+    def _tick(self) -> None:
+        self.before_tick()
+        super()._tick()
 
     def suspected(self) -> None:
         """Let the connector look for another server."""

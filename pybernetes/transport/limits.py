@@ -40,7 +40,8 @@ class Limits:
     suspect_s: float | None = None
     """Before that timeout starts: how long until a client looks for a server that does answer."""
     unacknowledged_s: float | None = None
-    """How long the peer's kernel may leave data unacknowledged; None: TCP's own, many minutes."""
+    """How long data may stay unacknowledged, or unsent because the peer does not read; None: TCP's
+    own limit, many minutes."""
     stall_timeout_s: float = 60.0
     """How long a peer may read nothing while we have something to write."""
     idle_timeout_s: float | None = None
@@ -58,10 +59,11 @@ CLIENT_LIMITS: Final = Limits(
 
 FAILOVER_LIMITS: Final = Limits(
     handshake_timeout_s=CONNECT_TIMEOUT_S,
-    keepalive_s=0.25,
+    keepalive_s=0.125,
     suspect_s=1.25,
     keepalive_timeout_s=6.0,
-    unacknowledged_s=1.0,
+    unacknowledged_s=5.0,
 )
-"""For a client that has other servers to go to. The kernel of a busy server still acknowledges
-data, so a machine that is dead or cut off is given up without asking the others."""
+"""For a client that has other servers to go to. A silent server is left after 1.5 s, if another
+responds. `unacknowledged_s` covers a full send buffer, behind which no ping is sent; it also ends
+the connection to a live server that reads nothing, so it must outlast a busy server's pauses."""

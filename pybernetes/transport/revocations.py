@@ -1,9 +1,8 @@
 """Notices when a CA is removed from a bundle, so that its open connections can be ended."""
 
-import asyncio
 from collections.abc import Callable
 
-from .ca_bundles import CHECK_S, CaBundle
+from .ca_bundles import CaBundle
 from .client_certificates import Judge
 from .key_pairs import KeyPair
 
@@ -12,14 +11,14 @@ class Revocations:
     """Verifies the certificates of open connections again after a CA was removed."""
 
     def __init__(self, bundle: CaBundle, own: KeyPair, on_removal: Callable[[], None]) -> None:
-        """Check the bundle every CHECK_S until `close`. `own` is the server's certificate."""
+        """Follow the bundle until `close`. `own` is the server's certificate."""
         self._bundle = bundle
         self._own = own
         self._on_removal = on_removal
         self._removals = bundle.removals()
         self._judge: Judge | None = None
         self._trusted = b""
-        self._timer = asyncio.get_running_loop().call_later(CHECK_S, self._check)
+        self._unfollow = bundle.follow(self._check)
         self.any = False
         """Whether a CA was removed so far; until then, the handshake's verdict stands."""
 
@@ -33,10 +32,9 @@ class Revocations:
 
     def close(self) -> None:
         """Stop checking."""
-        self._timer.cancel()
+        self._unfollow()
 
     def _check(self) -> None:
-        self._timer = asyncio.get_running_loop().call_later(CHECK_S, self._check)
         if (removals := self._bundle.removals()) != self._removals:
             ca = self._bundle.newest()
             self._judge, self._trusted, self.any = Judge(ca, self._own), ca, True

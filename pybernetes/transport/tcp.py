@@ -8,7 +8,10 @@ from contextlib import suppress
 def end_when_unacknowledged(
     transport: asyncio.BaseTransport, after_s: float, *, probes: bool = False
 ) -> None:
-    """End a connection when data stays unacknowledged. `probes` checks an idle one too."""
+    """End a connection when data stays unacknowledged. `probes` checks an idle one too.
+
+    The time during which a live peer's receive window is full counts as well.
+    """
     connection = transport.get_extra_info("socket")
     if connection is not None:
         with suppress(OSError, ValueError):  # it has closed already, and its protocol is told

@@ -29,6 +29,7 @@ from .reading.selecting import selection
 from .reading.watching import Watch, Watches, WatchOptions
 from .request_notes import if_refused
 from .served_resources import ServedResources, check_verb
+from .storage.etcd import partly_done
 from .wire.decode import (
     JSON_TYPE,
     Decoded,
@@ -348,14 +349,15 @@ class Operations:
 
         async def work() -> None:
             for entry in waiting:
-                await self._registry.delete_if_there(
-                    target.served,
-                    entry.namespace,
-                    entry.name,
-                    options,
-                    dry_run=dry_run or bool(options.get("dryRun")),
-                    user=target.user,
-                )
+                with partly_done():
+                    await self._registry.delete_if_there(
+                        target.served,
+                        entry.namespace,
+                        entry.name,
+                        options,
+                        dry_run=dry_run or bool(options.get("dryRun")),
+                        user=target.user,
+                    )
 
         try:
             async with asyncio.TaskGroup() as tasks:

@@ -79,6 +79,8 @@ class Follower:
         self._data_dir = data_dir
         self._served: dict[Key, Entry] = {}
         self._served_nodes = Observed()
+        self._judged_claims: list[NodeClaims] = []
+        """Those of this machine at the last sync of nodes, served or rejected."""
         self._dirty: set[Key] = set()
         self._are_nodes_dirty = True
         self._unsaved: dict[Key, Entry] = {}
@@ -177,14 +179,15 @@ class Follower:
 
     def _has_arrived(self, node: Node) -> bool:
         """Say whether a node with host ports got its address after the last sync, as after `up`."""
-        claims = claims_here(owning_their_address([node], self._compiler.networks.pods))
-        return any(each not in self._served_nodes.host_ports for each in claims)
+        return any(each not in self._judged_claims for each in claims_here([node]))
 
     def _observe(self) -> Update:
         dirty, self._dirty = self._dirty, set()
         are_nodes_dirty, self._are_nodes_dirty = self._are_nodes_dirty, False
-        pods = self._compiler.networks.pods
-        nodes = _observe_nodes(self._nodes.list(), pods) if are_nodes_dirty else None
+        nodes = None
+        if are_nodes_dirty:
+            self._judged_claims = list(claims_here(self._nodes.list()))
+            nodes = _observe_nodes(self._nodes.list(), self._compiler.networks.pods)
         return Update(tuple(map(self._entry, dirty)), nodes)
 
     def _entry(self, key: Key) -> Entry:

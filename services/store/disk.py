@@ -15,6 +15,8 @@ from queue import SimpleQueue
 from threading import Thread as OsThread
 from typing import Protocol, TypeVar, cast
 
+from pybernetes.component.files import sync_directory
+
 from .space import Space
 
 T = TypeVar("T")
@@ -317,7 +319,8 @@ class SystemDisk:
 
     def sync(self, path: Path) -> None:
         """Make durable what a file holds."""
-        _sync(path, os.O_RDONLY)
+        with path.open("rb", 0) as file:
+            os.fsync(file.fileno())
 
     def replace(self, path: Path, final: Path) -> None:
         """Give a file another name, at which there may be one."""
@@ -329,7 +332,7 @@ class SystemDisk:
 
     def sync_directory(self, directory: Path) -> None:
         """Make names that were given, changed or taken away durable."""
-        _sync(directory, os.O_RDONLY | os.O_DIRECTORY)
+        sync_directory(directory)
 
     def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
         """Do what takes long in any thread, in any order."""
@@ -366,11 +369,3 @@ class HastyDisk(SystemDisk):
 
     def sync_directory(self, directory: Path) -> None:
         """Wait for nothing."""
-
-
-def _sync(path: Path, flags: int) -> None:
-    fd = os.open(path, flags | os.O_CLOEXEC)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)

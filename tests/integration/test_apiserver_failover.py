@@ -16,6 +16,7 @@ from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_pair import Pair
 from pybernetes.machinery import errors
 from pybernetes.services.apiserver.config import Config
+from pybernetes.services.apiserver.storage import etcd
 from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
 from pybernetes.testing.local_etcd import local_etcd
 from pybernetes.testing.local_store import local_store
@@ -132,6 +133,8 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
             assert one.request("GET", "/readyz")[0] == 500
             assert one.request("GET", f"{MAPS}?watch=1&resourceVersion=0")[0] == 503
             assert one.request("GET", f"{MAPS}?resourceVersion=0")[0] == 200
+            stranger = {"Impersonate-User": "stranger"}  # who may have been given a role since
+            assert one.request("GET", f"{MAPS}?resourceVersion=0", headers=stranger)[0] == 503
             await create(client, "b")
             await eventually(lambda: endpoints(two), listing(2, 3))
             store.members[0].resume()
@@ -151,6 +154,26 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
         query = f"watch=1&allowWatchBookmarks=true&timeoutSeconds=1&resourceVersion={ahead}"
         with one.watch(f"{MAPS}?{query}") as events:
             assert list(events) == []  # a bookmark would take the client back in time
+
+
+async def test_a_transaction_in_flight_outlasts_a_short_loss_of_the_quorum(tmp_path):
+    with local_store(tmp_path, members=1) as store:
+        client = etcd.Etcd([store.members[0].listen], None)
+        write = etcd.Transaction(guards={"/a": 0}, puts={"/a": b"1"})
+        await client.current_revision()
+        store.members[0].pause()
+        async with asyncio.TaskGroup() as tasks:
+            in_flight = tasks.create_task(client.commit(write))
+            await asyncio.sleep(0)
+            client.has_quorum = False
+            with pytest.raises(errors.Unavailable, match=errors.NO_QUORUM):
+                await client.commit(write)
+            with pytest.raises(errors.Unavailable, match="partly done"), etcd.partly_done():
+                await client.commit(write)
+            await asyncio.wait([in_flight], timeout=etcd.ATTEMPT_S + 0.2)
+            store.members[0].resume()
+        assert isinstance(in_flight.result(), etcd.Committed)
+        await client.close()
 
 
 @pytest.mark.long

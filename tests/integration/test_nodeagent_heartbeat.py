@@ -1,5 +1,6 @@
 """The Node and the Lease of a node, against an API server in memory."""
 
+import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.clock import FakeClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc_channel import dial
+from pybernetes.machinery import node_agents
 from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.cgroups.pods import PodGroups
@@ -83,6 +85,18 @@ async def test_a_beat_registers_the_node_and_its_lease(bench: Bench) -> None:
     await bench.beat()
     assert bench.conditions()["Ready"] == "True"
     assert bench.node().spec.pod_cidr == "10.244.1.0/24"
+    assert bench.lease().spec.renew_time == bench.clock.now()
+
+
+async def test_a_netlink_error_keeps_the_neighbors(
+    bench: Bench, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bench.heart = bench.new_agent(tmp_path, external_ip="192.0.2.1")
+    await bench.beat()
+    before = bench.node().metadata.annotations[node_agents.NEIGHBORS]
+    monkeypatch.setattr(socket, "AF_NETLINK", socket.AF_UNSPEC)  # the kernel refuses it
+    await bench.beat()
+    assert bench.node().metadata.annotations[node_agents.NEIGHBORS] == before
     assert bench.lease().spec.renew_time == bench.clock.now()
 
 

@@ -82,8 +82,10 @@ async def refreshed(caches: Caches) -> bool:
     known = caches.revision
     try:
         return await caches.fresh() != known
-    except ApiError:  # without a store, what we know has to do
-        return False
+    except ApiError as error:
+        if error.message == errors.NO_QUORUM:  # another server may know of a new permission
+            raise
+        return False  # without a store, what we know has to do
 
 
 def denied(user: Requester, access: Access, why: str = "") -> Forbidden:

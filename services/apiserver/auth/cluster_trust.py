@@ -13,13 +13,14 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.machinery.resource import Json
-from pybernetes.transport.ca_bundles import CHECK_S, CaBundle
+from pybernetes.transport.ca_bundles import ca_bundle
 from pybernetes.transport.subjects import end_of, names_of
 
 from ..bootstrap import whole
 from ..core import trees
 from ..core.auth import trust
 from ..core.watching.selection import Selection
+from ..housekeeping import reconcile_on_wake
 from ..reading.reader import Reader
 from ..reading.watching import Watches, WatchOptions
 from ..served_resources import ServedResources
@@ -28,7 +29,7 @@ from .options import AuthenticationOptions
 
 NAMESPACE, NAME = "kube-system", "extension-apiserver-authentication"
 AGAIN_S = 1.0
-"""Somebody else has written, or the store is away: so long until the next try."""
+"""Between two watches of the ConfigMap."""
 
 log = get_logger("trust")
 
@@ -51,36 +52,30 @@ class ClusterTrust:
         self._reader = reader
         self._watches = watches
         self._clock = clock
-        self._bundle = CaBundle(tls.ca)
+        self._bundle = ca_bundle(tls.ca)
         self._ours = said_by(tls, options)
 
     async def run(self) -> None:
         """Keep it until cancelled."""
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._follow_bundle(), name="cluster-trust-bundle")
-            await self._follow_config_map()
+        changed = asyncio.Event()
+        unfollow = self._bundle.follow(changed.set)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._follow_config_map(changed), name="cluster-trust")
+                await reconcile_on_wake("trust", changed, self.settle)
+        finally:
+            unfollow()
 
-    async def _follow_bundle(self) -> None:
-        published = self._bundle.newest()
-        while True:
-            await asyncio.sleep(CHECK_S)
-            if (ca := self._bundle.newest()) != published:
-                try:
-                    await self.settle()
-                    published = ca
-                except ApiError as error:
-                    log.info("reconcile failed", why=error.message)
-
-    async def _follow_config_map(self) -> None:
+    async def _follow_config_map(self, changed: asyncio.Event) -> None:
         selection = Selection(NAMESPACE, NAME)
         while True:
             try:
                 watch = await self._watches.open(self._served, selection, WatchOptions())
                 async with aclosing(watch.batches()) as batches:
                     async for _ in batches:
-                        await self.settle()
+                        changed.set()
             except ApiError as error:
-                log.info("reconcile failed", why=error.message)
+                log.info("watch ended", why=error.message)
             await asyncio.sleep(AGAIN_S)
 
     async def settle(self) -> None:
@@ -90,7 +85,8 @@ class ClusterTrust:
         except NotFound:
             there = {}
         said = trees.members(there, "data")
-        wanted = trust.combined(said, self._ours(self._bundle.newest().decode()), self._is_good)
+        ours = self._ours(self._bundle.newest().decode(errors="replace"))
+        wanted = trust.combined(said, ours, self._is_good)
         if there and said == wanted:
             return
         metadata: Json = {**there.get("metadata", {}), "name": NAME, "namespace": NAMESPACE}
@@ -110,7 +106,7 @@ class ClusterTrust:
 
 def said_by(tls: TlsFiles, options: AuthenticationOptions) -> Callable[[str], dict[str, str]]:
     """Return what a server with these files and settings publishes, given its client CAs."""
-    own = trust.certificates(tls.cert.read_text())[0]
+    own = trust.certificates(tls.cert.read_text(errors="replace"))[0]
     name = names_of(ssl.PEM_cert_to_DER_cert(own)).common_name
     if options.requestheader_client_ca_file is None:
         return lambda ca: trust.of_server(ca, name)
@@ -120,5 +116,5 @@ def said_by(tls: TlsFiles, options: AuthenticationOptions) -> Callable[[str], di
         "requestheader-group-headers": options.requestheader_group_headers,
         "requestheader-username-headers": options.requestheader_username_headers,
     }
-    proxies = options.requestheader_client_ca_file.read_text()
+    proxies = options.requestheader_client_ca_file.read_text(errors="replace")
     return lambda ca: trust.with_proxies(trust.of_server(ca, name), proxies, lists)

@@ -6,10 +6,9 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/authentication/request/heade
 from collections.abc import Iterator, Sequence
 from urllib.parse import unquote
 
-from pybernetes.component.tls import TlsFiles
+from pybernetes.component.tls import TlsFiles, key_pair
 from pybernetes.transport.client_certificates import Judge
 from pybernetes.transport.http.request import Headers
-from pybernetes.transport.key_pairs import KeyPair
 from pybernetes.transport.subjects import names_of
 
 from .authn import User, with_implied_group
@@ -22,7 +21,7 @@ class FrontProxy:
     def __init__(self, options: AuthenticationOptions, tls: TlsFiles) -> None:
         authority = options.requestheader_client_ca_file
         assert authority is not None
-        self._judge = Judge(authority.read_bytes(), KeyPair(tls.cert, tls.key))
+        self._judge = Judge(authority.read_bytes(), key_pair(tls.cert, tls.key))
         self._allowed = frozenset(options.requestheader_allowed_names)
         self._names = _lower(options.requestheader_username_headers)
         self._uids = _lower(options.requestheader_uid_headers)

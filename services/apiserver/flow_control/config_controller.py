@@ -59,6 +59,7 @@ class ConfigController:
         self._clock = clock
         self._changed = asyncio.Event()
         self._rests_until_s: dict[tuple[str, str], float] = {}
+        self._postponed: dict[tuple[str, str], asyncio.TimerHandle] = {}
 
     async def run(self) -> None:
         """Keep them until cancelled."""
@@ -106,11 +107,18 @@ class ConfigController:
             elif (better := revised(found[name], default)) is not None:
                 key, now_s = (served.resource.plural, name), self._clock.monotonic_s()
                 if _is_from_a_server(found[name]) and now_s < self._rests_until_s.get(key, 0.0):
+                    self._postpone(key, self._rests_until_s[key] - now_s)
                     continue
                 await self._registry.update(served, "", name, better, options)
                 self._rests_until_s[key] = now_s + REST_S
                 log.info("updated", resource=served.resource.plural, name=name)
         return found
+
+    def _postpone(self, key: tuple[str, str], wait_s: float) -> None:
+        """Look at a default again when it may be restored."""
+        if key in self._postponed:
+            self._postponed[key].cancel()
+        self._postponed[key] = asyncio.get_running_loop().call_later(wait_s, self._changed.set)
 
     async def _tell(self, name: str, schema: Json, *, is_dangling: bool) -> None:
         """Write into a schema's status whether its level exists."""

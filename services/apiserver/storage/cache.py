@@ -311,6 +311,7 @@ class Caches:
 
         Raises Unavailable or Timeout if the store cannot say.
         """
+        self._etcd.check_quorum()
         await self.reached(await self._store_revision(), FRESH_S)
         return self.revision
 

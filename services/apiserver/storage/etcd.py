@@ -9,7 +9,8 @@ what then stands in the store says whose write it was.
 import asyncio
 import random
 import re
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import field
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -185,8 +186,7 @@ class Etcd:
         self._members = [Member(address, tls) for address in servers]
         self.member_count = len(servers)
         self.has_quorum = True
-        """While False, calls fail at once; see `quorum`."""
-        self._retries: set[asyncio.Timeout] = set()
+        """While False, only transactions that were already sent are repeated; see `quorum`."""
         self._at = 0
         self._rng = rng or random.Random()
 
@@ -207,22 +207,10 @@ class Etcd:
         if member is self.member:
             self._at = (self._at + 1) % len(self._members)
 
-    def lose_quorum(self) -> None:
-        """Fail new calls, and those that are being repeated, until `has_quorum` is set again."""
-        self.has_quorum = False
-        while self._retries:
-            self._retries.pop().reschedule(0)
-
-    async def _unless_quorum_is_lost(self, call: Awaitable[R]) -> R:
-        try:
-            async with asyncio.timeout(None if self.has_quorum else 0) as retry:
-                if self.has_quorum:
-                    self._retries.add(retry)
-                return await call
-        except TimeoutError:
-            raise Unavailable("the store cannot be reached: it has no quorum") from None
-        finally:
-            self._retries.discard(retry)
+    def check_quorum(self) -> None:
+        """Raise Unavailable while the store has no quorum."""
+        if not self.has_quorum:
+            raise turned_away(NO_QUORUM)
 
     async def problems(self) -> list[str]:
         """Ask each member whether it is there; return what is wrong with it, "" for nothing."""
@@ -376,18 +364,17 @@ class Etcd:
         is_probe: bool = False,
     ) -> R:
         """Ask until there is an answer. `what` is the operation and a key, for the figures."""
-        if not self.has_quorum and not is_probe:
-            raise turned_away(NO_QUORUM)
         loop = asyncio.get_running_loop()
         began = loop.time()
         deadline = began + CALL_S
         attempt = 0
         while True:
+            may_have_committed = attempt > 0 and on_retry is not None
+            if not (is_probe or may_have_committed):
+                self.check_quorum()
             member = self.member
             try:
-                call = method(member)(request, timeout=attempt_s)
-                is_retry = attempt and not is_probe
-                reply = await (self._unless_quorum_is_lost(call) if is_retry else call)
+                reply = await method(member)(request, timeout=attempt_s)
                 self.timings.observe(*what, loop.time() - began)
                 return reply
             except grpc.aio.AioRpcError as error:
@@ -399,7 +386,7 @@ class Etcd:
                 wait_s = delay_s(
                     attempt, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S, rng=self._rng
                 )
-                if loop.time() + wait_s >= deadline or not (self.has_quorum or is_probe):
+                if loop.time() + wait_s >= deadline:
                     raise translated(error) from None
             attempt += 1
             if on_retry is not None:
@@ -437,6 +424,17 @@ def translated(
 def turned_away(message: str) -> Unavailable:
     """Return the error for a request that was not attempted; clients obey its Retry-After."""
     return Unavailable(message, details={"retryAfterSeconds": 1})
+
+
+@contextmanager
+def partly_done() -> Iterator[None]:
+    """Wrap the steps that follow a request's first commit: NO_QUORUM means that nothing is done."""
+    try:
+        yield
+    except Unavailable as error:
+        if error.message != NO_QUORUM:
+            raise
+        raise Unavailable("the store lost its quorum; the request may be partly done") from None
 
 
 def prefix_end(prefix: str) -> str:

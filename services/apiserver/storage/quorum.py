@@ -2,6 +2,7 @@
 
 Its caches stop changing then, and its watchers could not tell that from a quiet cluster. So their
 watches are ended, and requests that need the store are refused at once: clients go elsewhere.
+A transaction that was already sent waits for its outcome, since the quorum may return.
 """
 
 import asyncio
@@ -34,7 +35,7 @@ async def watch_quorum(etcd: Etcd, caches: Caches) -> None:
                     await asyncio.wait([probe], timeout=TICK_S)
             if etcd.has_quorum and not (probe.done() and probe.result()):
                 log.warning("cannot reach a quorum of the store; ending all watches")
-                etcd.lose_quorum()
+                etcd.has_quorum = False
                 caches.cut_all()
             if revision := await probe:
                 if not etcd.has_quorum:

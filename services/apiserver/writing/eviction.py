@@ -3,6 +3,8 @@
 Source: Kubernetes pkg/registry/core/pod/storage/eviction.go.
 """
 
+from contextlib import nullcontext
+
 import orjson
 
 from pybernetes.component.clock import Clock
@@ -18,6 +20,7 @@ from ..reading.reader import Reader
 from ..served_resources import ServedResources
 from ..storage import paths
 from ..storage.cache import Caches
+from ..storage.etcd import partly_done
 from .registry import Registry, Written
 
 _STATUS: Json = {
@@ -92,7 +95,8 @@ class Evictions:
                 ),
                 dry_run=dry_run,
             )
-        return await self._delete(pods, namespace, name, options, dry_run=dry_run)
+        with nullcontext() if budget is None else partly_done():
+            return await self._delete(pods, namespace, name, options, dry_run=dry_run)
 
     async def _delete(
         self, pods: ResourceType, namespace: str, name: str, options: Json, *, dry_run: bool
@@ -107,7 +111,8 @@ class Evictions:
             )
             if disruption.pins_version(options):
                 options = disruption.pinned(options, orjson.loads(marked.raw))
-        await self._registry.delete(pods, namespace, name, options, dry_run=dry_run)
+        with partly_done():
+            await self._registry.delete(pods, namespace, name, options, dry_run=dry_run)
         return Written(orjson.dumps(_STATUS), is_new=True)
 
     def _budget_of(self, pod: Json, namespace: str) -> Json | None:

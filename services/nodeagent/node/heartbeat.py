@@ -108,6 +108,7 @@ class Heartbeat:
         client.progress.add(self)
         self._said = _LastReport()
         self._images = _Images()
+        self._underlay: dict[str, str] = {}
         self.itself = Node(metadata=ObjectMeta(name=config.node_name, uid=config.node_name))
         """Whom events are about; kubectl looks for a node's under its name in place of a uid."""
         self._port = int(config.listen.rpartition(":")[2])
@@ -267,8 +268,12 @@ class Heartbeat:
         address = IPv4Address(self._config.external_ip)
         if self._config.vxlan == "always":
             return {node_agents.NEIGHBORS: str(IPv4Network(address))}
-        with Netlink() as links:
-            return {node_agents.NEIGHBORS: str(underlay_of(links, address).network)}
+        try:
+            with Netlink() as links:
+                self._underlay = {node_agents.NEIGHBORS: str(underlay_of(links, address).network)}
+        except OSError as error:
+            log.warning("cannot read the machine's network", error=str(error))
+        return self._underlay
 
     async def _renew(self, node: Node, now: datetime) -> None:
         """Renew the Lease; make it if there is none."""

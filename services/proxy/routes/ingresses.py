@@ -7,10 +7,11 @@ from pybernetes.client.informer import Informers
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import ingress_ports
 from pybernetes.machinery.ingress_annotations import CLASS, CONTROLLER
+from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
 
 from ..core.gateway.model import Certificate, Port
 from ..core.routes import addresses, ingress
-from ..core.routes.addresses import CONTROLLER_NAME, Published
+from ..core.routes.addresses import Published
 from ..core.routes.references import Problem
 from .certificates import default_certificate
 from .lookups import Key, Lookups

@@ -7,9 +7,9 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
 from pybernetes.machinery import errors
+from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
 from pybernetes.machinery.resource import Json
 
-from ..core.routes.addresses import CONTROLLER_NAME
 from .lookups import Key
 
 Write = Callable[[], Awaitable[None]]

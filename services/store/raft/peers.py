@@ -9,7 +9,7 @@ import asyncio
 import ssl
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from itertools import chain, count
+from itertools import chain
 from typing import Protocol
 
 from pybernetes.component.logs import get_logger
@@ -48,8 +48,9 @@ REDIAL_S = 0.1
 """How often an absent peer is tried: far below an election."""
 
 SILENT_S = 3
-"""A connection ends when the peer's kernel acknowledges nothing for so long. Otherwise a peer that
-vanished would count as connected, and TCP's backoff would outlast a partition by minutes."""
+"""A connection ends when the peer acknowledges nothing, or its receive window is full, for so long.
+Otherwise a peer that vanished would count as connected, and TCP's backoff would outlast a partition
+by minutes."""
 
 OVERLAP_S = 1.0
 """A replaced connection is read this much longer, so that no forwarded write is lost."""
@@ -208,9 +209,10 @@ class Peers:
 
     async def _redial(self, peer: str, talks: asyncio.TaskGroup) -> None:
         loop = asyncio.get_running_loop()
-        for attempt in count():
+        failures = 0
+        while True:
             addresses = self._addresses(self._known[peer])
-            host, _, port = addresses[attempt % len(addresses)].rpartition(":")
+            host, _, port = addresses[failures % len(addresses)].rpartition(":")
             version = self._client_tls and self._client_tls.version()
             try:
                 async with asyncio.timeout(CONNECT_S):
@@ -219,13 +221,16 @@ class Peers:
                     )
             except (OSError, TimeoutError) as error:
                 log.debug("peer does not answer", peer=peer, error=str(error))
+                failures += 1
             else:
                 talk = talks.create_task(self._talk(reader, writer, peer))
                 if await self._is_outdated(talk, version):
                     loop.call_later(CONNECT_S + OVERLAP_S, writer.transport.abort)
+                elif not talk.result():
+                    failures += 1
             await asyncio.sleep(REDIAL_S)
 
-    async def _is_outdated(self, talk: asyncio.Task[None], version: object) -> bool:
+    async def _is_outdated(self, talk: asyncio.Task[bool], version: object) -> bool:
         """Wait until a connection ends, or our TLS files change: then another must replace it."""
         tls = self._client_tls
         while not talk.done() and version == (tls and tls.version()):
@@ -234,7 +239,8 @@ class Peers:
 
     async def _talk(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, dialed: str | None
-    ) -> None:
+    ) -> bool:
+        """Serve a connection until it ends; return whether it led to a member."""
         peer = None
         try:
             end_when_unacknowledged(writer.transport, SILENT_S, probes=True)
@@ -245,7 +251,7 @@ class Peers:
             answer = self._answer(first)
             if answer is not None:
                 await _send_last(writer, answer)
-                return
+                return False
             if dialed is None and isinstance(first, Hello) and first.id not in self._known:
                 await self._ask_back(first, reader, writer, frames)
             peer = self._recognise(first, writer, dialed)
@@ -263,6 +269,7 @@ class Peers:
             writer.transport.abort()
             with suppress(OSError, ssl.SSLError):
                 await writer.wait_closed()
+        return peer is not None
 
     async def _ask_back(
         self,

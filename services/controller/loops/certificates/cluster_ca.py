@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from pathlib import Path
 
-from pybernetes.transport.ca_bundles import CHECK_S, CaBundle
+from pybernetes.transport.ca_bundles import CaBundle, ca_bundle
 
 
 class ClusterCa:
@@ -12,8 +12,8 @@ class ClusterCa:
 
     def __init__(self, file: Path | None) -> None:
         """Read the file. Raises OSError."""
-        self._bundle = None if file is None else CaBundle(file)
-        self.pem = "" if self._bundle is None else self._bundle.newest().decode()
+        self._bundle = None if file is None else ca_bundle(file)
+        self.pem = "" if self._bundle is None else _text(self._bundle)
 
     def follow(self, tasks: asyncio.TaskGroup, on_change: Callable[[], None]) -> None:
         """Keep `pem` current."""
@@ -21,8 +21,18 @@ class ClusterCa:
             tasks.create_task(self._run(self._bundle, on_change), name="cluster-ca")
 
     async def _run(self, bundle: CaBundle, on_change: Callable[[], None]) -> None:
-        while True:
-            await asyncio.sleep(CHECK_S)
-            if (pem := bundle.newest().decode()) != self.pem:
+        def reload() -> None:
+            if (pem := _text(bundle)) != self.pem:
                 self.pem = pem
                 on_change()
+
+        unfollow = bundle.follow(reload)
+        try:
+            reload()
+            await asyncio.Future[None]()
+        finally:
+            unfollow()
+
+
+def _text(bundle: CaBundle) -> str:
+    return bundle.newest().decode(errors="replace")  # comments may be in any encoding

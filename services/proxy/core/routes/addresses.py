@@ -8,17 +8,15 @@ from functools import partial
 from typing import Final
 
 from pybernetes.api.core_v1 import Service
-from pybernetes.machinery import ingress_ports, names
+from pybernetes.machinery import names
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.ingress_ports import LOCALHOST_PORTS
+from pybernetes.machinery.ingress_ports import CONTROLLER_NAME, LOCALHOST_PORTS
 from pybernetes.machinery.resource import Json
 
 from ..gateway.model import Port, Rule, ValueMatch, VirtualHost
 from .objects import Infrastructure, Object
 
 PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
-CONTROLLER_NAME: Final = ingress_ports.CONTROLLER_NAME
-"""The value of that label, our field manager, and the source of our events."""
 _GATEWAY_NAME_LABEL: Final = "gateway.networking.k8s.io/gateway-name"
 _SUFFIX: Final = "-pybernetes"
 _WELL_KNOWN_PORTS: Final = {"http": 80, "https": 443}

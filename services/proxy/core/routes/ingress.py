@@ -9,6 +9,7 @@ from pybernetes.api.networking_v1 import HTTPIngressPath, Ingress, IngressBacken
 from pybernetes.machinery import ingress_annotations
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.ingress_annotations import CLASS, CONTROLLER
+from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
 
 from ..gateway.model import (
     Certificate,
@@ -23,7 +24,6 @@ from ..gateway.model import (
     VirtualHost,
 )
 from . import annotations
-from .addresses import CONTROLLER_NAME
 from .annotations import Settings
 from .references import (
     REGEXES_MAX,

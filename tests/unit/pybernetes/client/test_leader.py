@@ -154,3 +154,13 @@ async def test_a_leader_that_was_frozen_past_its_term_cannot_write(client: Objec
         time.sleep(0.6)  # the whole process stands still
         with pytest.raises(errors.Unavailable, match="does not hold the leader election Lease"):
             await client.create(ConfigMap, {"metadata": {"name": "late"}}, "default")
+
+
+async def test_a_write_is_not_repeated_after_the_term(
+    fake: FakeObjects, client: ObjectsClient
+) -> None:
+    fake.fail("Create", *[errors.Unavailable(errors.NO_QUORUM)] * 5)  # at least 0.7 s of retries
+    client.fence.until_s = time.monotonic() + 0.05
+    with pytest.raises((errors.Unavailable, errors.Timeout)):
+        await client.create(ConfigMap, {"metadata": {"name": "late"}}, "default")
+    assert fake.list(ConfigMap, "default") == []

@@ -11,6 +11,7 @@ from pybernetes.component.rpc_pair import Pair
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.rpc.objects import v1_pb2, v1_pb2_grpc
 from pybernetes.transport import targets
+from pybernetes.transport.limits import CLIENT_LIMITS, FAILOVER_LIMITS
 
 
 class Named(v1_pb2_grpc.ObjectsServicer):
@@ -91,3 +92,31 @@ def test_servers_that_failed_are_tried_last_and_the_latest_failure_last_of_all()
 def test_a_malformed_target_is_refused(target):
     with pytest.raises(ValueError, match=r"host:port|path is missing"):
         targets.check(target)
+
+
+async def test_an_invalid_host_name_is_skipped(tmp_path):
+    ca = make_ca(tmp_path)
+    server, address = await serve("127.0.0.1", issue(ca, "s", (), ("127.0.0.1",), tmp_path))
+    bundle = tmp_path / "commented.crt"
+    bundle.write_bytes("# Z\xfcrich\n".encode("latin-1") + (tmp_path / "ca.crt").read_bytes())
+    async with dial("a..b:6444", bundle, pair=Pair.H2) as channel:
+        with pytest.raises(grpc.aio.AioRpcError, match=r"a\.\.b:6444: "):
+            await v1_pb2_grpc.ObjectsStub(channel).Get(v1_pb2.GetRequest(), timeout=30)
+    client = issue(ca, "client", (), (), tmp_path)
+    async with dial(f"a..b:6444,{address}", client, pair=Pair.H2) as channel:
+        assert await responder(channel) == "127.0.0.1"
+    await server.drain(0)
+
+
+async def test_a_connection_gets_the_failover_limits_when_its_list_gains_a_server(tmp_path):
+    file = tmp_path / "api-servers"
+    server, address = await serve("127.0.0.1")
+    file.write_text(address)
+    async with dial(f"file:{file}", None, pair=Pair.H2) as channel:
+        await responder(channel)
+        connection = channel.connector.connection
+        assert connection.limits == CLIENT_LIMITS
+        file.write_text(f"{address}\n127.0.0.1:1")
+        connection.listen_anew()
+        assert connection.limits == FAILOVER_LIMITS
+    await server.drain(0)

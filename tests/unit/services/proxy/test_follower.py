@@ -103,6 +103,23 @@ async def test_heartbeats_and_simulated_nodes_bring_no_new_table() -> None:
             await until(lambda: Front("127.0.0.3", 30080) in listeners.routes)
 
 
+async def test_heartbeats_of_a_rejected_node_with_host_ports_bring_no_new_table() -> None:
+    def put(name: str, address: str, beat: str) -> None:
+        tree = node(name, address, beat)
+        tree["metadata"]["annotations"] = {host_ports.ANNOTATION: "[]"}
+        if name == "a":  # the cluster has several machines, so a node needs a pod CIDR
+            tree["status"]["addresses"].append({"type": "ExternalIP", "address": "192.0.2.1"})
+        fake.put(Node, tree)
+
+    async with FakeObjects() as fake:
+        put("a", "127.0.0.2", "2026-01-01T00:00:00Z")
+        put("b", "127.0.0.3", "2026-01-01T00:00:00Z")
+        async with following(fake, keeps_running=False) as (follower, _, nodes):
+            put("b", "127.0.0.3", "2026-01-01T00:00:10Z")
+            await until(lambda: nodes.revision >= fake.store.revision)
+            assert [*follower.left()] == []
+
+
 async def work_of_one_change(count: int) -> tuple[int, int]:
     """Return the lines run and the peak bytes allocated for one new endpoint, among `count`."""
     port, lines = free_port(), 0

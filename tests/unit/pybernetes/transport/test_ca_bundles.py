@@ -1,0 +1,28 @@
+"""A process shares one bundle for each CA file, and its followers hear of changes."""
+
+import asyncio
+
+from pybernetes.cluster.pki import make_ca
+from pybernetes.services.controller.loops.certificates.cluster_ca import ClusterCa
+from pybernetes.transport.ca_bundles import ca_bundle
+
+
+async def test_followers_hear_of_a_change_with_a_comment_that_is_not_utf_8(tmp_path):
+    make_ca(tmp_path)
+    file = tmp_path / "ca.crt"
+    pem, bundle, ca = file.read_text(), ca_bundle(file), ClusterCa(file)
+    assert ca_bundle(tmp_path / ".." / tmp_path.name / "ca.crt") is bundle
+    heard, reloaded, gone = asyncio.Event(), asyncio.Event(), asyncio.Event()
+    async with asyncio.TaskGroup() as tasks, asyncio.timeout(30):
+        before = asyncio.all_tasks()
+        ca.follow(tasks, reloaded.set)
+        (following,) = asyncio.all_tasks() - before
+        unfollow = bundle.follow(heard.set)
+        bundle.follow(gone.set)()
+        await asyncio.sleep(0)
+        file.write_bytes(b"# Z\xfcrich\n" + pem.encode())
+        await heard.wait()
+        await reloaded.wait()
+        unfollow()
+        following.cancel()
+    assert (ca.pem, gone.is_set()) == (f"# Z\ufffdrich\n{pem}", False)
