@@ -204,6 +204,12 @@ def test_a_worker_whose_certificates_expired_while_it_was_off_comes_back(lab):
     assert server.kubectl("get", "--raw=/api/v1/nodes/worker/proxy/healthz") == "ok"
 
 
+def duration_s(machine, *arguments):
+    started_s = time.monotonic()
+    machine.pybernetes(*arguments)
+    return time.monotonic() - started_s
+
+
 def interrupt(machine, after_s, *arguments):
     """Cut the power some time into a command; say whether it had ended by then."""
     process = machine.start("pybernetes", *arguments)
@@ -227,13 +233,24 @@ def test_join_and_leave_can_be_repeated_after_a_power_failure_at_any_moment(lab)
     one.kubectl("create", "secret", "generic", "kept", "--from-literal=key=value")
     token = one.pybernetes("token", "create", "--control-plane").strip()
     command = ("join", one.address, f"--token={token}", "--control-plane", RUNTIME)
+    join_s, leave_s = duration_s(three, *command), duration_s(three, "leave")
+
+    joining = three.start("pybernetes", *command)
+    while b'"Joining"' not in (one.data_dir / local.ROSTER).read_bytes():
+        assert joining.poll() is None
+        time.sleep(0.01)
+    three.power_off()
+    three.boot()
+    three.pybernetes("leave")
+    assert machines_of(two) == {"one": "Ready", "two": "Ready"}
+
     for step in range(1, 11):
-        interrupt(three, step * 0.2, *command)
+        interrupt(three, join_s * step / 11, *command)
         three.pybernetes(*command)
         wait_until_ready(three, one, two, three)
         secret = three.kubectl_json("get", "secret/kept", "--tls-server-name=api.example")
         assert secret["data"] == {"key": "dmFsdWU="}
-        interrupt(three, step * 0.2, "leave")
+        interrupt(three, leave_s * step / 11, "leave")
         three.pybernetes("leave")
         assert machines_of(two) == {"one": "Ready", "two": "Ready"}
         assert not three.spec.pki.exists()
