@@ -299,6 +299,8 @@ class Connector:
             raise
         if not connection.is_usable:
             transport.abort()
+        elif connection.limits.suspect_s is not None:
+            connection.listen_anew()  # or its first period lasts as long as a handshake may
         return connection
 
     def _prepare_failover(
