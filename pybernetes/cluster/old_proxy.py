@@ -4,13 +4,16 @@ It keeps serving until its successor has its listening sockets (`services/proxy/
 that cannot pass them on, because it is hung or of an earlier release, is killed.
 """
 
+import select
 import socket
 import struct
 from typing import Final
 
 from pybernetes.component.files import socket_address
+from pybernetes.component.pids import thread_states
 
 from . import leftovers
+from .children import CHECK_INTERVAL_S, HUNG_IDLE_CHECKS
 from .plan import HANDOVER_SOCKET
 from .spec import ClusterSpec
 
@@ -18,7 +21,9 @@ PROXY: Final = "proxy"
 OLD_PROXY: Final = "proxy-old"
 """Its name in the run directory once it has a successor. There is at most one."""
 NAMES: Final = (PROXY, OLD_PROXY)
-RESPONSE_TIMEOUT_S: Final = 5.0
+CONNECT_TIMEOUT_S: Final = 5.0
+BUSY_CHECKS: Final = 45
+"""How long to wait for a proxy that uses the CPU or waits for it. The supervisor is blocked."""
 UCRED: Final = struct.Struct("=3i")
 
 
@@ -43,15 +48,29 @@ def _living(spec: ClusterSpec) -> set[int]:
 
 def _ask(spec: ClusterSpec, connection: socket.socket, living: set[int]) -> None:
     """Return once the proxy that serves has closed its status port. Raises OSError."""
-    connection.settimeout(RESPONSE_TIMEOUT_S)
+    connection.settimeout(CONNECT_TIMEOUT_S)
     with socket_address(spec.run / HANDOVER_SOCKET) as address:
         connection.connect(address)
     peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size)
     pid, _, _ = UCRED.unpack(peer)
     leftovers.end(living - {pid}, 0)  # it has not taken over yet, or is draining
     leftovers.remember(spec.run, OLD_PROXY, pid)
+    _wait_for_response(connection, pid)
     if not connection.recv(1, socket.MSG_PEEK):
         raise ConnectionResetError("it has exited")
+
+
+def _wait_for_response(connection: socket.socket, pid: int) -> None:
+    """Raise TimeoutError if the proxy is hung."""
+    poll, idle_checks = select.poll(), 0
+    poll.register(connection, select.POLLIN)
+    for _ in range(BUSY_CHECKS):
+        if poll.poll(CHECK_INTERVAL_S * 1000):
+            return
+        idle_checks = 0 if thread_states(pid) & {"R", "D"} else idle_checks + 1
+        if idle_checks >= HUNG_IDLE_CHECKS:
+            break
+    raise TimeoutError("it is hung")
 
 
 def kill(spec: ClusterSpec) -> None:

@@ -34,6 +34,8 @@ MACHINE_NAME_MAX = 52
 LOOPBACK = "127.0.0.1"
 CONTEXT = "pybernetes"
 EXTERNAL_ETCD = "external-etcd"
+FENCED = "fenced"
+"""The name of a file fenced.EPOCH.SERVER overrides cluster.json until the next `save`."""
 CLUSTERS = "clusters"
 """Directory below the home directory's own cluster, where those with names live."""
 
@@ -432,6 +434,9 @@ def load(data_dir: Path) -> ClusterSpec | None:
             for key, value in values.items():
                 if known[key] in (int, str, bool) and not isinstance(value, known[key]):
                     raise TypeError(f"{key} has the wrong type")
+            fences = [each.name.split(".", 2)[1:] for each in data_dir.glob(f"{FENCED}.*.*")]
+            for epoch, server in sorted(fences, key=lambda each: int(each[0])):
+                values.update(fenced_epoch=int(epoch), fenced_by=server)
             return ClusterSpec(**values)
     except (ValueError, KeyError, TypeError) as error:
         raise ClusterError(
@@ -446,6 +451,16 @@ def save(spec: ClusterSpec) -> None:
     version = FORMAT_WITHOUT_OWN_STORE if spec.machine or spec.etcd_servers else FORMAT
     content = {"format": version, **asdict(spec), "data_dir": str(spec.data_dir)}
     replace_file(spec.data_dir / "cluster.json", json.dumps(content, indent=2).encode(), 0o666)
+    for marker in spec.data_dir.glob(f"{FENCED}.*.*"):
+        marker.unlink(missing_ok=True)
+
+
+def save_fence(spec: ClusterSpec, server: str, epoch: int) -> None:
+    """Record that the machine is fenced, also on a full disk. Raises OSError."""
+    try:
+        save(replace(spec, fenced_by=server, fenced_epoch=epoch))
+    except OSError:  # a hard link needs neither a block nor an inode
+        (spec.data_dir / f"{FENCED}.{epoch}.{server}").hardlink_to(spec.data_dir / "cluster.json")
 
 
 def reconcile(saved: ClusterSpec | None, wanted: ClusterSpec, given: frozenset[str]) -> ClusterSpec:

@@ -186,6 +186,13 @@ class Supervisor:
     # --- processes ---
 
     def _start(self, child: Child) -> None:
+        if not self._has_network and uses_network(child.plan):
+            try:  # before the handover, which must not pass on the sockets of a dead network
+                self._start_network()
+            except ClusterError as error:
+                child.start(0, time.monotonic())
+                self._ended(child, str(error))
+                return
         is_proxy = child.plan.name == old_proxy.PROXY
         if is_proxy and (predecessor := old_proxy.begin_handover(self._spec)):
             with predecessor:
@@ -199,8 +206,6 @@ class Supervisor:
         plan = child.plan
         leftovers.remove_marker(leftovers.pause_marker(self._spec.run, plan.name))
         try:
-            if not self._has_network and uses_network(plan):
-                self._start_network()
             sockets = self._listeners.of(plan)
         except ClusterError as error:  # somebody took a port while it was closed
             child.start(0, time.monotonic())

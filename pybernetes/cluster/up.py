@@ -40,6 +40,7 @@ from .spec import (
     BACKUP_SCHEDULE,
     CHANGEABLE,
     CLUSTERS,
+    LOOPBACK,
     ClusterError,
     ClusterSpec,
     load,
@@ -83,11 +84,11 @@ def bring_up(
     spec = _wanted(directory, name, given, saved)
     etcd_content = external_etcd.check(spec, saved, etcd_files)
     supervisor = leftovers.locked_by(spec.run)
-    if saved and saved.has_rootless_network != spec.has_rootless_network and launch.exists(spec):
+    if saved and _network_mode(saved) != _network_mode(spec) and launch.exists(spec):
         _refuse_too_late(spec, saved)  # also without a supervisor: pods keep their networks
     is_restart = supervisor is None or launch.read(spec).code != launch.code_version()
-    if saved and saved.machine and is_restart and not force:
-        _require_spare_member(saved)
+    if saved and is_restart and not force:
+        require_spare_member(saved)
     if supervisor is None or saved is None:
         was_down = not (launch.exists(spec) or leftovers.living(spec.run))
         spec, supervisor = _start(spec, saved, given, owner, etcd_content)
@@ -117,8 +118,15 @@ def bring_up(
     return spec
 
 
-def _require_spare_member(spec: ClusterSpec) -> None:
-    if leftovers.pid_of(spec.run, "store-1"):
+def _network_mode(spec: ClusterSpec) -> tuple[bool, ...]:
+    """Return the settings whose traces on the host only `down` removes."""
+    is_default, is_isolated = spec.api_address == LOOPBACK, spec.api_address.startswith("127.")
+    return spec.has_rootless_network, is_default, is_isolated, bool(spec.machine)
+
+
+def require_spare_member(spec: ClusterSpec) -> None:
+    """Raise ClusterError if restarting this machine's services would cost the store's quorum."""
+    if spec.machine and leftovers.pid_of(spec.run, "store-1"):
         from .machines import quorum
 
         quorum.require_spare_member(spec)

@@ -11,6 +11,7 @@ import shutil
 import subprocess
 from collections.abc import Callable, Iterable
 from ctypes.util import find_library
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -83,6 +84,7 @@ REQUIREMENTS = {
     "containerd": Requirement("containerd", implies=("root", "busybox", "ctr")),
     "ctr": Requirement("containerd"),
     "busybox": Requirement("busybox-static", check=_has_static_busybox),
+    "boto3": Requirement(advice="pip install boto3", check=lambda: bool(find_spec("boto3"))),
     "curl": Requirement("curl"),
     "docker-registry": Requirement("docker-registry"),
     "etcd": Requirement("etcd-server"),

@@ -72,6 +72,14 @@ def endpoints(server):
     return of(ENDPOINTS), sliced, of(SCHEDULERS)
 
 
+def next_changes(server):
+    """Return the changes to the Endpoints within a second."""
+    version = server.request("GET", ENDPOINTS)[1]["metadata"]["resourceVersion"]
+    query = f"watch=1&timeoutSeconds=1&resourceVersion={version}"
+    with server.watch(f"{ENDPOINTS.removesuffix('/kubernetes')}?{query}") as events:
+        return list(events)
+
+
 def listing(*numbers):
     servers = [f"10.0.0.{number}:{7443 if number == 3 else 6443}" for number in numbers]
     return servers, servers, [f"10.0.0.{number}:10259" for number in numbers]
@@ -105,7 +113,7 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
     ):
         one, two, three = servers
         await eventually(lambda: endpoints(two), listing(1, 2, 3))
-        version = two.request("GET", ENDPOINTS)[1]["metadata"]["resourceVersion"]
+        await eventually(lambda: next_changes(two), [])  # the servers do not undo each other
         assert one.request("GET", "/api/v1/namespaces/default/services/kubernetes")[0] == 200
         target = ",".join(f"127.0.0.1:{each.grpc_port}" for each in servers)
         async with (
@@ -119,7 +127,6 @@ async def test_clients_leave_a_server_that_loses_its_quorum_freezes_or_stops(tmp
             )
             informers.start()
             await informers.wait_synced()
-            assert two.request("GET", ENDPOINTS)[1]["metadata"]["resourceVersion"] == version
 
             store.members[0].pause()
             await eventually(

@@ -177,7 +177,7 @@ def minio(directory):
         server.wait()
 
 
-@pytest.mark.needs("minio", "curl")
+@pytest.mark.needs("minio", "curl", "boto3")
 def test_scheduled_backups_reach_s3_with_saved_credentials_and_restore_from_there(
     tmp_path, monkeypatch
 ):

@@ -3,6 +3,7 @@
 import pytest
 
 from pybernetes.testing.machines.clusters import RUNTIME
+from pybernetes.testing.machines.endpoints import until
 from pybernetes.testing.machines.etcd import Etcd
 
 from .test_machines import refusal
@@ -24,8 +25,7 @@ def test_a_cluster_keeps_its_objects_in_etcd_and_bad_flags_change_nothing(lab):
         assert message in refusal(machine, "up", *flags)
     assert not machine.data_dir.exists()
     env = etcd.etcdctl_env(machine)
-    while machine.attempt("etcdctl", "endpoint", "health", env=env).returncode:
-        pass
+    until(lambda: machine.attempt("etcdctl", "endpoint", "health", env=env).returncode, 0)
 
     assert "store-1" not in machine.pybernetes("up", servers, ca, cert, key, RUNTIME)
     machine.kubectl("create", "configmap", "kept")

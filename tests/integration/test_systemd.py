@@ -80,6 +80,10 @@ def test_an_installed_cluster_returns_after_a_reboot_until_it_is_taken_down(lab:
     machine.pybernetes("up", RUNTIME, env={"PYBERNETES_APISERVER_TOKEN_FILE": str(tokens)})
     pods = start_pod(machine, machine, "node-1")
 
+    machine.directory.chmod(0o777)
+    refused = machine.attempt("pybernetes", "install").stderr
+    assert (f"{machine.directory} must be owned by root" in refused, units(machine)) == (True, [])
+    machine.directory.chmod(0o755)
     machine.pybernetes("install", env={"HTTPS_PROXY": PROXY})
     first = wait_for_service(machine)
     assert "secret" not in machine.systemctl("cat", UNIT)
@@ -168,6 +172,9 @@ def test_restarts_upgrades_and_uninstall_keep_the_pods(lab: Lab) -> None:
     machine.pybernetes("down")
     machine.reboot()
     assert show(machine, "ActiveState") == "inactive"
+    (machine.data_dir / "pki/ca.key").unlink()
+    machine.attempt("systemctl", "start", UNIT)
+    until(lambda: show(machine, "NRestarts") != "0")
     machine.pybernetes("restore", machine.directory / "backup.tar.gz")
     wait_for_service(machine)
     machine.power_off()
@@ -218,10 +225,26 @@ def test_installed_machines_reboot_leave_rejoin_and_recover(lab: Lab) -> None:
     join(two, one, control_plane=True)
     wait_for_service(two)
     wait_until_ready(one, one, two)
+    one.kubectl("delete", "pod", "sleeper", "--force", "--ignore-not-found")
+    pods = start_pod(one, one, "one")
     two.power_off()
     one.pybernetes("recover", "--yes")
+    assert sleepers(one) == pods
     one.kubectl("create", "configmap", "after-recovery")
     assert show(one, "ActiveState") == "active"
+
+
+@pytest.mark.long
+def test_install_and_uninstall_change_nothing_if_the_quorum_is_at_stake(lab: Lab) -> None:
+    one, two, three = lab.add_with_systemd("one"), lab.add("two"), lab.add("three")
+    form_cluster([one, two, three], [])
+    three.power_off()
+    for command in ("install", "uninstall"):
+        before = units(one), (one.spec.run / "lock").read_text()
+        assert "would lose the store's quorum" in one.attempt("pybernetes", command).stderr
+        assert (units(one), (one.spec.run / "lock").read_text()) == before
+        one.pybernetes(command, "--force")
+    assert units(one) == []
 
 
 def test_install_needs_root_and_systemd(lab: Lab) -> None:

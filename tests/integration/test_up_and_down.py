@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster import leftovers
-from pybernetes.cluster.spec import save
+from pybernetes.cluster.spec import ClusterError, save
+from pybernetes.cluster.up import bring_up
 from pybernetes.testing.local_cluster import (
     PYBERNETES,
     LocalCluster,
@@ -77,6 +78,8 @@ def test_up_finds_a_cluster_that_is_up_and_a_killed_supervisor_is_replaced(tmp_p
         assert supervisor is not None
         os.kill(supervisor, signal.SIGKILL)
         assert leftovers.wait_gone(supervisor, 10)
+        with pytest.raises(ClusterError, match=r"--api-address.*run `pybernetes down`"):
+            bring_up(cluster.data_dir, "", {"api_address": "127.0.0.2"}, 60)
         cluster.up()
         again = pids_of(cluster)
         assert set(again) == set(first)

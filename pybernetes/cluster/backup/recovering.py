@@ -14,6 +14,7 @@ from pybernetes.services.store.offline import Replayed
 
 from ..machines import local, roster
 from ..spec import ClusterError, ClusterSpec, save
+from ..systemd import service as systemd
 from . import etcd, former, progress, replacing, restoring, saving, stores, takeover
 from .destinations import SUFFIX, Directory
 from .progress import Progress
@@ -58,6 +59,7 @@ def _begin(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
         _confirm()
         _refuse_quorum(spec)
     replacing.stop_control_plane(spec)
+    systemd.stop(spec.data_dir)  # it has no supervisor now, so the pods keep running
     target = Directory(replacing.new_directory(spec.data_dir))
     saving.save(spec, target, ARCHIVE, saving.read_offline(spec, warns=False).state)
     run = Progress(secrets.token_hex(16), target.url(ARCHIVE), is_replacing=True, is_recovery=True)

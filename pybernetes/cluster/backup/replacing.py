@@ -17,6 +17,7 @@ from pybernetes.services.store.disk import DiskFailed
 from .. import launch, leftovers, plan
 from ..machines import local
 from ..spec import ClusterError, ClusterSpec
+from ..systemd import service as systemd
 from . import progress, stores
 from .archive import Backup
 
@@ -33,11 +34,12 @@ def first_revision(backup_revision: int, now_s: float) -> int:
 
 @contextmanager
 def exclusive(data_dir: Path) -> Iterator[None]:
-    """Keep other restores out of a data directory. Raises ClusterError."""
+    """Keep other restores and the systemd service out of a data directory. Raises ClusterError."""
+    wait = 0 if systemd.find(data_dir) else fcntl.LOCK_NB  # a starting service holds it briefly
     lock = os.open(data_dir, os.O_RDONLY | os.O_CLOEXEC)
     try:
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(lock, fcntl.LOCK_EX | wait)
         except BlockingIOError:
             raise ClusterError(f"{data_dir}: another restore is running") from None
         yield

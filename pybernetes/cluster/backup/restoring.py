@@ -21,6 +21,7 @@ from ..control_plane_files import COPIES, Shared
 from ..machines import local, roster
 from ..machines.core import Machines
 from ..spec import EXTERNAL_ETCD, ClusterError, ClusterSpec, load, save, validate
+from ..systemd import service as systemd
 from . import (
     archive,
     control_plane,
@@ -82,6 +83,9 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     print(f"Verified the backup of {backup.manifest.time}: {len(backup.keys)} keys.", flush=True)
     backup = replace(backup, keys=takeover.kept_keys(backup.keys, spec, is_copy=request.is_copy))
     with replacing.exclusive(directory):
+        if old is not None:
+            _refuse_running(old)
+        systemd.stop(directory)  # until `up` has given it the backup's settings
         spec = _write(spec, old, shared, backup, request)
     if request.is_copy:
         print("This copy has new CAs and keys, and knows no other machine.")

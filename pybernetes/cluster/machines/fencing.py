@@ -9,7 +9,6 @@ import asyncio
 import os
 import signal
 from collections.abc import Iterable
-from dataclasses import replace
 from typing import Any, Final
 
 import grpc
@@ -22,7 +21,7 @@ from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
 
 from .. import leftovers, plan
-from ..spec import ClusterSpec, load, save
+from ..spec import ClusterSpec, load, save_fence
 from . import client as calls
 from . import local
 
@@ -92,8 +91,8 @@ class Fence:
         log.error("the cluster was restored elsewhere; stopping the control plane", at=epoch.server)
         try:
             current = load(spec.data_dir) or spec  # `up` may have changed the backup schedule
-            save(replace(current, fenced_by=epoch.server, fenced_epoch=epoch.number))
-        except OSError as error:  # a full disk must not leave a second cluster running
+            save_fence(current, epoch.server, epoch.number)
+        except OSError as error:  # a read-only disk must not leave a second cluster running
             log.error("cannot record that; killing the supervisor", error=str(error))
             if supervisor := leftovers.locked_by(spec.run):
                 leftovers.end([supervisor], 0)

@@ -13,16 +13,19 @@ from .. import control, launch, leftovers, places, programs
 from ..commands import Commands, add_timeout, data_dir, existing
 from ..machines import local
 from ..spec import CONTEXT, ClusterError, ClusterSpec
-from ..up import bring_up, prepare, supervise
+from ..up import bring_up, prepare, require_spare_member, supervise
 from . import service, unit
 
 
 def add_commands(commands: Commands) -> None:
     """Add them."""
     help = "Run an existing cluster or machine as a systemd service, which starts at boot."
-    add_timeout(commands.add_for_cluster("install", _install, help))
+    install = commands.add_for_cluster("install", _install, help)
     help = "Remove a cluster's systemd service. A running cluster keeps running."
-    add_timeout(commands.add_for_cluster("uninstall", _uninstall, help))
+    for parser in (install, commands.add_for_cluster("uninstall", _uninstall, help)):
+        add_timeout(parser)
+        help = "restart this machine's services even if the store loses its quorum meanwhile"
+        parser.add_argument("--force", action="store_true", help=help)
     help = "Run an existing cluster in the foreground."
     commands.add_for_cluster("supervise", _supervise, help).add_argument(
         "--systemd", action="store_true", help="run as the service that `install` creates"
@@ -41,6 +44,7 @@ def _require_systemd(command: str) -> None:
 
 def _install(arguments: argparse.Namespace) -> int:
     _require_systemd("install")
+    service.require_root_only(data_dir(arguments))
     spec = existing(arguments)
     directory, record = spec.data_dir, launch.read(spec)
     if (directory / "cluster.json").stat().st_uid != 0:
@@ -50,6 +54,11 @@ def _install(arguments: argparse.Namespace) -> int:
     local.require_member(spec)
     file = service.find(directory) or _new_unit(spec)
     unit.format_unit(sys.executable, directory)  # refuses before anything is written
+    if not arguments.force:
+        require_spare_member(spec)
+    if unsafe := service.writable_by_others(Path(sys.executable).parent):
+        text = f"another user can write to {unsafe}, and so replace {sys.executable}"
+        print(f"Warning: {text}, which the service runs as root", file=sys.stderr)
     supervisor, running = leftovers.locked_by(spec.run), {}
     if supervisor is not None:
         launch.refuse_other_settings(spec, os.environ)
@@ -61,7 +70,7 @@ def _install(arguments: argparse.Namespace) -> int:
     if supervisor is not None:
         print("Restarting the services under systemd. Pods keep running.", flush=True)
         service.restart(spec, file)
-    bring_up(directory, spec.name, {}, arguments.timeout)
+    bring_up(directory, spec.name, {}, arguments.timeout, force=True)
     print(f"Installed {file}. The cluster is up, and starts at boot.")
     return 0
 
@@ -82,25 +91,28 @@ def _uninstall(arguments: argparse.Namespace) -> int:
     if (file := service.find(directory)) is None:
         print(f"No systemd service runs the cluster in {directory}; nothing to remove.")
         return 0
+    service.require_root_only(directory)
     service.lock(directory)
     supervisor = leftovers.locked_by(directory / "run")
     is_up = supervisor is not None or bool(leftovers.living(directory / "run"))
     os.environ.update({**service.saved_environment(directory), **os.environ})
+    if is_up and not arguments.force:
+        require_spare_member(existing(arguments))
     if supervisor is not None:
         leftovers.end([supervisor], 0)  # on SIGTERM it would stop the pods
     service.remove(directory)
     service.unlock()
     print(f"Removed {file}.", flush=True)
     if is_up:
-        bring_up(directory, "", {}, arguments.timeout)
+        bring_up(directory, "", {}, arguments.timeout, force=True)
         print("The cluster is still up; `pybernetes down` stops it.")
     return 0
 
 
 def _supervise(arguments: argparse.Namespace) -> int:
     if arguments.systemd:
-        service.enter(data_dir(arguments))
         try:
+            service.enter(data_dir(arguments))
             local.require_member(existing(arguments))
         except ClusterError as error:
             print(f"pybernetes: {error}", file=sys.stderr)

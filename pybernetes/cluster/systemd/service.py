@@ -7,6 +7,7 @@ systemd restarts a killed supervisor whenever it likes. So whoever prepares a st
 import fcntl
 import os
 import socket
+import stat
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -47,6 +48,27 @@ def find(directory: Path) -> Path | None:
     return next((each for each in files if line in each.read_bytes().splitlines()), None)
 
 
+def writable_by_others(directory: Path) -> Path | None:
+    """Return a directory through which a user other than root can replace this one's files."""
+    for each in (directory, *directory.parents):
+        if each.exists():
+            found = each.stat()
+            is_sticky = each != directory and found.st_mode & stat.S_ISVTX
+            if found.st_uid != 0 or (found.st_mode & 0o022 and not is_sticky):
+                return each
+    return None
+
+
+def require_root_only(directory: Path) -> None:
+    """Raise ClusterError if another user could choose what the service runs as root."""
+    if unsafe := writable_by_others(directory):
+        raise ClusterError(
+            f"{unsafe} must be owned by root and writable only by root, because the service runs"
+            f" as root with the settings in {directory}; change that, or use a --data-dir such as"
+            " /var/lib/pybernetes"
+        )
+
+
 def lock(directory: Path) -> None:
     """Keep the service from starting until `unlock`, or until this process exits."""
     if not _held and directory.is_dir():
@@ -70,6 +92,7 @@ def before_up(directory: Path, owner: int | None) -> None:
         return
     if owner is not None:
         raise ClusterError(f"--owner: {file.name} runs this cluster; see `pybernetes uninstall`")
+    require_root_only(directory)
     if not _held and leftovers.locked_by(directory / "run") is not None:
         systemctl("start", file.name)  # no effect if it is active
     lock(directory)
@@ -149,7 +172,11 @@ def save_environment(directory: Path, variables: Mapping[str, str]) -> None:
 
 
 def enter(directory: Path) -> None:
-    """In the service's process: wait for the lock, then load the saved environment."""
+    """In the service's process: wait for the lock, then load the saved environment.
+
+    Raises ClusterError.
+    """
+    require_root_only(directory)
     if address := os.environ.pop("NOTIFY_SOCKET", ""):
         _notify_sockets.append("\0" + address[1:] if address.startswith("@") else address)
     lock(directory)

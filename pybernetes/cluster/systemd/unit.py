@@ -6,7 +6,8 @@ from typing import Final
 from ..spec import ClusterError
 
 REFUSED: Final = 3
-"""Exit code of a service that can never start: its cluster is deleted, or its machine removed."""
+"""Exit code of a service that can never start: its data directory is deleted or unsafe, or its
+machine is removed or fenced."""
 
 _TEXT: Final = """\
 # Written by `pybernetes install`, and again by `pybernetes up`. Change it with `systemctl edit`.
