@@ -15,7 +15,14 @@ import pybernetes
 
 from . import control, forks, leftovers, places, plan, renewal, status, up_command
 from .backup import commands as backup_commands
-from .commands import Commands, control_plane, data_dir, existing, require_control_plane
+from .commands import (
+    Commands,
+    control_plane,
+    data_dir,
+    existing,
+    other_users_cluster,
+    require_control_plane,
+)
 from .machines import cli as machines_cli
 from .machines import local
 from .rotation import commands as rotation_commands
@@ -151,7 +158,8 @@ def _add_chaos(chaos: argparse.ArgumentParser) -> None:
 
 def _down(arguments: argparse.Namespace) -> int:
     if load(directory := data_dir(arguments)) is None:
-        print(f"There is no cluster in {directory}; nothing to stop.")
+        other = other_users_cluster(arguments)
+        print(f"There is no cluster in {directory}; nothing to stop.{other}")
         return 0
     spec = existing(arguments)
     stop(spec, leftovers.locked_by(spec.run))

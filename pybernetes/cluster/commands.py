@@ -95,7 +95,10 @@ def existing(arguments: argparse.Namespace) -> ClusterSpec:
     directory = data_dir(arguments)
     spec = load(directory)
     if spec is None:
-        raise ClusterError(f"there is no cluster in {directory}; create one with `pybernetes up`")
+        raise ClusterError(
+            f"there is no cluster in {directory}; create one with `pybernetes up`"
+            + other_users_cluster(arguments)
+        )
     if spec.transport != Pair.H2:  # our own calls too: ngh2 may not be installed
         os.environ.setdefault(VARIABLE, spec.transport)
     try:
@@ -103,6 +106,18 @@ def existing(arguments: argparse.Namespace) -> ClusterSpec:
     except ValueError as error:
         raise ClusterError(str(error)) from error
     return spec
+
+
+def other_users_cluster(arguments: argparse.Namespace) -> str:
+    """Return a further line of a message, for a user who may have forgotten sudo; or nothing."""
+    for directory in sorted(leftovers.supervised()) if arguments.data_dir is None else ():
+        try:
+            os.path.getsize(directory / "cluster.json")
+        except PermissionError:
+            return f"\nAnother user's cluster runs in {directory}. To manage that one, use sudo."
+        except OSError:  # it has just ended, or runs in a container
+            continue
+    return ""
 
 
 def control_plane(arguments: argparse.Namespace) -> ClusterSpec:

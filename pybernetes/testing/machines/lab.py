@@ -49,9 +49,9 @@ class Lab:
         """Boot a new machine with this hostname in subnet 0 or 1."""
         return self._boot(Machine, name, Port(subnet, FIRST_HOST + len(self.machines)))
 
-    def add_with_systemd(self, name: str) -> SystemdMachine:
-        """Boot a new machine in subnet 0, with systemd as its process 1."""
-        return self._boot(SystemdMachine, name, Port(0, FIRST_HOST + len(self.machines)))
+    def add_with_systemd(self, name: str, subnet: int = 0) -> SystemdMachine:
+        """Boot a new machine, with systemd as its process 1."""
+        return self._boot(SystemdMachine, name, Port(subnet, FIRST_HOST + len(self.machines)))
 
     def replace(self, old: Machine, name: str) -> Machine:
         """Boot a new machine, with an empty disk, at the address of one that is off."""
