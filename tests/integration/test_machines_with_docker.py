@@ -75,7 +75,8 @@ def check_traffic(one: Machine, client: str, server: str) -> None:
     ip = one.kubectl_json("get", "pod", server)["status"]["podIP"]
     assert download(ip) == str(FILE_BYTES)
     one.kubectl("exec", client, "--", "ping", "-c1", "-s5000", ip)
-    assert one.kubectl("logs", server) == "started\n"
+    # The agent may be starting, or the API server may still have a connection from before a reboot.
+    until(lambda: one.attempt("kubectl", "logs", server).stdout, "started\n")
 
 
 def test_pods_run_on_docker_across_a_router_and_leave_removes_them(lab: Lab) -> None:
