@@ -14,7 +14,7 @@ import shutil
 import subprocess
 import threading
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 
@@ -130,10 +130,16 @@ def interface_of(uid: str) -> str:
 
 
 def remove_namespace(path: Path, interface: str) -> None:
-    """Undo `create_namespace`, and what is there of one that was cut short."""
-    leave_namespace(interface)
-    while _libc.umount2(str(path).encode(), MNT_DETACH) == 0:
-        pass
+    """Undo `create_namespace`, and what is there of one that was cut short.
+
+    It is unmounted first: after a crash, a mounted one counts as a working sandbox.
+    """
+    with ExitStack() as held:
+        with suppress(FileNotFoundError):
+            held.enter_context(path.open())  # or the kernel would remove the link at the same time
+        while _libc.umount2(str(path).encode(), MNT_DETACH) == 0:
+            pass
+        leave_namespace(interface)
     path.unlink(missing_ok=True)
 
 

@@ -1,5 +1,7 @@
+import os
 import socket
 import subprocess
+import sys
 from collections.abc import Iterator
 from ipaddress import IPv4Interface
 from pathlib import Path
@@ -92,3 +94,24 @@ def test_what_is_left_of_a_namespace_is_no_obstacle(pods: list[Path]) -> None:
     network.remove_namespace(pods[0], pods[0].name)
     make(pods[0], "10.0.1.2")
     assert refuses("10.0.1.2")
+
+
+def test_no_crash_during_removal_leaves_a_mounted_namespace_without_its_link(
+    pods: list[Path],
+) -> None:
+    """The next agent would take it for a working sandbox, and start containers in it."""
+    path, states = pods[0], set()
+    network.ensure_bridge(BRIDGE, NODE)
+    make(path, "10.0.1.2")
+
+    def at_each_line(frame, _event, _argument):
+        states.add((os.path.ismount(path), network.is_joined(path.name)))
+        return at_each_line if frame.f_code.co_filename == network.__file__ else None
+
+    previous = sys.gettrace()
+    sys.settrace(at_each_line)
+    try:
+        network.remove_namespace(path, path.name)
+    finally:
+        sys.settrace(previous)
+    assert states == {(True, True), (False, True), (False, False)}
