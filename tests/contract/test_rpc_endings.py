@@ -108,7 +108,9 @@ async def answers(begun: Any) -> list[bytes]:
 async def test_a_deadline_ends_the_call_on_both_sides(pairing: Pairing, kind: str) -> None:
     held = Held()
     async with pairing.meeting(held.handlers) as channel:
-        begun = call(channel, kind, timeout=0.3)
+        await channel.channel_ready()  # the handler must begin before the deadline
+        begun = call(channel, kind, timeout=1.5)
+        await held.has_begun()
         with pytest.raises(grpc.aio.AioRpcError) as failed:
             await answers(begun)
         assert failed.value.code() is Code.DEADLINE_EXCEEDED
