@@ -1,0 +1,1 @@
+"""What the console shows and changes, as pure functions of API objects."""

@@ -1,0 +1,1 @@
+"""The rules of a diagnosis, as pure functions of a snapshot of API objects."""
