@@ -1,0 +1,138 @@
+"""Findings: a root cause, its evidence and the next step, as values, as JSON and as text."""
+
+import shlex
+from collections.abc import Iterable
+from typing import ClassVar, Final, Literal, NamedTuple, Protocol
+
+from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json, Resource
+
+Severity = Literal["error", "warning"]
+ERROR: Final = "error"
+WARNING: Final = "warning"
+
+
+class Object(Protocol):
+    """A typed view of `pybernetes.api`."""
+
+    resource: ClassVar[Resource]
+
+    @property
+    def metadata(self) -> ObjectMeta:
+        """The object's metadata."""
+
+
+def resource_name(resource: Resource) -> str:
+    """Return the plural and group, as for kubectl: `pods`, `deployments.apps`."""
+    return f"{resource.plural}.{resource.group}" if resource.group else resource.plural
+
+
+class Ref(NamedTuple):
+    """Names an object, which need not exist."""
+
+    resource: str
+    """As `resource_name` returns it."""
+    kind: str
+    namespace: str
+    """Empty if the resource is cluster-scoped."""
+    name: str
+
+    @classmethod
+    def of(cls, obj: Object) -> "Ref":
+        """Return the reference to an object."""
+        return cls.to(obj.resource, obj.metadata.namespace, obj.metadata.name)
+
+    @classmethod
+    def to(cls, resource: Resource, namespace: str, name: str) -> "Ref":
+        """Return a reference. The namespace is dropped if the resource is cluster-scoped."""
+        return cls(
+            resource_name(resource), resource.kind, namespace if resource.namespaced else "", name
+        )
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.namespace}{'/' if self.namespace else ''}{self.name}"
+
+
+class LogRequest(NamedTuple):
+    """The container log whose last lines are evidence."""
+
+    namespace: str
+    pod: str
+    container: str
+    previous: bool
+    """Whether it is the log of the container's previous run."""
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One root cause."""
+
+    severity: Severity
+    reason: str
+    """Such as `CrashLoopBackOff`."""
+    summary: str
+    """One sentence that names the root cause."""
+    chain: tuple[Ref, ...]
+    """From the affected object to the one that has the cause; never empty."""
+    evidence: tuple[str, ...] = ()
+    next: str = ""
+    count: int = 1
+    """How many pods or objects have this same cause."""
+    wants_log: LogRequest | None = None
+    log: tuple[str, ...] = ()
+    """Filled in by the caller from `wants_log`, with `dataclasses.replace`."""
+    also_affects: tuple[Ref, ...] = ()
+    """Further Ingresses, Services and workloads with this cause, which are not in `chain`."""
+
+
+def to_json(finding: Finding) -> Json:
+    """Return a `Finding` of console/static/protocol.d.ts."""
+    return {
+        "severity": finding.severity,
+        "reason": finding.reason,
+        "summary": finding.summary,
+        "chain": [each._asdict() for each in finding.chain],
+        "count": finding.count,
+        "evidence": list(finding.evidence),
+        "log": list(finding.log),
+        "next": finding.next,
+    }
+
+
+def format(finding: Finding) -> str:
+    """Return a finding as lines without control characters, and without a final newline."""
+    first, *rest = finding.chain
+    path = " -> ".join([str(first), *(f"{each.kind} {each.name}" for each in rest)])
+    others = f" (and {finding.count - 1} more)" if finding.count > 1 else ""
+    lines = [f"{finding.severity.upper()} {finding.reason}: {finding.summary}", f"  {path}{others}"]
+    lines += (f"  - {each}" for each in finding.evidence)
+    if finding.log:
+        lines += ["  Last log lines:", *(f"    | {each}" for each in finding.log)]
+    if finding.next:
+        lines.append(f"  Next: {finding.next}")
+    return "\n".join(map(printable, lines))
+
+
+def printable(text: str) -> str:
+    """Return one line that is safe for a terminal: control characters are shown as escapes."""
+    if text.isprintable():
+        return text
+    return "".join(
+        each if each.isprintable() else each.encode("unicode_escape").decode()
+        for each in text.expandtabs()
+    )
+
+
+def kubectl(verb: str, ref: Ref, *arguments: str) -> str:
+    """Return a command about one object, quoted for a shell."""
+    kind = ref.kind.lower() if ref.resource.partition(".")[2] in _BUILT_IN else ref.resource
+    return command(ref.namespace, [*verb.split(), f"{kind}/{ref.name}", *arguments])
+
+
+def command(namespace: str, arguments: Iterable[str]) -> str:
+    """Return a kubectl command, quoted for a shell."""
+    return shlex.join(["kubectl", *(("-n", namespace) if namespace else ()), *arguments])
+
+
+_BUILT_IN: Final = ("", "apps", "batch", "autoscaling", "networking.k8s.io", "storage.k8s.io")

@@ -1,0 +1,252 @@
+"""The objects that a diagnosis reads, with indexes that each event updates in constant time."""
+
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any, Final, NamedTuple, TypeVar
+
+from pybernetes.api.apps_v1 import DaemonSet, Deployment, ReplicaSet, StatefulSet
+from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
+from pybernetes.api.batch_v1 import CronJob, Job
+from pybernetes.api.core_v1 import (
+    Event,
+    Namespace,
+    Node,
+    PersistentVolume,
+    PersistentVolumeClaim,
+    Pod,
+    ReplicationController,
+    Service,
+)
+from pybernetes.api.meta_v1 import OwnerReference
+from pybernetes.api.networking_v1 import Ingress, IngressClass, NetworkPolicy
+from pybernetes.api.storage_v1 import StorageClass
+
+from .findings import Object, Ref, resource_name
+
+T = TypeVar("T", bound=Object)
+
+WORKLOADS: Final[tuple[type[Any], ...]] = (
+    Deployment,
+    ReplicaSet,
+    ReplicationController,
+    StatefulSet,
+    DaemonSet,
+    Job,
+    CronJob,
+)
+KINDS: Final[tuple[type[Any], ...]] = (
+    Pod,
+    *WORKLOADS,
+    HorizontalPodAutoscaler,
+    Service,
+    Ingress,
+    IngressClass,
+    NetworkPolicy,
+    PersistentVolumeClaim,
+    PersistentVolume,
+    StorageClass,
+    Node,
+    Namespace,
+    Event,
+)
+"""What the rules read. Never Secrets or ConfigMaps: a missing one shows in the pod's status."""
+FIELD_SELECTORS: Final[Mapping[type[Any], str]] = {Event: "type=Warning"}
+"""The rules need no other objects of these kinds."""
+BY_RESOURCE: Final = {resource_name(each.resource): each for each in KINDS}
+BY_KIND: Final = {(each.resource.api_version, each.resource.kind): each for each in KINDS}
+
+
+class RouteReport(NamedTuple):
+    """One route of a proxy, as in protos/pybernetes/rpc/routes."""
+
+    port_name: str
+    address: str
+    backend_count: int
+    healthy_backend_count: int
+    unhealthy_backends: tuple[str, ...] = ()
+    """As address:port."""
+    error: str = ""
+
+
+class SyncError(NamedTuple):
+    """The last error of a controller that has failing keys, as in protos/.../controllers."""
+
+    controller: str
+    key: str
+    message: str
+    time: datetime
+
+
+class Snapshot:
+    """What the caller has read. Results are live views: use them before the next `put`."""
+
+    def __init__(self) -> None:
+        self.routes: Mapping[str, Sequence[RouteReport]] = {}
+        """By the Service's `namespace/name`. Optional."""
+        self.sync_errors: Sequence[SyncError] = ()
+        """Optional."""
+        self.unreadable: set[str] = set()
+        """The resources that the caller may not list."""
+        self._read: set[tuple[type[Any], str]] = set()
+        self._indexes: dict[Hashable, dict[Hashable, Any]] = {}
+
+    def mark_read(self, kind: type[Any], namespace: str = "") -> None:
+        """Record that all objects of a kind have been put: of one namespace, or of all.
+
+        Until then no rule calls an object of that kind missing.
+        """
+        self._read.add((kind, namespace if kind.resource.namespaced else ""))
+        self.unreadable.discard(resource_name(kind.resource))
+
+    def mark_unreadable(self, kind: type[Any]) -> None:
+        """Record that the caller may not list a kind."""
+        self._read = {each for each in self._read if each[0] is not kind}
+        self.unreadable.add(resource_name(kind.resource))
+
+    def has_read(self, kind: type[Any], namespace: str = "") -> bool:
+        """Return whether an object that is not in the snapshot is known not to exist."""
+        return (kind, "") in self._read or (kind, namespace) in self._read
+
+    def put(self, obj: Object) -> None:
+        """Add or replace an object."""
+        self.remove(obj)
+        key = _key(obj)
+        for index in _indexes_of(obj):
+            self._indexes.setdefault(index, {})[key] = obj
+
+    def remove(self, obj: Object) -> None:
+        """Remove the object of that kind and name, if there is one."""
+        key = _key(obj)
+        if (old := self._indexes.get(key[0], _NONE).get(key)) is None:
+            return
+        for index in _indexes_of(old):
+            members = self._indexes.get(index, {})
+            members.pop(key, None)
+            if not members:
+                self._indexes.pop(index, None)
+
+    def get(self, kind: type[T], namespace: str, name: str) -> T | None:
+        """Return one object. The namespace of a cluster-scoped one is empty."""
+        return self._indexes.get(kind, _NONE).get((kind, namespace, name))
+
+    def find(self, ref: Ref) -> Any:
+        """Return the object that `ref` names, or None."""
+        kind = BY_RESOURCE.get(ref.resource)
+        return kind and self.get(kind, ref.namespace, ref.name)
+
+    def is_missing(self, kind: type[Any], namespace: str, name: str) -> bool:
+        """Return whether an object is known not to exist."""
+        return self.has_read(kind, namespace) and self.get(kind, namespace, name) is None
+
+    def list(self, kind: type[T], namespace: str = "") -> Collection[T]:
+        """Return the objects of a kind in one namespace, or in all, in no particular order."""
+        return self._members((kind, namespace) if namespace else kind)
+
+    def owned_by(self, owner: Object) -> Collection[Any]:
+        """Return the objects that have an owner reference to `owner`."""
+        return self._members(("owner", owner.metadata.uid))
+
+    def controller_of(self, obj: Object) -> Any:
+        """Return the owner that controls an object, or None if it is not in the snapshot."""
+        owner = controller_reference(obj)
+        if owner is None or (kind := BY_KIND.get((owner.api_version, owner.kind))) is None:
+            return None
+        found = self.get(kind, obj.metadata.namespace, owner.name)
+        return found if found is not None and found.metadata.uid == owner.uid else None
+
+    def pods_on(self, node: str) -> Collection[Pod]:
+        """Return the pods that are bound to a node."""
+        return self._members(("node", node))
+
+    def pods_using(self, namespace: str, claim: str) -> Collection[Pod]:
+        """Return the pods that mount a PVC."""
+        return self._members(("claim", namespace, claim))
+
+    def selected_by(self, namespace: str, selector: Mapping[str, str]) -> Iterator[Pod]:
+        """Yield the pods that have all these labels; none if the selector is empty."""
+        groups = (self._members(("label", namespace, *each)) for each in selector.items())
+        wanted = selector.items()
+        return (
+            pod for pod in min(groups, key=len, default=()) if wanted <= pod.metadata.labels.items()
+        )
+
+    def services_of(self, namespace: str, labels: Mapping[str, str]) -> Iterator[Service]:
+        """Yield the Services that select pods with these labels."""
+        for pair in labels.items():
+            for service in self._members(("selector", namespace, *pair)):
+                if service.spec.selector.items() <= labels.items():
+                    yield service
+
+    def events_of(self, ref: Ref) -> Collection[Event]:
+        """Return the events about the objects that have or had this name."""
+        return self._members(("events", ref.kind, ref.namespace, ref.name))
+
+    def suspect_pods(self) -> Collection[Pod]:
+        """Return the pods that are not plainly healthy."""
+        return self._members("suspect")
+
+    def terminating(self) -> Collection[Any]:
+        """Return the objects that have a deletion timestamp."""
+        return self._members("terminating")
+
+    def _members(self, index: Hashable) -> Collection[Any]:
+        return self._indexes.get(index, _NONE).values()
+
+
+_NONE: Final[Mapping[Hashable, Any]] = {}
+
+
+def controller_reference(obj: Object) -> OwnerReference | None:
+    """Return the reference to the owner that controls an object."""
+    for each in obj.metadata.owner_references:
+        if each.controller:
+            return each
+    return None
+
+
+def is_ready(pod: Pod) -> bool:
+    """Return whether a pod's Ready condition is True."""
+    return any(each.type == "Ready" and each.status == "True" for each in pod.status.conditions)
+
+
+def is_plainly_healthy(pod: Pod) -> bool:
+    """Return whether a pod has succeeded, or is ready and has never restarted."""
+    status = pod.status
+    if status.phase == "Succeeded":
+        return True
+    containers = status.container_statuses + status.init_container_statuses
+    return is_ready(pod) and not any(each.restart_count for each in containers)
+
+
+def claims_of(pod: Pod) -> Iterator[str]:
+    """Yield the names of the PVCs that a pod mounts."""
+    for volume in pod.spec.volumes:
+        if volume.persistent_volume_claim is not None:
+            yield volume.persistent_volume_claim.claim_name
+        elif volume.ephemeral is not None:
+            yield f"{pod.metadata.name}-{volume.name}"
+
+
+def _key(obj: Object) -> tuple[type[Any], str, str]:
+    return type(obj), obj.metadata.namespace, obj.metadata.name
+
+
+def _indexes_of(obj: Object) -> Iterable[Hashable]:
+    meta = obj.metadata
+    namespace = meta.namespace
+    found: list[Hashable] = [type(obj), (type(obj), namespace)]
+    found += [("owner", each.uid) for each in meta.owner_references]
+    if meta.deletion_timestamp is not None:
+        found.append("terminating")
+    if isinstance(obj, Pod):
+        found.append(("node", obj.spec.node_name))
+        found += [("label", namespace, key, value) for key, value in meta.labels.items()]
+        found += [("claim", namespace, each) for each in claims_of(obj)]
+        if not is_plainly_healthy(obj):
+            found.append("suspect")
+    elif isinstance(obj, Service) and obj.spec.selector:
+        found.append(("selector", namespace, *min(obj.spec.selector.items())))
+    elif isinstance(obj, Event):
+        about = obj.involved_object
+        found.append(("events", about.kind, about.namespace, about.name))
+    return found
