@@ -27,6 +27,9 @@ ROTATION = "rotation.json"
 SIGNING_KEY = "sa.key"
 """The key that signs tokens of service accounts, among the cluster's certificates."""
 
+METRICS_SUFFIX = "-metrics"
+"""Of a store member's listener for metrics and health checks: plain HTTP, without any data."""
+
 COMPONENTS = {
     "kube-scheduler": "scheduler",
     "kube-controller-manager": "controller",
@@ -86,7 +89,8 @@ class Process:
 
 def listeners(spec: ClusterSpec) -> list[str]:
     """Return the names of all listeners that want a loopback port of their own."""
-    stores = [f"store-{i}{kind}" for i in _count(spec.stores) for kind in ("", "-peer")]
+    kinds = ("", "-peer", METRICS_SUFFIX)
+    stores = [f"store-{i}{kind}" for i in _count(spec.stores) for kind in kinds]
     nodes = [f"node-{i}" for i in _count(spec.nodes)]
     simulated = [SIMULATED] if spec.has_simulated else []
     control_plane = ["apiserver-grpc", "scheduler", "controller", *[MACHINE] * bool(spec.machine)]
@@ -310,6 +314,15 @@ def store_endpoints(spec: ClusterSpec) -> str:
     return spec.etcd_servers or ",".join(_address(spec, f"store-{i}") for i in _count(spec.stores))
 
 
+def store_metrics_addresses(spec: ClusterSpec) -> dict[str, str]:
+    """Return where this machine's store members serve /metrics over plain HTTP, by process.
+
+    A cluster that an older version started has no such ports until its next `up`.
+    """
+    names = {f"store-{i}": f"store-{i}{METRICS_SUFFIX}" for i in _count(spec.stores)}
+    return {name: _address(spec, port) for name, port in names.items() if port in spec.ports}
+
+
 def store_tls_files(spec: ClusterSpec, client: str) -> tuple[Path, ...]:
     """Return a store client's CA, certificate and key; none for an etcd without TLS."""
     if not spec.etcd_servers:
@@ -333,12 +346,14 @@ def _members(spec: ClusterSpec) -> str:
 
 
 def _stores(spec: ClusterSpec) -> Iterator[Process]:
+    metrics = store_metrics_addresses(spec)
     for i in _count(spec.stores):
         name = f"store-{i}"
         flags = (
             f"--name={member_name(spec, i)}",
             f"--listen={_address(spec, name)}",
             f"--peer-listen={_address(spec, name + '-peer')}",
+            *((f"--metrics-listen={metrics[name]}",) if name in metrics else ()),
             f"--initial-cluster={_members(spec)}",
             *(("--initial-cluster-state=existing",) if spec.store_peers else ()),
             f"--data-dir={spec.data_dir / name}",

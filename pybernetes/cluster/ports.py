@@ -14,7 +14,7 @@ from functools import cache
 from itertools import count, islice
 from pathlib import Path
 
-from .plan import MACHINE, listeners
+from .plan import MACHINE, METRICS_SUFFIX, listeners
 from .spec import ClusterSpec
 
 KUBELET_PORT = 10_250
@@ -44,9 +44,8 @@ def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]
     found = {}
     for name in listeners(spec):
         had = spec.ports.get(name, 0)
-        is_kept = had and (
-            name in listening or name.startswith(("store-", MACHINE)) or is_free(had)
-        )
+        is_fixed = name.startswith(("store-", MACHINE)) and not name.endswith(METRICS_SUFFIX)
+        is_kept = had and (name in listening or is_fixed or is_free(had))
         usual = WELL_KNOWN.get(name, 0) if spec.machine else 0
         if not is_kept:
             had = usual if usual and is_free(usual, spec.api_address) else free_port()

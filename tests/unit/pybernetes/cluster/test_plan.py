@@ -5,7 +5,13 @@ from typing import Any
 import pytest
 
 from pybernetes.cluster.joining import free_cidr
-from pybernetes.cluster.plan import certificates, listeners, processes, proxy_flags
+from pybernetes.cluster.plan import (
+    certificates,
+    listeners,
+    processes,
+    proxy_flags,
+    store_metrics_addresses,
+)
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 
 
@@ -91,3 +97,16 @@ def test_who_joins_gets_addresses_that_no_other_node_ever_has(spec: ClusterSpec)
 def test_the_proxy_saves_its_table_where_its_cleanup_looks(spec: ClusterSpec) -> None:
     (proxy,) = [each for each in processes(spec) if each.name == "proxy"]
     assert f"--data-dir={spec.data_dir}/proxy" in set(proxy.flags) & set(proxy_flags(spec))
+
+
+def test_store_members_serve_metrics_on_the_loopback_interface(spec: ClusterSpec) -> None:
+    address = f"127.0.0.1:{spec.ports['store-2-metrics']}"
+    assert store_metrics_addresses(spec)["store-2"] == address
+    assert f"--metrics-listen={address}" in processes(spec)[1].flags
+
+
+def test_a_cluster_of_an_older_version_has_no_store_metrics_ports(spec: ClusterSpec) -> None:
+    ports = {name: port for name, port in spec.ports.items() if not name.endswith("-metrics")}
+    older = replace(spec, ports=ports)
+    assert store_metrics_addresses(older) == {}
+    assert [flag for flag in processes(older)[0].flags if "metrics-listen" in flag] == []
