@@ -28,6 +28,7 @@ from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
 
 from .requests import Requests
+from .tokens import Token
 
 STATUS_METADATA_KEY: Final = "pybernetes-status-bin"
 """Trailing metadata with the whole meta/v1 Status of a failed call, as JSON."""
@@ -171,6 +172,7 @@ class Calls:
         timeout_s: float,
         rng: random.Random,
         wrote: Callable[[], None],
+        token: Token | None = None,
     ) -> None:
         """`wrote` is called after every write, except heartbeats and reviews."""
         self._channel = channel
@@ -178,7 +180,8 @@ class Calls:
         self._wrote = wrote
         self._timeout_s = timeout_s
         self._rng = rng
-        self._metadata: Metadata = ()
+        self._token = token
+        self._impersonation: Metadata = ()
         self._listing = asyncio.Semaphore(LISTS_MAX)
         self.requests = Requests()
         self.fence = Fence()
@@ -186,8 +189,14 @@ class Calls:
     def acting_as(self, user: str) -> "Calls":
         """Return the same calls, impersonating a user."""
         other = copy.copy(self)
-        other._metadata = ((IMPERSONATE_KEY, user),)
+        other._impersonation = ((IMPERSONATE_KEY, user),)
         return other
+
+    @property
+    def _metadata(self) -> Metadata:
+        if self._token is None:
+            return self._impersonation
+        return (("authorization", self._token.header()), *self._impersonation)
 
     async def get(self, of: pb.ResourceRef) -> bytes:
         """Return the object."""

@@ -32,4 +32,6 @@ async def connect(
         access = kubeconfigs.load(Path(scratch), path, context)
         channel = dial(access.target, access.tls, server_name=access.server_name or None)
         async with channel:
-            yield ObjectsClient(channel, field_manager=field_manager, timeout_s=timeout_s)
+            yield ObjectsClient(
+                channel, field_manager=field_manager, timeout_s=timeout_s, token=access.token
+            )

@@ -17,6 +17,8 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import yaml_values
 from pybernetes.machinery.dataclass import dataclass
 
+from .tokens import Token
+
 VARIABLE = "KUBECONFIG"
 DEFAULT_PATH = ".kube/config"
 """Relative to the home directory."""
@@ -26,6 +28,15 @@ PROXY = "proxy"
 """The name of the proxy's context in a new node's kubeconfig."""
 NODE_SETTINGS = "pybernetes.io/node"
 """An extension of a cluster entry that holds the flags of the cluster's node agents."""
+
+_UNSUPPORTED = {
+    "cluster": ("proxy-url", "insecure-skip-tls-verify"),
+    "user": (
+        *("exec", "auth-provider", "username", "password"),
+        *("as", "as-uid", "as-groups", "as-user-extra"),
+    ),
+}
+_CERTIFICATE = ("client-certificate", "client-certificate-data", "client-key", "client-key-data")
 
 
 class KubeconfigError(ValueError):
@@ -38,11 +49,17 @@ class Access:
 
     target: str
     """`host:port`."""
-    tls: TlsFiles | None
-    """None: no TLS."""
+    tls: TlsFiles | Path | None
+    """The CA alone for a user with a token. None: no TLS."""
     namespace: str
     server_name: str = ""
     """The name that the server's certificate must have; empty: the host."""
+    token: Token | None = None
+
+    @property
+    def url(self) -> str:
+        """The server's URL."""
+        return f"{'http' if self.tls is None else 'https'}://{self.target}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,24 +74,69 @@ class TokenAccess:
     """The flags of the cluster's node agents."""
 
 
-def load(scratch: Path, path: Path | None = None, context: str = "") -> Access:
+def load(
+    scratch: Path, path: Path | None = None, context: str = "", *, strict: bool = False
+) -> Access:
     """Return the connection settings of a kubeconfig context, by default the current one.
 
     Without `path`, it reads the first file in $KUBECONFIG, or ~/.kube/config. Embedded certificates
     are written under `scratch`, readable only by this user; the caller removes that directory.
+    A client certificate takes precedence over a token, as it does in the API server.
+
+    Exec plugins, impersonation and proxies are not supported. Unless `strict`, they are ignored
+    for a user with a client certificate and for an http server, as in earlier releases.
     Raises KubeconfigError.
     """
     path = path or _default_path()
     found, cluster, user = _chosen(path, context)
     server = _server(path, found, cluster)
+    is_secure = server.scheme == "https"
+    has_certificate = any(user.get(key) for key in _CERTIFICATE)
+    if strict or (is_secure and not has_certificate):
+        _refuse_unsupported(path, found, {"cluster": cluster, "user": user})
+    if strict and not is_secure and (has_certificate or user.get("token") or user.get("tokenFile")):
+        raise KubeconfigError(f"{path}: credentials require an https server")
+    tls: TlsFiles | Path | None = None
+    token = None
+    if is_secure and has_certificate:
+        tls = _tls(path, scratch, cluster, user)
+    elif is_secure:
+        tls = _file(path, scratch, cluster, "certificate-authority")
+        token = _token(path, f"users[{found.get('user')}].user", user)
     port = server.port or (443 if server.scheme == "https" else 80)
     host = f"[{server.hostname}]" if ":" in (server.hostname or "") else server.hostname
     return Access(
         target=f"{host}:{port}",
-        tls=_tls(path, scratch, cluster, user) if server.scheme == "https" else None,
+        tls=tls,
         namespace=str(found.get("namespace") or "default"),
         server_name=str(cluster.get("tls-server-name") or ""),
+        token=token,
     )
+
+
+def _refuse_unsupported(
+    path: Path, found: Mapping[str, Any], entries: Mapping[str, Mapping[str, Any]]
+) -> None:
+    for kind, entry in entries.items():
+        for key in _UNSUPPORTED[kind]:
+            if entry.get(key):
+                raise KubeconfigError(
+                    f"{path}: {kind}s[{found.get(kind)}].{kind}.{key}: not supported; use a "
+                    "kubeconfig with a CA and a client certificate, token or tokenFile"
+                )
+
+
+def _token(path: Path, field: str, user: Mapping[str, Any]) -> Token:
+    """Return a user's token. As in client-go, tokenFile takes precedence."""
+    key = "tokenFile" if user.get("tokenFile") else "token"
+    if not (value := user.get(key)):
+        raise KubeconfigError(
+            f"{path}: {field}: Required value: client-certificate, token or tokenFile"
+        )
+    try:
+        return Token(path.parent / str(value) if key == "tokenFile" else str(value))
+    except (OSError, ValueError) as error:
+        raise KubeconfigError(f"{path}: {field}.{key}: {error}") from None
 
 
 def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
@@ -187,5 +249,5 @@ def _file(path: Path, scratch: Path, entry: Mapping[str, Any], key: str) -> Path
         return written
     named = entry.get(key)
     if not named:
-        raise KubeconfigError(f"{path}: {key}: Required value: gRPC needs a client certificate")
+        raise KubeconfigError(f"{path}: {key}: Required value")
     return path.parent / str(named)

@@ -21,6 +21,7 @@ from pybernetes.rpc.objects import v1_pb2 as pb
 
 from .calls import Calls, Fence, ref
 from .requests import Requests
+from .tokens import Token
 
 Trees = list[Json]
 JsonPatch = list[Json]
@@ -51,6 +52,15 @@ class JsonEvent:
     object: Json
 
 
+@dataclass(frozen=True, slots=True)
+class ApiResource:
+    """One version of a resource, as in discovery."""
+
+    resource: Resource
+    verbs: tuple[str, ...]
+    short_names: tuple[str, ...]
+
+
 class RawObjects:
     """A dynamic client on one gRPC channel; the caller owns and closes the channel."""
 
@@ -62,11 +72,16 @@ class RawObjects:
         timeout_s: float = TIMEOUT_S,
         rng: random.Random | None = None,
         progress: Progress | None = None,
+        token: Token | None = None,
     ) -> None:
         self.progress = progress or Progress()
         """Where this client's informers, queues and recorders report their pending work."""
         self._calls = Calls(
-            channel, timeout_s=timeout_s, rng=rng or random.Random(), wrote=self.progress.wrote
+            channel,
+            timeout_s=timeout_s,
+            rng=rng or random.Random(),
+            wrote=self.progress.wrote,
+            token=token,
         )
         self._options = pb.WriteOptions(field_manager=field_manager)
         self._decoders: dict[type, msgspec.json.Decoder[Any]] = {}
@@ -236,8 +251,16 @@ class RawObjects:
 
     async def discover(self) -> Sequence[tuple[Resource, tuple[str, ...]]]:
         """Return every resource that the server offers, each with its verbs."""
+        return [(each.resource, each.verbs) for each in await self.api_resources()]
+
+    async def api_resources(self) -> Sequence[ApiResource]:
+        """Return every resource that the server offers, with its verbs and short names."""
         return [
-            (Resource(r.group, r.version, r.kind, r.resource, r.namespaced), tuple(r.verbs))
+            ApiResource(
+                Resource(r.group, r.version, r.kind, r.resource, r.namespaced),
+                tuple(r.verbs),
+                tuple(r.short_names),
+            )
             for r in await self._calls.discover()
         ]
 

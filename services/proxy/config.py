@@ -183,8 +183,9 @@ def joined(config: Config, held: ExitStack) -> Config:
     except kubeconfigs.KubeconfigError as error:
         raise ConfigError(f"--kubeconfig: {error}") from error
     files = access.tls
-    if files is None:
-        raise ConfigError(f"--kubeconfig: {config.kubeconfig}: the proxy needs https")
+    if files is None or isinstance(files, Path):
+        needed = "https" if files is None else "a client certificate"
+        raise ConfigError(f"--kubeconfig: {config.kubeconfig}: the proxy needs {needed}")
     return replace(
         told(config),
         apiserver=access.target,

@@ -564,6 +564,7 @@ class ApiResource(_message.Message):
     KIND_FIELD_NUMBER: _builtins.int
     NAMESPACED_FIELD_NUMBER: _builtins.int
     VERBS_FIELD_NUMBER: _builtins.int
+    SHORT_NAMES_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     version: _builtins.str
     resource: _builtins.str
@@ -571,6 +572,8 @@ class ApiResource(_message.Message):
     namespaced: _builtins.bool
     @_builtins.property
     def verbs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def short_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -580,10 +583,11 @@ class ApiResource(_message.Message):
         kind: _builtins.str = ...,
         namespaced: _builtins.bool = ...,
         verbs: _abc.Iterable[_builtins.str] | None = ...,
+        short_names: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "kind", b"kind", "namespaced", b"namespaced", "resource", b"resource", "verbs", b"verbs", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "kind", b"kind", "namespaced", b"namespaced", "resource", b"resource", "short_names", b"short_names", "verbs", b"verbs", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

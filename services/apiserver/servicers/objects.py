@@ -232,6 +232,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                     kind=served.resource.kind,
                     namespaced=served.resource.namespaced,
                     verbs=served.verbs,
+                    short_names=served.short_names,
                 )
                 for served in resources
             ]

@@ -58,8 +58,8 @@ async def joined(config: Config, clock: Clock, own: Path) -> Credentials:
         access = kubeconfigs.load(directory, own)
     except KubeconfigError as error:
         raise ConfigError(f"--bootstrap-kubeconfig: {error}") from error
-    if access.tls is None:
-        raise ConfigError(f"{own}: a node needs https")
+    if access.tls is None or isinstance(access.tls, Path):
+        raise ConfigError(f"{own}: a node needs https and a client certificate")
     if serving.is_provisional:
         await in_thread(serving.vouch_for_ourselves, _hosts(config), clock.now())
     ca = access.tls.ca

@@ -1,0 +1,49 @@
+"""gRPC and REST clients with the credentials of one kubeconfig, for commands that need both."""
+
+import tempfile
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager
+from pathlib import Path
+
+from pybernetes.component.rpc_channel import dial
+from pybernetes.machinery.dataclass import dataclass
+
+from . import kubeconfig as kubeconfigs
+from .connect import FIELD_MANAGER
+from .objects import TIMEOUT_S, ObjectsClient
+from .resources import Resources
+from .rest import Rest
+
+
+@dataclass(frozen=True, slots=True)
+class Connection:
+    """One user's clients for one cluster."""
+
+    client: ObjectsClient
+    rest: Rest
+    resources: Resources
+    access: kubeconfigs.Access
+
+
+@asynccontextmanager
+async def open_connection(
+    kubeconfig: Path | None = None,
+    *,
+    context: str = "",
+    field_manager: str = FIELD_MANAGER,
+    timeout_s: float = TIMEOUT_S,
+    strict: bool = True,
+) -> AsyncIterator[Connection]:
+    """Like `connect`; `strict` is as in `kubeconfig.load`. Raises KubeconfigError."""
+    with tempfile.TemporaryDirectory(prefix="pybernetes-client-") as scratch:
+        access = kubeconfigs.load(Path(scratch), kubeconfig, context, strict=strict)
+        try:
+            channel = dial(access.target, access.tls, server_name=access.server_name or None)
+        except (OSError, ValueError) as error:
+            problem = f"{kubeconfig or 'kubeconfig'}: cannot load its certificates: {error}"
+            raise kubeconfigs.KubeconfigError(problem) from None
+        async with channel, aclosing(Rest(access, timeout_s=timeout_s)) as rest:
+            client = ObjectsClient(
+                channel, field_manager=field_manager, timeout_s=timeout_s, token=access.token
+            )
+            yield Connection(client, rest, Resources(client), access)

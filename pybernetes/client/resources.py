@@ -1,0 +1,53 @@
+"""Resolves what a user types, such as `deploy` or `deployments.apps`, to an API resource."""
+
+from collections.abc import Iterator
+
+from pybernetes.machinery.resource import Resource
+
+from .raw import RawObjects
+
+
+class UnknownResource(LookupError):
+    """The server has no resource of that name."""
+
+
+class Resources:
+    """The server's resources by kind, plural and short name, as kubectl finds them."""
+
+    def __init__(self, client: RawObjects) -> None:
+        self._client = client
+        self._known: dict[tuple[str, str], Resource] = {}
+
+    async def resolve(self, name: str, api_version: str = "") -> Resource:
+        """Return the resource that a name means, in any case, with or without `.GROUP`.
+
+        Resources added since the last lookup are found too. Raises UnknownResource, ApiError.
+        """
+        wanted = (api_version.lower(), name.lower())
+        if wanted not in self._known:
+            await self._discover()
+        if wanted not in self._known:
+            raise UnknownResource(f'the server doesn\'t have a resource type "{name}"')
+        return self._known[wanted]
+
+    def forget(self) -> None:
+        """Discover resources again: a CRD may have changed the scope or names of a kind."""
+        self._known.clear()
+
+    async def _discover(self) -> None:
+        served = [each for each in await self._client.api_resources() if "get" in each.verbs]
+        names = [(it.resource, (it.resource.kind, it.resource.plural)) for it in served]
+        names += [(it.resource, it.short_names) for it in served]  # which never hide a full name
+        self._known = {}
+        for resource, each in names:
+            for key in _keys(resource, each):
+                self._known.setdefault(key, resource)
+
+
+def _keys(resource: Resource, names: tuple[str, ...]) -> Iterator[tuple[str, str]]:
+    for name in map(str.lower, names):
+        yield resource.api_version.lower(), name
+        yield "", name
+        if resource.group:
+            yield "", f"{name}.{resource.group}"
+            yield "", f"{name}.{resource.version}.{resource.group}"

@@ -1,0 +1,204 @@
+"""A small REST client, for what gRPC does not serve: tables, logs as text, Warning headers.
+
+It connects only to the kubeconfig's server: it follows no redirect and uses no proxy. aiohttp takes
+a while to load, so it is imported by the first request.
+"""
+
+import re
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
+
+import orjson
+
+from pybernetes.component.tls import client_ssl_context
+from pybernetes.component.trust import client_context
+from pybernetes.machinery import errors
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json, Resource
+
+from .kubeconfig import Access
+from .raw import TIMEOUT_S
+
+if TYPE_CHECKING:
+    import aiohttp
+
+JSON = "application/json"
+ERROR_BYTES_SHOWN = 500
+_WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')
+
+Query = Mapping[str, str] | Sequence[tuple[str, str]]
+
+
+@dataclass(frozen=True, slots=True)
+class Response:
+    """A successful response."""
+
+    body: bytes
+    warnings: tuple[str, ...]
+
+    def json(self) -> Json:
+        """Return the body as a JSON tree."""
+        tree: Json = orjson.loads(self.body)
+        return tree
+
+
+def path_of(resource: Resource, namespace: str = "", name: str = "", subresource: str = "") -> str:
+    """Return the path of a collection or an object. Raises BadRequest for a name such as `..`."""
+    parts = ["namespaces", namespace] if resource.namespaced and namespace else []
+    parts += filter(None, (resource.plural, name, subresource))
+    for each in parts:
+        if each in (".", "..") or "/" in each:
+            raise errors.BadRequest(f"invalid name {each!r}: may not be '.' or '..' or contain '/'")
+    root = "apis" if resource.group else "api"
+    return f"/{root}/{resource.api_version}/" + "/".join(quote(it, safe="") for it in parts)
+
+
+class Rest:
+    """Sends requests with a kubeconfig's credentials; the caller calls `aclose`.
+
+    Every method raises the server's ApiError, Unavailable if the connection fails, or Timeout.
+    Nothing is retried.
+    """
+
+    def __init__(self, access: Access, *, timeout_s: float = TIMEOUT_S) -> None:
+        self._access = access
+        self._timeout_s = timeout_s
+        self._session: aiohttp.ClientSession | None = None
+
+    async def aclose(self) -> None:
+        """Close all connections."""
+        if self._session is not None:
+            await self._session.close()
+
+    async def get(self, path: str, query: Query = (), *, accept: str = JSON) -> Json:
+        """Return the JSON response to a GET."""
+        return (await self.request("GET", path, query, accept=accept)).json()
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        query: Query = (),
+        *,
+        body: Json | list[Json] | bytes | None = None,
+        content_type: str = JSON,
+        accept: str = "*/*",
+        timeout_s: float | None = None,
+    ) -> Response:
+        """Send a request and read the whole response."""
+        import aiohttp
+
+        headers = {"Accept": accept} | ({} if body is None else {"Content-Type": content_type})
+        data = body if body is None or isinstance(body, bytes) else orjson.dumps(body)
+        timeout = aiohttp.ClientTimeout(total=timeout_s or self._timeout_s)
+        async with self._open(method, path, query, headers, data=data, timeout=timeout) as response:
+            found = _WARNING.findall(",".join(response.headers.getall("Warning", ())))
+            warnings = tuple(re.sub(r"\\(.)", r"\1", each) for each in found)
+            return Response(await response.read(), warnings)
+
+    async def stream(
+        self, path: str, query: Query = (), *, accept: str = "*/*"
+    ) -> AsyncGenerator[bytes, None]:
+        """Yield the body of a GET as it arrives, without a deadline. Close it with `aclosing`."""
+        import aiohttp
+
+        timeout = aiohttp.ClientTimeout(connect=self._timeout_s)
+        async with self._open("GET", path, query, {"Accept": accept}, timeout=timeout) as response:
+            async for chunk in response.content.iter_any():
+                yield chunk
+
+    async def watch(
+        self, path: str, query: Mapping[str, str], *, accept: str = JSON
+    ) -> AsyncGenerator[Json, None]:
+        """Yield the events of a watch; an ERROR event is raised. Close it with `aclosing`."""
+        chunks = self.stream(path, {**query, "watch": "true"}, accept=accept)
+        rest = b""
+        try:
+            async for chunk in chunks:
+                *lines, rest = (rest + chunk).split(b"\n")
+                for event in map(orjson.loads, filter(None, lines)):
+                    if event["type"] == "ERROR":
+                        raise errors.from_status(event["object"])
+                    yield event
+        finally:
+            await chunks.aclose()
+
+    @asynccontextmanager
+    async def websocket(
+        self, path: str, query: Query, protocol: str
+    ) -> AsyncIterator["aiohttp.ClientWebSocketResponse[Any]"]:
+        """Open a stream such as `exec`."""
+        with self._as_api_errors():
+            async with self._connected().ws_connect(
+                self._access.url + path,
+                protocols=(protocol,),
+                max_msg_size=0,
+                **self._options(query, {}),
+            ) as socket:
+                yield socket
+
+    @asynccontextmanager
+    async def _open(
+        self, method: str, path: str, query: Query, headers: dict[str, str], **options: Any
+    ) -> AsyncIterator["aiohttp.ClientResponse"]:
+        if not path.startswith("/"):
+            raise errors.BadRequest(f"the path {path!r} does not start with '/'")
+        options |= self._options(query, headers)
+        with self._as_api_errors():
+            async with self._connected().request(
+                method, self._access.url + path, allow_redirects=False, **options
+            ) as response:
+                if response.status >= 300:
+                    raise _error(response.status, await response.read())
+                yield response
+
+    def _options(self, query: Query, headers: dict[str, str]) -> dict[str, Any]:
+        token, name = self._access.token, self._access.server_name
+        return {
+            "params": query,
+            "headers": headers | ({"Authorization": token.header()} if token else {}),
+            "server_hostname": name if name and self._access.tls else None,
+        }
+
+    def _connected(self) -> "aiohttp.ClientSession":
+        import aiohttp
+
+        if self._session is None:
+            tls = self._access.tls
+            context = (
+                client_context(ca_file=tls)
+                if isinstance(tls, Path)
+                else tls and client_ssl_context(tls)
+            )
+            self._session = aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(ssl=context or False, limit=0),
+                cookie_jar=aiohttp.DummyCookieJar(),
+            )
+        return self._session
+
+    @contextmanager
+    def _as_api_errors(self) -> Iterator[None]:
+        import aiohttp
+
+        try:
+            yield
+        except TimeoutError:
+            raise errors.Timeout(f"{self._access.url} did not respond in time") from None
+        except aiohttp.WSServerHandshakeError as error:
+            raise _error(error.status, error.message.encode()) from None
+        except aiohttp.ClientError as error:
+            raise errors.Unavailable(f"{self._access.url}: {error}") from None
+
+
+def _error(code: int, body: bytes) -> errors.ApiError:
+    try:
+        status = orjson.loads(body)
+    except orjson.JSONDecodeError:
+        status = None
+    if not isinstance(status, dict) or status.get("kind") != "Status":
+        text = body[:ERROR_BYTES_SHOWN].decode(errors="replace").strip()
+        status = {"code": code, "message": f"HTTP {code}: {text}"}
+    return errors.from_status(status)

@@ -1,0 +1,141 @@
+"""One kubeconfig gives a gRPC and a REST client, with a certificate or with a token."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import aclosing
+from pathlib import Path
+
+import pytest
+import yaml
+
+from pybernetes.api.core_v1 import ConfigMap
+from pybernetes.client import KubeconfigError, connect, tokens
+from pybernetes.client.connection import open_connection
+from pybernetes.client.rest import path_of
+from pybernetes.machinery import errors
+from pybernetes.testing.apiserver_process import BOB_TOKEN, ApiServerProcess, running_apiserver
+from pybernetes.testing.ports import free_port
+
+CONFIG_MAPS = path_of(ConfigMap.resource, "default")
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
+    with running_apiserver(tmp_path_factory.mktemp("api"), "pybernetes") as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def admin(api: ApiServerProcess) -> Path:
+    return Path(api.environment()["KUBECONFIG"])
+
+
+def changed(admin: Path, directory: Path, user: dict | None = None, **cluster: object) -> Path:
+    tree = yaml.safe_load(admin.read_text())
+    tree["clusters"][0]["cluster"] |= cluster
+    if user is not None:
+        tree["users"][0]["user"] = user
+    (path := directory / "kubeconfig").write_text(yaml.safe_dump(tree))
+    return path
+
+
+@pytest.mark.parametrize("pair", ["h2", "grpcio"])
+async def test_a_token_authenticates_both_clients(admin, tmp_path, monkeypatch, pair) -> None:
+    monkeypatch.setenv("PYBERNETES_TRANSPORT", pair)
+    path = changed(admin, tmp_path, {"token": BOB_TOKEN})
+    async with connect(path) as client, open_connection(path) as connection:
+        with pytest.raises(errors.Forbidden, match='User "bob"'):
+            await client.list(ConfigMap)
+        with pytest.raises(errors.Forbidden, match='User "bob"'):
+            await anext(connection.client.watch(ConfigMap, resource_version=""))
+        with pytest.raises(errors.Forbidden, match='User "bob"'):
+            await connection.rest.get(CONFIG_MAPS)
+        assert BOB_TOKEN not in repr(connection.access)
+
+
+async def test_a_token_file_is_read_again(admin, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(tokens, "REREAD_S", 0)
+    (file := tmp_path / "token").write_text("expired\n")
+    async with connect(changed(admin, tmp_path, {"tokenFile": "token"})) as client:
+        with pytest.raises(errors.Unauthorized):
+            await client.list(ConfigMap)
+        for text in (BOB_TOKEN, ""):
+            file.write_text(text)
+            with pytest.raises(errors.Forbidden, match='User "bob"'):
+                await client.list(ConfigMap)
+
+
+@pytest.mark.parametrize(
+    ("user", "message"),
+    [
+        ({}, "Required value: client-certificate, token or tokenFile"),
+        ({"exec": {"command": "login"}}, "user.exec: not supported"),
+        ({"token": "t", "as": "eve"}, "user.as: not supported"),
+        ({"token": "a\nb"}, "user.token: a token must be one line"),
+        ({"tokenFile": "absent"}, "user.tokenFile: .*No such file"),
+    ],
+)
+async def test_credentials_that_cannot_be_used_are_refused(admin, tmp_path, user, message) -> None:
+    with pytest.raises(KubeconfigError, match=message):
+        async with connect(changed(admin, tmp_path, user)):
+            pass
+
+
+async def test_only_connect_ignores_impersonation_beside_a_certificate(admin, tmp_path) -> None:
+    user = yaml.safe_load(admin.read_text())["users"][0]["user"] | {"as": "eve"}
+    path = changed(admin, tmp_path, user)
+    async with connect(path) as client:
+        await client.list(ConfigMap)
+    with pytest.raises(KubeconfigError, match=r"user\.as: not supported"):
+        async with open_connection(path):
+            pass
+
+
+async def test_rest_writes_watches_and_reports_warnings(admin) -> None:
+    async with open_connection(admin) as connection, asyncio.timeout(60):
+        rest, large = connection.rest, {"a": "x" * 900_000}
+        body = {"metadata": {"name": "large"}, "data": large, "typo": 1}
+        response = await rest.request("POST", CONFIG_MAPS, body=body)
+        assert response.warnings == ('unknown field "typo"',)
+        with pytest.raises(errors.AlreadyExists):
+            await rest.request("POST", CONFIG_MAPS, body=body)
+        watch = rest.watch(CONFIG_MAPS, {"fieldSelector": "metadata.name=large"})
+        async with aclosing(watch):
+            assert (await anext(watch))["object"]["data"] == large
+
+
+async def test_a_server_that_is_down_is_unavailable(admin, tmp_path) -> None:
+    path = changed(admin, tmp_path, server=f"https://127.0.0.1:{free_port()}")
+    async with open_connection(path) as connection:
+        with pytest.raises(errors.Unavailable):
+            await connection.rest.get(CONFIG_MAPS)
+
+
+@pytest.mark.parametrize("name", ["..", "a/b"])
+def test_a_name_cannot_leave_its_collection(name: str) -> None:
+    with pytest.raises(errors.BadRequest):
+        path_of(ConfigMap.resource, "default", name)
+
+
+async def test_resources_are_found_by_any_of_their_names(admin) -> None:
+    async with open_connection(admin) as connection:
+        resolve = connection.resources.resolve
+        for name in ("deploy", "Deployment", "deployments.apps", "deployment.v1.apps"):
+            assert (await resolve(name)).plural == "deployments"
+        assert (await resolve("events")).group == ""
+        with pytest.raises(LookupError, match='resource type "wd"'):
+            await resolve("wd")
+        schema = {"openAPIV3Schema": {"type": "object"}}
+        spec = {
+            "group": "example.com",
+            "scope": "Cluster",
+            "names": {"plural": "widgets", "kind": "Widget", "shortNames": ["wd"]},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+        }
+        crds, client = await resolve("crd"), connection.client
+        await client.create_raw(crds, {"metadata": {"name": "widgets.example.com"}, "spec": spec})
+        async with aclosing(client.watch_raw(crds, resource_version="")) as events:
+            async for event in events:
+                if event.object.get("status", {}).get("acceptedNames", {}).get("shortNames"):
+                    break
+        assert (await resolve("wd")).kind == "Widget"
