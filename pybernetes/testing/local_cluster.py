@@ -35,6 +35,7 @@ class LocalCluster:
     simulated_nodes: int = 0
     transport: str = ""
     """Empty: what `up` chooses."""
+    images: str = "never"
 
     @classmethod
     def of(cls, spec: ClusterSpec) -> Self:
@@ -54,7 +55,7 @@ class LocalCluster:
             *self._where,
             *(f"--stores={self.stores}", f"--nodes={self.nodes}", f"--runtime={self.runtime}"),
             f"--api-port={self.api_port}",
-            "--images=never",
+            f"--images={self.images}",
             *([f"--simulated-nodes={self.simulated_nodes}"] if self.simulated_nodes else []),
             *([f"--transport={self.transport}"] if self.transport else []),
         )

@@ -1,0 +1,135 @@
+"""Plants the faults that `pybernetes why` and the console must find, on a local cluster.
+
+    with running(LocalCluster(directory, images="auto")) as cluster:
+        deploy_storefront(cluster)
+        with planted(cluster, "crash-loop", "quota"):  # without names: all of FAULTS
+            ...
+
+It needs root, kubectl and the process runtime. `image-pull` needs `images="auto"`, and `oom-kill`
+writable cgroups. The image registry and the webhook are threads of this process, on loopback.
+"""
+
+import base64
+import json
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final, NamedTuple
+
+from pybernetes.machinery.resource import Json
+
+from . import shop
+from .image_registry import ImageRegistry
+from .local_cluster import LocalCluster
+from .webhook_server import WebhookServer
+
+VISIBLE_S = 120.0
+POLL_S = 0.5
+_READY = '"ready": true'
+
+
+class Fault(NamedTuple):
+    """The object that a user would ask about, and how the fault first shows in the API."""
+
+    kind: str
+    name: str
+    symptom: str = ""
+    """Appears in the JSON of the namespace's objects or events, beside `name`."""
+    namespace: str = shop.NAMESPACE
+
+
+FAULTS: Final = {
+    "crash-loop": Fault("Deployment", "checkout", "CrashLoopBackOff"),
+    "oom-kill": Fault("Deployment", "recommender", "OOMKilled"),
+    "image-pull": Fault("Deployment", "search", "ImagePull"),
+    "failing-probe": Fault("Deployment", "inventory", "statuscode: 503"),
+    "unschedulable": Fault("Deployment", "forecast", "Unschedulable"),
+    "missing-configmap": Fault("Deployment", "mailer", "FailedMount"),
+    "missing-secret": Fault("Deployment", "payments", "CreateContainerConfigError"),
+    "unbound-pvc": Fault("StatefulSet", "orders-db", "Unschedulable"),
+    "quota": Fault("Deployment", "reports", "exceeded quota", shop.ANALYTICS),
+    "webhook-denial": Fault("Deployment", "coupons", "denied the request"),
+    "selector": Fault("Service", "catalog"),
+    "target-port": Fault("Service", "reviews", _READY),
+    "network-policy": Fault("Service", "sessions", _READY),
+    "finalizer": Fault("Deployment", "legacy-cart", "deletionTimestamp"),
+    "hpa": Fault("HorizontalPodAutoscaler", "thumbnails", "FailedGetResourceMetric"),
+}
+_SHOWN_IN = "pods,replicasets,deployments,horizontalpodautoscalers,events"
+
+
+def deploy_storefront(cluster: LocalCluster) -> None:
+    """Deploy the healthy application: Ingress, Service and Deployment, with two revisions."""
+    for version in ("1.4.0", "1.5.0"):
+        _apply(cluster, [shop.namespace(shop.NAMESPACE), *shop.storefront(version)])
+        cluster.kubectl("-n", shop.NAMESPACE, "rollout", "status", "deployment/storefront")
+
+
+@contextmanager
+def planted(cluster: LocalCluster, *names: str) -> Iterator[None]:
+    """Plant some of FAULTS, or all, and wait until each shows in the API.
+
+    The objects remain after the block, but the registry and the webhook stop.
+    """
+    faults = {name: FAULTS[name] for name in names or FAULTS}
+    if "image-pull" in faults and cluster.spec.images == "never":
+        raise ValueError('image-pull needs a cluster with images="auto"')
+    with ExitStack() as held:
+        registry = held.enter_context(ImageRegistry())
+        namespaces = sorted({each.namespace for each in faults.values()})
+        _apply(cluster, [shop.namespace(each) for each in namespaces])
+        if "webhook-denial" in faults:
+            _start_webhook(cluster, held)
+        objects = shop.faulty(registry.host)
+        _apply(cluster, [each for name in faults for each in objects[name]])
+        if fault := faults.get("finalizer"):
+            cluster.kubectl("-n", fault.namespace, "delete", fault.kind, fault.name, "--wait=false")
+        _until_none(lambda: _invisible(cluster, faults), "these faults did not show")
+        yield
+
+
+def _apply(cluster: LocalCluster, objects: Sequence[Json]) -> None:
+    manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
+    cluster.kubectl("apply", "--validate=false", "-f", "-", stdin=manifest)
+
+
+def _start_webhook(cluster: LocalCluster, held: ExitStack) -> None:
+    directory = Path(held.enter_context(TemporaryDirectory(prefix="pybernetes-webhook-")))
+    server = held.enter_context(WebhookServer(directory, _deny))
+    ca = base64.b64encode(server.files.ca.read_bytes()).decode()
+    _apply(cluster, [shop.webhook({"url": f"{server.url}/validate", "caBundle": ca})])
+    probe = ["kubectl", "-n", shop.NAMESPACE, "run", "coupons", "--image=none", "--dry-run=server"]
+
+    def inactive() -> list[str]:
+        command = [*probe, "--labels=app=coupons"]
+        subprocess.run(command, env=cluster.environment, capture_output=True, check=False)
+        return [] if server.asked else [server.url]
+
+    _until_none(inactive, "the API server did not call the webhook")
+
+
+def _deny(_path: str, review: Json) -> Json:
+    status = {"code": 403, "message": 'every pod needs the label "cost-center"'}
+    response = {"uid": review["request"]["uid"], "allowed": False, "status": status}
+    return {"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response}
+
+
+def _invisible(cluster: LocalCluster, faults: dict[str, Fault]) -> list[str]:
+    items = cluster.kubectl_json("get", _SHOWN_IN, "--all-namespaces")["items"]
+    texts = [(each["metadata"]["name"], json.dumps(each)) for each in items]
+    return [
+        name
+        for name, fault in faults.items()
+        if fault.symptom
+        and not any(of.startswith(fault.name) and fault.symptom in text for of, text in texts)
+    ]
+
+
+def _until_none(remaining: Callable[[], list[str]], problem: str) -> None:
+    deadline = time.monotonic() + VISIBLE_S
+    while left := remaining():
+        assert time.monotonic() < deadline, f"{problem}: {', '.join(left)}"
+        time.sleep(POLL_S)
