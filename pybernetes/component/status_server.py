@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from pybernetes.machinery.errors import ApiError, MethodNotAllowed, NotFound
 from pybernetes.transport.http.front import Front, certified
 from pybernetes.transport.http.query import Query
-from pybernetes.transport.http.reply import Reply
+from pybernetes.transport.http.reply import Handler, Reply
 from pybernetes.transport.http.request import Request
 
 from .clock import Clock
@@ -53,6 +53,8 @@ class StatusServer:
         alive: Callable[[], str] = lambda: ""  # noqa: E731
         self._live = HealthChecks({"ping": alive})
         self._ready = HealthChecks({"ping": alive, "serving": self._fault})
+        self._checks = {"healthz": self._ready, "readyz": self._ready, "livez": self._live}
+        self._handlers: dict[str, Handler] = {}
         self._front: Front | None = None
         if not rpc.listen.startswith("unix:"):
             self._front = Front(
@@ -62,6 +64,13 @@ class StatusServer:
                 context=None if tls is None else status_ssl_context(tls),
                 grpc=rpc.accept if tls is None else certified(rpc.accept),
             )
+
+    def add_path(self, path: str, handler: Handler) -> None:
+        """Serve GET and HEAD of another path, to callers who are authorized for it.
+
+        The handler may raise ApiError until it begins its response.
+        """
+        self._handlers[path] = handler
 
     async def start(self, *, is_serving: bool = True) -> None:
         """Bind and serve. Raises OSError when the address cannot be had."""
@@ -84,21 +93,29 @@ class StatusServer:
 
     async def _serve(self, request: Request, reply: Reply) -> None:
         try:
-            status, content_type, body = await self._answer(request)
+            await self._check(request)
+            if handler := self._handlers.get(request.path):
+                await handler(request, reply)
+                return
+            status, content_type, body = self._answer(request)
         except ApiError as error:
             log.info("request rejected", path=request.path, why=error.message)
             status, content_type, body = error.http_code, TEXT_TYPE, f"{error.message}\n".encode()
         headers = (("Content-Type", content_type), ("X-Content-Type-Options", "nosniff"))
         await reply.respond(status, headers, body)
 
-    async def _answer(self, request: Request) -> tuple[int, str, bytes]:
-        """Return status, type and body. Raises ApiError."""
-        first, *rest = request.path.strip("/").split("/")
-        checks = {"healthz": self._ready, "readyz": self._ready, "livez": self._live}.get(first)
-        if checks is None and self._admit is not None:
+    async def _check(self, request: Request) -> None:
+        """Authorize the caller, except for health checks, and check the method. Raises ApiError."""
+        first = request.path.strip("/").partition("/")[0]
+        if first not in self._checks and self._admit is not None:
             await self._admit(request)
         if request.method not in ("GET", "HEAD"):
             raise MethodNotAllowed("Method Not Allowed")
+
+    def _answer(self, request: Request) -> tuple[int, str, bytes]:
+        """Return status, type and body. Raises ApiError."""
+        first, *rest = request.path.strip("/").split("/")
+        checks = self._checks.get(first)
         if checks is not None and (told := checks.answer(first, rest, Query(request.query))):
             return told[0], TEXT_TYPE, told[1].encode()
         match first, *rest:

@@ -25,6 +25,7 @@ from .loops.catalogue import LOOPS
 from .loops.parts import Parts
 from .metrics import ControllerMetrics
 from .servicer import serve_controllers
+from .state_metrics import StateMetrics
 
 LEASE = "kube-controller-manager"
 DRAIN_S = 1.0
@@ -49,6 +50,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     serve_controllers(client, election, rpc)
     admit = Callers(client, clock).admit
     status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
+    status.add_path("/metrics/state", StateMetrics(caches, election, progress).serve)
     await status.start()
     parts = Parts(
         client, caches, clock, SystemIds(), tasks, DiscoveredResources(client, caches.of_resource)

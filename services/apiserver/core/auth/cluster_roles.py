@@ -185,6 +185,8 @@ system:persistent-volume-provisioner
   create,update,patch core,events.k8s.io events
 system:public-info-viewer
   get /healthz,/livez,/readyz,/version,/version/
+system:pybernetes-state-metrics
+  get /metrics/state
 system:pybernetes-gateway
   list,watch core namespaces,secrets
   create,patch,delete,publish core services

@@ -1,0 +1,1 @@
+"""Object state as Prometheus metrics, with kube-state-metrics' names, labels and meaning."""

@@ -1,0 +1,78 @@
+"""The shape of the metric tables, and their rendering in Prometheus' text format.
+
+prometheus_client is not used here: it builds the whole response in memory, in one step.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
+from typing import Any, Final, Generic, TypeVar
+
+from pybernetes.machinery.dataclass import dataclass
+
+from ..actions import Object
+
+CHUNK_STEPS: Final = 1_000
+"""Objects visited plus series written per chunk: about a millisecond of work."""
+LABEL_SETS_CACHED: Final = 1_024
+
+T = TypeVar("T", bound=Object)
+
+Samples = Mapping[tuple[str, ...], float]
+"""One object's series of a family, by label values. As a mapping, it cannot hold duplicates."""
+
+
+@dataclass(frozen=True)
+class Family(Generic[T]):
+    """A metric family: a counter if its name ends in `_total`, otherwise a gauge."""
+
+    name: str
+    help: str
+    labels: tuple[str, ...]
+    """In addition to those that identify the object."""
+    samples: Callable[[T], Samples]
+
+
+@dataclass(frozen=True)
+class Table(Generic[T]):
+    """The families of one kind."""
+
+    kind: type[T]
+    name_label: str
+    families: tuple[Family[T], ...]
+    has_uid_label: bool = False
+
+
+def render(table: Table[T], objects: Sequence[T]) -> Iterator[bytes]:
+    """Yield the table's families in chunks of bounded work. A chunk may be empty."""
+    for family in table.families:
+        type_ = "counter" if family.name.endswith("_total") else "gauge"
+        lines = [f"# HELP {family.name} {family.help}\n# TYPE {family.name} {type_}\n"]
+        steps = 0
+        for obj in objects:
+            if samples := family.samples(obj):
+                start = f"{family.name}{{{_identity(table, obj)}"
+                for values, number in samples.items():
+                    lines.append(f"{start}{_labels(family.labels, values)}}} {number}\n")
+            steps += 1 + len(samples)
+            if steps >= CHUNK_STEPS:
+                yield "".join(lines).encode()
+                lines, steps = [], 0
+        yield "".join(lines).encode()
+
+
+def _identity(table: Table[Any], obj: Object) -> str:
+    meta = obj.metadata
+    text = f'{table.name_label}="{_escape(meta.name)}"'
+    if meta.namespace:
+        text = f'namespace="{_escape(meta.namespace)}",{text}'
+    return f'{text},uid="{_escape(meta.uid)}"' if table.has_uid_label else text
+
+
+@lru_cache(maxsize=LABEL_SETS_CACHED)
+def _labels(names: Iterable[str], values: Iterable[str]) -> str:
+    pairs = zip(names, values, strict=True)
+    return "".join([f',{name}="{_escape(value)}"' for name, value in pairs])
+
+
+def _escape(value: str) -> str:
+    return value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")

@@ -1,0 +1,50 @@
+"""The families of PVs and PVCs."""
+
+from typing import Final
+
+from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
+
+from .exposition import Family, Samples, Table
+from .samples import phase, sanitize
+
+_PHASES: Final = ("Pending", "Available", "Bound", "Released", "Failed")
+_EXCLUDED: Final = "excluded_from_alerts"
+
+
+def _labels(claim: PersistentVolumeClaim) -> Samples:
+    """Differs: there is no allowlist to configure. This is the label that the alerts read."""
+    labels = claim.metadata.labels
+    return {(value,): 1 for key, value in labels.items() if sanitize(key) == _EXCLUDED}
+
+
+VOLUMES: Final = Table[PersistentVolume](
+    PersistentVolume,
+    "persistentvolume",
+    (
+        Family(
+            "kube_persistentvolume_status_phase",
+            "1 for the PV's phase.",
+            ("phase",),
+            lambda volume: phase(volume.status.phase, _PHASES),
+        ),
+    ),
+)
+
+CLAIMS: Final = Table[PersistentVolumeClaim](
+    PersistentVolumeClaim,
+    "persistentvolumeclaim",
+    (
+        Family(
+            "kube_persistentvolumeclaim_access_mode",
+            "The access modes that the PVC requests.",
+            ("access_mode",),
+            lambda claim: {(mode,): 1 for mode in claim.spec.access_modes},
+        ),
+        Family(
+            "kube_persistentvolumeclaim_labels",
+            "The PVC's label excluded-from-alerts.",
+            (f"label_{_EXCLUDED}",),
+            _labels,
+        ),
+    ),
+)

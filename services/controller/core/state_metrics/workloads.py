@@ -1,0 +1,169 @@
+"""The families of Deployments, ReplicaSets, StatefulSets, DaemonSets and Jobs."""
+
+from typing import Final
+
+from pybernetes.api.apps_v1 import DaemonSet, Deployment, ReplicaSet, StatefulSet
+from pybernetes.api.batch_v1 import Job
+
+from .exposition import Family, Samples, Table
+from .samples import OWNER_LABELS, condition, number, owners, statuses
+
+_DEPLOYMENT_REASONS: Final = frozenset(
+    {
+        "",
+        "DeploymentPaused",
+        "DeploymentResumed",
+        "FoundNewReplicaSet",
+        "MinimumReplicasAvailable",
+        "MinimumReplicasUnavailable",
+        "NewReplicaSetAvailable",
+        "NewReplicaSetCreated",
+        "ProgressDeadlineExceeded",
+        "ReplicaSetCreateError",
+        "ReplicaSetUpdated",
+    }
+)
+"""Any other reason is reported as `unknown`, which bounds the number of series."""
+
+
+def _deployment_conditions(deployment: Deployment) -> Samples:
+    found: dict[tuple[str, ...], float] = {}
+    for each in deployment.status.conditions:
+        reason = each.reason if each.reason in _DEPLOYMENT_REASONS else "unknown"
+        found.update(statuses(each, reason, each.type))
+    return found
+
+
+DEPLOYMENTS: Final = Table[Deployment](
+    Deployment,
+    "deployment",
+    (
+        number(
+            "kube_deployment_metadata_generation",
+            "The generation of the spec.",
+            lambda d: d.metadata.generation,
+        ),
+        number(
+            "kube_deployment_status_observed_generation",
+            "The generation that the controller has seen.",
+            lambda d: d.status.observed_generation,
+        ),
+        number("kube_deployment_spec_replicas", "Desired pods.", lambda d: d.spec.replicas),
+        number(
+            "kube_deployment_status_replicas_available",
+            "Available pods.",
+            lambda d: d.status.available_replicas,
+        ),
+        number(
+            "kube_deployment_status_replicas_updated",
+            "Pods with the current template.",
+            lambda d: d.status.updated_replicas,
+        ),
+        Family(
+            "kube_deployment_status_condition",
+            "1 for the status of each of the Deployment's conditions.",
+            ("reason", "condition", "status"),
+            _deployment_conditions,
+        ),
+    ),
+)
+
+REPLICASETS: Final = Table[ReplicaSet](
+    ReplicaSet,
+    "replicaset",
+    (Family("kube_replicaset_owner", "The ReplicaSet's owners.", OWNER_LABELS, owners),),
+)
+
+STATEFULSETS: Final = Table[StatefulSet](
+    StatefulSet,
+    "statefulset",
+    (
+        number(
+            "kube_statefulset_metadata_generation",
+            "The generation of the spec.",
+            lambda s: s.metadata.generation,
+        ),
+        number(
+            "kube_statefulset_status_observed_generation",
+            "The generation that the controller has seen.",
+            lambda s: s.status.observed_generation,
+        ),
+        number("kube_statefulset_replicas", "Desired pods.", lambda s: s.spec.replicas),
+        number(
+            "kube_statefulset_status_replicas_ready",
+            "Ready pods.",
+            lambda s: s.status.ready_replicas,
+        ),
+        number(
+            "kube_statefulset_status_replicas_updated",
+            "Pods at the update revision.",
+            lambda s: s.status.updated_replicas,
+        ),
+        Family(
+            "kube_statefulset_status_current_revision",
+            "The revision that a rollout starts from.",
+            ("revision",),
+            lambda s: {(s.status.current_revision,): 1},
+        ),
+        Family(
+            "kube_statefulset_status_update_revision",
+            "The revision that a rollout leads to.",
+            ("revision",),
+            lambda s: {(s.status.update_revision,): 1},
+        ),
+    ),
+)
+
+DAEMONSETS: Final = Table[DaemonSet](
+    DaemonSet,
+    "daemonset",
+    (
+        number(
+            "kube_daemonset_status_desired_number_scheduled",
+            "Nodes that should run the pod.",
+            lambda d: d.status.desired_number_scheduled,
+        ),
+        number(
+            "kube_daemonset_status_current_number_scheduled",
+            "Nodes that should run the pod, and do.",
+            lambda d: d.status.current_number_scheduled,
+        ),
+        number(
+            "kube_daemonset_status_updated_number_scheduled",
+            "Nodes whose pod has the current template.",
+            lambda d: d.status.updated_number_scheduled,
+        ),
+        number(
+            "kube_daemonset_status_number_available",
+            "Nodes whose pod is available.",
+            lambda d: d.status.number_available,
+        ),
+        number(
+            "kube_daemonset_status_number_misscheduled",
+            "Nodes that run the pod, but should not.",
+            lambda d: d.status.number_misscheduled,
+        ),
+    ),
+)
+
+JOBS: Final = Table[Job](
+    Job,
+    "job_name",
+    (
+        Family("kube_job_owner", "The Job's owners.", OWNER_LABELS, owners),
+        Family(
+            "kube_job_failed",
+            "1 for the status of the Job's Failed condition.",
+            ("condition",),
+            lambda job: condition(job.status.conditions, "Failed"),
+        ),
+        number(
+            "kube_job_status_active", "Pending and running pods.", lambda job: job.status.active
+        ),
+        number(
+            "kube_job_status_start_time",
+            "When the Job started, in Unix seconds.",
+            lambda job: int(job.status.start_time.timestamp()) if job.status.start_time else None,
+        ),
+    ),
+)
