@@ -107,6 +107,7 @@ REQUIREMENTS = {
     "newuidmap": Requirement("uidmap"),
     "openssl": Requirement("openssl"),
     "prometheus": Requirement("prometheus"),
+    "promtool": Requirement("prometheus"),
     "setpriv": Requirement("util-linux"),
     "systemd": Requirement(
         "systemd",
