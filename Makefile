@@ -78,6 +78,18 @@ lint: setup  ## check formatting, lint, types, imports and generated code
 	$(BIN)/lint-imports
 	bash tools/genproto.sh --check
 
+CONSOLE_TOOLS := tools/console/node_modules
+.PHONY: console-tools lint-console
+console-tools: $(CONSOLE_TOOLS)/.installed  ## install Biome, TypeScript and axe with npm, to check the console
+
+$(CONSOLE_TOOLS)/.installed: tools/console/package.json
+	npm install --prefix tools/console --silent --no-package-lock --ignore-scripts
+	touch $@
+
+lint-console: console-tools  ## lint and type-check the console's JavaScript (FIX=1 also formats it)
+	$(CONSOLE_TOOLS)/.bin/biome check $(if $(FIX),--write) --error-on-warnings --config-path tools/console pybernetes/console/static
+	$(CONSOLE_TOOLS)/.bin/tsc --project tools/console
+
 test: setup  ## run the tests, including integration tests (LANES=5 workers)
 	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
 	$(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder -m 'not long'

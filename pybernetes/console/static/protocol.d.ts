@@ -207,8 +207,6 @@ export interface Views {
     { namespace: string; name: string; container: string; previous: boolean },
     { lines: string[]; reset: boolean; message: string },
   ];
-  /** An action with progress: cordons, evicts, and sends `done` when the pods are gone. */
-  drain: [Ref & { force: boolean }, { total: number; remaining: number; blocked: string[] }];
 }
 
 /** The parameters and the result of each call. */
@@ -222,6 +220,8 @@ export interface Calls {
   revisions: [Ref, { revisions: Revision[] }];
   rollback: [Ref & { revision: number }, object];
   cordon: [Ref & { unschedulable: boolean }, object];
+  /** Cordons and evicts. It sends its progress as a view does, and `done` when the pods are gone. */
+  drain: [Ref & { force: boolean }, { total: number; remaining: number; blocked: string[] }];
   delete: [Ref, object];
   /** The YAML to edit: without status and managedFields, and with a Secret's values. */
   source: [Ref, { yaml: string }];

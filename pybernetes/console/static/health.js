@@ -1,0 +1,68 @@
+// The health view: how much is healthy, and the findings of `pybernetes why`, worst first.
+
+import { watch } from "./connection.js";
+import { h, render } from "./dom.js";
+import { count, number } from "./format.js";
+import { findingCard, note, showFailureIn, stateIcon, unreadableNote } from "./parts.js";
+import { namespace, url } from "./urls.js";
+
+/** @import { Health, Tally } from "./protocol.js" */
+
+/** @type {[keyof Health["counts"], string, string[]][]} */
+const TILES = [
+  ["nodes", "Nodes", ["list", "nodes"]],
+  ["workloads", "Workloads", ["map"]],
+  ["pods", "Pods", ["list", "pods"]],
+  ["services", "Services", ["list", "services"]],
+];
+
+/**
+ * @param {string} label
+ * @param {string[]} path
+ * @param {Tally} tally
+ */
+function tile(label, path, { healthy, total }) {
+  return h(
+    "a",
+    { class: "tile", href: url(path) },
+    h("span", { class: "label" }, label),
+    h("span", {}, h("strong", {}, number(healthy)), ` of ${number(total)} healthy`),
+    h("progress", { class: total ? "health" : "", value: healthy, max: total || 1, "aria-hidden": "true" }),
+  );
+}
+
+/** @param {Health} health */
+function content({ counts, findings, more, unreadable }) {
+  const scope = namespace() ? `namespace ${namespace()}` : "the cluster";
+  const total = findings.length + more;
+  return [
+    h(
+      "div",
+      { class: "tiles" },
+      TILES.map(([key, label, path]) => counts[key] && tile(label, path, counts[key])),
+    ),
+    h(
+      "p",
+      { class: total ? "verdict" : "verdict empty", role: "status" },
+      total
+        ? `${count(total, "problem")} in ${scope}, worst first`
+        : [stateIcon("ok"), ` No problems found in ${scope}.`],
+    ),
+    findings.map(findingCard),
+    more > 0 && note(`${number(more)} more are not shown. Select a namespace, or run pybernetes why.`),
+    unreadableNote(unreadable),
+  ];
+}
+
+/** @type {import("./main.js").View["show"]} */
+export function show(main, _route, signal) {
+  const body = h("div", { class: "stack" }, note("Reading the cluster…"));
+  main.append(h("h1", {}, "Health"), body);
+  watch(
+    "health",
+    { namespace: namespace() },
+    signal,
+    (data) => render(body, content(data)),
+    showFailureIn(body),
+  );
+}

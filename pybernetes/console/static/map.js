@@ -1,0 +1,269 @@
+// The map view: routes, Services, workloads with their pods, and nodes, joined by lines.
+
+import { watch } from "./connection.js";
+import { h, render, successive, svg } from "./dom.js";
+import { count, number } from "./format.js";
+import { heatMap } from "./heatmap.js";
+import { note, STATE_NAMES, searchBox, showFailureIn, stateIcon, unreadableNote } from "./parts.js";
+import { namespace, objectUrl, remember } from "./urls.js";
+
+/** @import { Child } from "./dom.js" */
+/** @import { Card, ClusterMap, MapNode, MapPod, Ref, State } from "./protocol.js" */
+/** @typedef {{ from: string, to: string, state: State }} Edge */
+
+/** With more nodes than this, the heat map replaces their cards. */
+const NODE_CARDS_MAX = 12;
+/** @type {State[]} */
+const POD_STATES = ["ok", "busy", "error", "idle"];
+
+/** @param {Ref} ref */
+const keyOf = (ref) => `${ref.resource}/${ref.namespace}/${ref.name}`;
+/** @param {string} name */
+const nodeRef = (name) => ({ resource: "nodes", namespace: "", name });
+
+/**
+ * @param {ClusterMap} map
+ * @returns {Edge[]}
+ */
+function edgesOf({ routes, services, workloads }) {
+  const link = (/** @type {Ref} */ from, /** @type {Ref & { state: State }} */ to) => ({
+    from: keyOf(from),
+    to: keyOf(to),
+    state: to.state,
+  });
+  return [
+    ...routes.flatMap((route) => route.to.map((index) => link(route, services[index]))),
+    ...services.flatMap((service) => service.to.map((index) => link(service, workloads[index]))),
+    ...workloads.flatMap((workload) =>
+      [...new Set(workload.pods.map((pod) => pod.node))].map((node) =>
+        link(workload, { ...nodeRef(node), state: "ok" }),
+      ),
+    ),
+  ];
+}
+
+/**
+ * Groups what is connected into lanes, so that lines stay short and seldom cross.
+ * @param {ClusterMap} map
+ */
+function lanesOf({ routes, services, workloads }) {
+  /** @type {Map<Card, Card>} */
+  const parents = new Map();
+  const rootOf = (/** @type {Card} */ card) => {
+    let root = card;
+    while (parents.has(root)) root = parents.get(root) ?? root;
+    return root;
+  };
+  const join = (/** @type {Card} */ from, /** @type {Card} */ to) => {
+    if (rootOf(from) !== rootOf(to)) parents.set(rootOf(to), rootOf(from));
+  };
+  for (const route of routes) for (const index of route.to) join(route, services[index]);
+  for (const service of services) for (const index of service.to) join(service, workloads[index]);
+  return [...new Set([...routes, ...services, ...workloads].map(rootOf))].map((root) => {
+    const isHere = (/** @type {Card} */ card) => rootOf(card) === root;
+    return {
+      root,
+      routes: routes.filter(isHere),
+      services: services.filter(isHere),
+      workloads: workloads.filter(isHere),
+    };
+  });
+}
+
+/**
+ * @param {Card} card
+ * @param {Child[]} children
+ */
+function box(card, ...children) {
+  const scope = card.namespace && !namespace() ? ` · ${card.namespace}` : "";
+  return h(
+    "div",
+    { class: `box ${card.state}`, "data-key": keyOf(card) },
+    h("div", { class: "name" }, stateIcon(card.state), h("a", { href: objectUrl(card) }, card.name)),
+    h("div", { class: "note" }, card.kind, scope, card.detail && ` · ${card.detail}`),
+    ...children,
+  );
+}
+
+/**
+ * @param {(MapPod & { namespace: string })[]} pods
+ * @param {number} more
+ */
+function squares(pods, more) {
+  const square = (/** @type {(typeof pods)[number]} */ pod) => {
+    const title = `${pod.name}: ${pod.status}${pod.outdated ? ", old revision" : ""}${pod.node && ` on ${pod.node}`}`;
+    const href = objectUrl({ ...pod, resource: "pods" });
+    const className = `pod ${pod.state}${pod.outdated ? " outdated" : ""}`;
+    // Not in the tab order: the page of the workload or the node lists them.
+    return h("a", {
+      class: className,
+      href,
+      title,
+      tabindex: -1,
+      "data-key": `${pod.namespace}/${pod.name}`,
+    });
+  };
+  return h(
+    "div",
+    { class: "pods" },
+    pods.map(square),
+    more > 0 && h("span", { class: "note" }, `+${number(more)}`),
+  );
+}
+
+/**
+ * @param {MapNode} node
+ * @param {(MapPod & { namespace: string })[]} pods
+ */
+function nodeBox([name, state, total, , cpu, memory], pods) {
+  const meter = (/** @type {string} */ label, /** @type {number} */ value) =>
+    h(
+      "label",
+      { class: "meter note", title: `${label} requested` },
+      label,
+      h("progress", { value, max: 100 }),
+      `${value}%`,
+    );
+  const card = { ...nodeRef(name), kind: "Node", state, detail: count(total, "pod") };
+  return box(card, meter("CPU", cpu), meter("Memory", memory), squares(pods, total - pods.length));
+}
+
+/** @param {ClusterMap} map */
+function columns(map) {
+  const podsOf = (/** @type {ClusterMap["workloads"][number]} */ { pods, namespace }) =>
+    pods.map((pod) => ({ ...pod, namespace }));
+  const onNodes = Map.groupBy(map.workloads.flatMap(podsOf), (pod) => pod.node);
+  const lanes = lanesOf(map).map(({ root, routes, services, workloads }) =>
+    h(
+      "div",
+      { class: "lane", "data-key": keyOf(root) },
+      h(
+        "div",
+        {},
+        routes.map((each) => box(each)),
+      ),
+      h(
+        "div",
+        {},
+        services.map((each) => box(each)),
+      ),
+      h(
+        "div",
+        {},
+        workloads.map((each) => box(each, squares(podsOf(each), each.morePods))),
+      ),
+    ),
+  );
+  const titles = ["Ingresses and routes", "Services", "Workloads and pods"].map((title) =>
+    h("h2", {}, title),
+  );
+  const nodes = map.nodes.length <= NODE_CARDS_MAX ? map.nodes : [];
+  return [
+    h(
+      "div",
+      { class: "lanes" },
+      h("div", { class: "lane titles" }, titles),
+      lanes,
+      !lanes.length && h("p", { class: "empty" }, "No workloads or Services found."),
+    ),
+    nodes.length > 0 &&
+      h(
+        "div",
+        { class: "nodes" },
+        h("h2", {}, "Nodes"),
+        nodes.map((node) => nodeBox(node, onNodes.get(node[0]) ?? [])),
+      ),
+  ];
+}
+
+/**
+ * Returns the edges on any path through a box.
+ * @param {Edge[]} edges
+ * @param {string} key
+ */
+function pathsThrough(edges, key) {
+  /** @type {(at: string, near: "from" | "to", far: "from" | "to") => Edge[]} */
+  const follow = (at, near, far) =>
+    edges.filter((edge) => edge[near] === at).flatMap((edge) => [edge, ...follow(edge[far], near, far)]);
+  return new Set([...follow(key, "from", "to"), ...follow(key, "to", "from")]);
+}
+
+/**
+ * @param {Element} graph
+ * @param {Edge[]} edges
+ * @param {string} focus The key of the box under the pointer or with the focus.
+ */
+function lines(graph, edges, focus) {
+  const origin = graph.getBoundingClientRect();
+  const boxes = new Map(
+    [...graph.querySelectorAll(".box")].map((it) => [
+      it.getAttribute("data-key"),
+      it.getBoundingClientRect(),
+    ]),
+  );
+  const highlighted = pathsThrough(edges, focus);
+  return edges.map((edge) => {
+    const [from, to] = [boxes.get(edge.from), boxes.get(edge.to)];
+    if (!from || !to) return false;
+    const [x1, y1] = [from.right - origin.left, from.top + from.height / 2 - origin.top];
+    const [x2, y2] = [to.left - origin.left, to.top + to.height / 2 - origin.top];
+    const middle = (x1 + x2) / 2;
+    const weight = highlighted.has(edge) ? "highlighted" : edge.to.startsWith("nodes/") ? "faint" : "";
+    return svg("path", {
+      class: `${edge.state} ${weight}`,
+      d: `M${x1},${y1} C${middle},${y1} ${middle},${y2} ${x2},${y2}`,
+    });
+  });
+}
+
+function legend() {
+  const entry = (/** @type {string} */ className, /** @type {string} */ label) =>
+    h("li", {}, h("span", { class: `pod ${className}` }), label);
+  const states = POD_STATES.map((state) => entry(state, STATE_NAMES[state]));
+  return h(
+    "ul",
+    { class: "legend note", "aria-label": "Pod states" },
+    states,
+    entry("ok outdated", "Old revision"),
+  );
+}
+
+/** @type {import("./main.js").View["show"]} */
+export function show(main, route, signal) {
+  const heat = heatMap(signal);
+  const overlay = svg("svg", { class: "edges", "aria-hidden": "true" });
+  const body = h("div", { class: "columns" }, note("Reading the cluster…"));
+  const graph = h("div", { class: "graph" }, overlay, body);
+  const notes = h("div");
+  /** @type {Edge[]} */
+  let edges = [];
+  let focus = "";
+  const drawLines = () => render(overlay, lines(graph, edges, focus));
+  const point = (/** @type {Event} */ { target }) => {
+    const key = (target instanceof Element && target.closest(".box")?.getAttribute("data-key")) || "";
+    if (key === focus) return;
+    focus = key;
+    drawLines();
+  };
+  const update = (/** @type {ClusterMap} */ map) => {
+    heat.update(map.nodes.length > NODE_CARDS_MAX ? map.nodes : []);
+    render(body, columns(map));
+    const more =
+      map.moreWorkloads > 0 &&
+      note(`${number(map.moreWorkloads)} more workloads are not shown. Search, or select a namespace.`);
+    render(notes, more, unreadableNote(map.unreadable));
+    edges = edgesOf(map);
+    drawLines();
+  };
+  const nextSignal = successive(signal);
+  const follow = (/** @type {string} */ search) => {
+    remember({ search });
+    watch("map", { namespace: namespace(), search }, nextSignal(), update, showFailureIn(notes));
+  };
+  const search = route.query.get("search") ?? "";
+  const toolbar = h("div", { class: "toolbar" }, searchBox("Search the map", search, follow), legend());
+  main.append(h("h1", {}, "Map"), heat.element, toolbar, graph, notes);
+  for (const type of ["pointerover", "focusin", "pointerleave"]) graph.addEventListener(type, point);
+  addEventListener("resize", drawLines, { signal });
+  follow(search);
+}
