@@ -1,0 +1,113 @@
+"""Runs the console until SIGINT or SIGTERM."""
+
+import asyncio
+import errno
+import os
+import secrets
+import signal
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+import uvloop
+
+from pybernetes.client.connection import Connection, open_connection
+from pybernetes.client.kubeconfig import KubeconfigError
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
+
+from . import terminal
+from .cluster import Cluster
+from .core.sessions import LOGIN_LIFETIME_S, Sessions
+from .server import serving
+
+ADDRESS = "127.0.0.1"
+FIELD_MANAGER = "pybernetes-console"
+TOKEN_BYTES = 24
+
+
+class ConsoleError(Exception):
+    """The console cannot start; the text says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The command's flags."""
+
+    kubeconfig: Path
+    context: str
+    ports: tuple[int, ...]
+    """The first free one is used."""
+    opens_browser: bool
+
+
+def run(options: Options, say: Callable[[str], None]) -> None:
+    """Serve the console; `say` prints a line. Raises ConsoleError."""
+    with _listen(options.ports) as listener, suppress(asyncio.CancelledError):
+        try:
+            uvloop.run(_serve(listener, options, say))
+        except KubeconfigError as error:
+            raise ConsoleError(str(error)) from None
+
+
+def _listen(ports: tuple[int, ...]) -> socket.socket:
+    try:
+        return socket.create_server((ADDRESS, ports[0]))
+    except OSError as error:
+        if error.errno == errno.EADDRINUSE and ports[1:]:
+            return _listen(ports[1:])
+        reason = os.strerror(error.errno or 0)
+        raise ConsoleError(
+            f"cannot listen on {ADDRESS}:{ports[0]}: {reason}; choose another --port"
+        ) from None
+
+
+async def _serve(listener: socket.socket, options: Options, say: Callable[[str], None]) -> None:
+    loop, main = asyncio.get_running_loop(), asyncio.current_task()
+    assert main is not None
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+            loop.add_signal_handler(number, main.cancel)
+    origin = f"http://{ADDRESS}:{listener.getsockname()[1]}"
+    sessions = Sessions(lambda: secrets.token_urlsafe(TOKEN_BYTES))
+    async with open_connection(
+        options.kubeconfig, context=options.context, field_manager=FIELD_MANAGER
+    ) as clients:
+        user = await _user(clients)
+        async with asyncio.TaskGroup() as tasks:
+            cluster = Cluster(clients, user, tasks)
+
+            def new_link() -> str:
+                link = f"{origin}/#login={sessions.new_login(cluster.clock.now().timestamp())}"
+                say(f"  {link}")
+                return link
+
+            async with serving(listener, cluster, sessions):
+                say(f"Console for {cluster.server} as {user if user.isprintable() else repr(user)}.")
+                say(f"Log in with this link. It works once, within {LOGIN_LIFETIME_S // 60} minutes:")
+                link = new_link()
+                if terminal.on_enter(lambda: loop.call_soon_threadsafe(new_link)):
+                    say("Press Enter for a new link, or Ctrl-C to stop.")
+                if options.opens_browser and (program := terminal.browser(os.environ)):
+                    try:
+                        terminal.open_link(program, link)
+                    except OSError as error:
+                        say(f"Cannot start {program}: {error.strerror}")
+                await cluster.connection.run()
+
+
+async def _user(clients: Connection) -> str:
+    """Return the user's name, which also checks the server and the credentials."""
+    review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
+    path = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
+    try:
+        response = await clients.rest.request("POST", path, body=review)
+    except Forbidden:
+        return "an unknown user"
+    except Unauthorized:
+        problem = "rejects the kubeconfig's credentials; they may have expired"
+        raise ConsoleError(f"{clients.access.url} {problem}") from None
+    except ApiError as error:
+        raise ConsoleError(f"cannot reach the API server: {error}") from None
+    return str(response.json()["status"]["userInfo"]["username"])

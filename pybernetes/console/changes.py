@@ -1,0 +1,32 @@
+"""Wakes any number of readers when some state has changed; changes in between are coalesced."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import suppress
+
+
+class Changes:
+    """`async for` over it runs once at first, and again whenever there was a `notify` since."""
+
+    def __init__(self) -> None:
+        self.version = 0
+        self._next = asyncio.Event()
+
+    def notify(self) -> None:
+        """Record a change."""
+        self.version += 1
+        self._next.set()
+        self._next.clear()
+
+    async def after(self, version: int, timeout_s: float | None = None) -> None:
+        """Return when there is a newer version, or after a timeout."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while self.version == version:
+                    await self._next.wait()
+
+    async def __aiter__(self) -> AsyncIterator[None]:
+        while True:
+            seen = self.version
+            yield
+            await self.after(seen)

@@ -1,0 +1,40 @@
+"""The table of all views and calls; static/protocol.d.ts describes their values.
+
+Either gets the Cluster and its validated parameters, and raises an ApiError to fail. A view yields
+its whole value whenever that may have changed: `page.py` paces it and drops repeated values.
+"""
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from typing import Any
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+from . import lists
+from .cluster import Cluster
+from .core import params
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """A channel with a series of values."""
+
+    run: Callable[[Cluster, Any], AsyncGenerator[Json, None]]
+    params: type[params.Nothing]
+    is_incremental: bool = False
+    """Whether a value adds to the earlier ones, so that it is sent even if it equals the last."""
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """A channel with one result."""
+
+    run: Callable[[Cluster, Any], Awaitable[Json]]
+    params: type[params.Nothing]
+
+
+CHANNELS: Mapping[str, View | Call] = {
+    "kinds": Call(lists.kinds, params.Nothing),
+    "namespaces": View(lists.namespaces, params.Nothing),
+    "list": View(lists.table, params.Listing),
+}

@@ -1,0 +1,64 @@
+"""What every view and call gets: the user's clients, and the state that pages share."""
+
+import asyncio
+
+from pybernetes.client.connection import Connection
+from pybernetes.client.rest import path_of
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery.errors import BadRequest, NotFound
+
+from .connection import ConnectionState
+from .core import kinds
+from .core.kinds import Kind
+from .core.params import Ref
+from .mirror import Mirrors
+
+DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+DISCOVERY_LIFETIME_S = 30.0
+
+
+class Cluster:
+    """One cluster as one user sees it."""
+
+    def __init__(self, clients: Connection, user: str, tasks: asyncio.TaskGroup) -> None:
+        self.rest = clients.rest
+        self.client = clients.client
+        self.access = clients.access
+        self.server = clients.access.url
+        self.namespace = clients.access.namespace
+        self.user = user
+        self.clock = SystemClock()
+        self.tasks = tasks
+        """For work that outlives a channel. A task that fails ends the console."""
+        self.connection = ConnectionState(self.rest)
+        self.mirrors = Mirrors(self.rest, self.connection, tasks)
+        self._kinds: dict[str, Kind] = {}
+        self._discovered_s = 0.0
+
+    async def kinds(self) -> dict[str, Kind]:
+        """Discover the server's resources. During an outage, wait for its end."""
+
+        async def discover() -> dict[str, Kind]:
+            return kinds.parse([await self.rest.get(it, accept=DISCOVERY) for it in ("/api", "/apis")])
+
+        self._kinds = await self.connection.retrying(discover)
+        self._discovered_s = self.clock.monotonic_s()
+        return self._kinds
+
+    async def kind(self, resource: str) -> Kind:
+        """Return a resource such as `deployments.apps`. Raises NotFound."""
+        is_old = self.clock.monotonic_s() - self._discovered_s > DISCOVERY_LIFETIME_S
+        if resource not in self._kinds or (is_old and self.connection.connected):
+            await self.kinds()
+        if resource not in self._kinds:
+            raise NotFound(f'the server doesn\'t have a resource type "{resource}"')
+        return self._kinds[resource]
+
+    async def locate(self, ref: Ref, subresource: str = "") -> tuple[Kind, str]:
+        """Return an object's kind and path. Raises NotFound, BadRequest."""
+        kind = await self.kind(ref.resource)
+        if kind.resource.namespaced and not ref.namespace:
+            raise BadRequest(f"{ref.resource} are namespaced: a namespace is required")
+        if ref.namespace and not kind.resource.namespaced:
+            raise BadRequest(f"{ref.resource} are cluster-scoped: the namespace must be empty")
+        return kind, path_of(kind.resource, ref.namespace, ref.name, subresource)

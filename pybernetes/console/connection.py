@@ -1,0 +1,116 @@
+"""Whether the API server responds. It is probed only while a page is open."""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import TypeVar
+
+from pybernetes.client.rest import Rest
+from pybernetes.machinery.backoff import doubled_s
+from pybernetes.machinery.errors import ApiError, Forbidden, Timeout, TooManyRequests, Unauthorized, Unavailable
+
+from .changes import Changes
+
+PROBE_INTERVAL_S = 2.0
+PROBE_RETRY_S = 0.5
+PROBE_TIMEOUT_S = 4.0
+RETRY_S = 0.1
+FAILURES_MAX = 5
+"""Of one read in a row, while the API server is ready."""
+
+REJECTED = (
+    "The API server rejects the kubeconfig's credentials; they may have expired. "
+    "Renew them and restart `pybernetes console`."
+)
+
+T = TypeVar("T")
+
+
+def is_transient(error: ApiError) -> bool:
+    """Return whether the same request may succeed later."""
+    return error.http_code >= 500 or isinstance(error, Unauthorized | TooManyRequests)
+
+
+class ConnectionState:
+    """Probes /readyz, which also fails when the store has no quorum."""
+
+    def __init__(self, rest: Rest) -> None:
+        self.connected = True
+        self.message = ""
+        self._rest = rest
+        self._changes = Changes()
+        self._pages = 0
+        self._is_wanted = asyncio.Event()
+        self._guarded: set[asyncio.Timeout] = set()
+
+    async def run(self) -> None:
+        """Probe until cancelled."""
+        while True:
+            await self._is_wanted.wait()
+            await self._probe()
+            await asyncio.sleep(PROBE_INTERVAL_S if self.connected else PROBE_RETRY_S)
+
+    async def states(self) -> AsyncGenerator[tuple[bool, str], None]:
+        """Yield `connected` and `message`, now and after every change."""
+        self._pages += 1
+        self._is_wanted.set()
+        try:
+            async for _ in self._changes:
+                yield self.connected, self.message
+        finally:
+            self._pages -= 1
+            if not self._pages:
+                self._is_wanted.clear()
+
+    async def _probe(self) -> None:
+        problem = await self._problem()
+        if problem == self.message:
+            return
+        if problem and self.connected:
+            while self._guarded:
+                self._guarded.pop().reschedule(0)
+        self.connected, self.message = not problem, problem
+        self._changes.notify()
+
+    async def retrying(self, read: Callable[[], Awaitable[T]]) -> T:
+        """Return the result of a read, which is repeated after outages and transient errors."""
+        failures = 0
+        while True:
+            while not self.connected:
+                await self._changes.after(self._changes.version)
+            try:
+                async with self._guard():
+                    return await read()
+            except ApiError as error:
+                if not is_transient(error):
+                    raise
+                await self._probe()
+                failures = failures + 1 if self.connected else 0
+                if failures >= FAILURES_MAX:
+                    raise
+                await asyncio.sleep(doubled_s(failures, initial_s=RETRY_S, max_s=PROBE_INTERVAL_S))
+
+    @asynccontextmanager
+    async def _guard(self) -> AsyncIterator[None]:
+        """Raise Unavailable in a block when an outage begins: a stream could stay silent."""
+        try:
+            async with asyncio.timeout(None) as timeout:
+                self._guarded.add(timeout)
+                try:
+                    yield
+                finally:
+                    self._guarded.discard(timeout)
+        except TimeoutError:
+            raise Unavailable(self.message or "The connection to the API server was lost.") from None
+
+    async def _problem(self) -> str:
+        try:
+            with suppress(Forbidden):
+                await self._rest.request("GET", "/readyz", timeout_s=PROBE_TIMEOUT_S)
+        except Unauthorized:
+            return REJECTED
+        except (Unavailable, Timeout) as error:
+            return f"The API server does not respond: {error}"
+        except ApiError:
+            return "The API server is not ready; see `pybernetes status`."
+        return ""

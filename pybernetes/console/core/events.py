@@ -1,0 +1,38 @@
+"""Summarizes Events of core/v1 and events.k8s.io/v1."""
+
+import heapq
+from collections.abc import Iterable
+
+from pybernetes.machinery.resource import Json
+
+EVENTS_MAX = 50
+_SECONDS_CHARS = len("2026-01-01T00:00:00")
+
+
+def last_seen(event: Json) -> str:
+    """Return when an Event last occurred, in RFC 3339 without fractions."""
+    moment: str = (
+        (event.get("series") or {}).get("lastObservedTime")
+        or event.get("lastTimestamp")
+        or event.get("deprecatedLastTimestamp")
+        or event.get("eventTime")
+        or event["metadata"]["creationTimestamp"]
+    )
+    return moment[:_SECONDS_CHARS] + "Z"
+
+
+def newest(events: Iterable[Json]) -> list[Json]:
+    """Return the protocol's `ObjectEvent`s, newest first."""
+
+    def recency(event: Json) -> tuple[str, int, str]:
+        version = event["metadata"].get("resourceVersion", "")
+        return last_seen(event), len(version), version
+
+    return [
+        {
+            **{key: event.get(key) or "" for key in ("type", "reason", "message")},
+            "count": (event.get("series") or event).get("count") or 1,
+            "last": last_seen(event),
+        }
+        for event in heapq.nlargest(EVENTS_MAX, events, key=recency)
+    ]

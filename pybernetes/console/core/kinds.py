@@ -1,0 +1,57 @@
+"""The resources that the API server offers, from its aggregated discovery documents."""
+
+from collections.abc import Iterable, Iterator
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import qualified
+from pybernetes.machinery.resource import Json, Resource
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """One resource, in its preferred version."""
+
+    resource: Resource
+    verbs: tuple[str, ...]
+    short_names: tuple[str, ...]
+    subresources: tuple[str, ...]
+
+    @property
+    def name(self) -> str:
+        """Such as `pods` or `deployments.apps`."""
+        return qualified(self.resource.group, self.resource.plural)
+
+
+def parse(documents: Iterable[Json]) -> dict[str, Kind]:
+    """Return the kinds in APIGroupDiscoveryLists by name."""
+    kinds: dict[str, Kind] = {}
+    for document in documents:
+        for group in document.get("items") or ():
+            for kind in _of_group(group):
+                kinds.setdefault(kind.name, kind)
+    return kinds
+
+
+def _of_group(group: Json) -> Iterator[Kind]:
+    name = group.get("metadata", {}).get("name", "")
+    for version in group.get("versions") or ():  # the preferred one is first
+        for each in version.get("resources") or ():
+            kind = (each.get("responseKind") or {}).get("kind", "")
+            is_namespaced = each.get("scope") == "Namespaced"
+            yield Kind(
+                Resource(name, version["version"], kind, each["resource"], is_namespaced),
+                tuple(each.get("verbs") or ()),
+                tuple(each.get("shortNames") or ()),
+                tuple(it["subresource"] for it in each.get("subresources") or ()),
+            )
+
+
+def to_json(kind: Kind) -> Json:
+    """Return the protocol's `Kind`."""
+    return {
+        "resource": kind.name,
+        "kind": kind.resource.kind,
+        "group": kind.resource.group,
+        "namespaced": kind.resource.namespaced,
+        "shortNames": kind.short_names,
+    }

@@ -1,0 +1,181 @@
+"""The rows of one resource, with search, sorting and paging. A change costs O(log n)."""
+
+import re
+from collections.abc import Callable, Iterable
+from functools import lru_cache
+from itertools import islice
+from operator import attrgetter
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+from sortedcontainers import SortedKeyList
+
+from pybernetes.machinery import quantity
+from pybernetes.machinery.errors import BadRequest
+from pybernetes.machinery.resource import Json
+
+from .events import last_seen
+from .params import Listing
+from .tables import Column, Key, TableRow, cell_text
+
+PAGE_ROWS = 100
+CELL_CHARS_MAX = 1024
+ORDERS_MAX = 3
+"""Sort orders that are kept up to date at once."""
+CACHED_KEYS_MAX = 8192
+
+_DIGITS = re.compile(r"([0-9]+)")
+_AGO = re.compile(r" \(\w+ ago\)$")
+_DURATION = re.compile(r"([0-9]{1,9}[ydhms]){1,3}")
+_UNIT_S = {"y": 365 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
+_QUANTITY = re.compile(r"-?[0-9]{1,19}(\.[0-9]{1,19})?([KMGTPE]i|[numkMGTPE])?")
+_TIME_COLUMNS = ("Age", "Created At", "Last Seen")
+
+
+class Row(Struct, frozen=True, gc=False):
+    """What is kept of an object: never its annotations or data."""
+
+    namespace: str
+    name: str
+    created: str
+    cells: tuple[str, ...]
+    text: str
+    """What a search looks at, in lower case."""
+    order: str
+    """Sorts by namespace and name."""
+
+
+class _Metadata(Struct, rename="camel", gc=False):
+    name: str
+    namespace: str = ""
+    creation_timestamp: str | None = None
+    labels: dict[str, str] | None = None
+
+
+class _Partial(Struct, gc=False):
+    metadata: _Metadata
+
+
+_PARTIAL = msgspec.json.Decoder(_Partial)
+
+
+def natural(text: str) -> str:
+    """Return a key by which `node-2` sorts before `node-10`."""
+    parts = _DIGITS.split(text.lower())
+    parts[1::2] = [f"0{chr(len(digits))}{digits}" for digits in parts[1::2]]
+    return "".join(parts)
+
+
+@lru_cache(maxsize=CACHED_KEYS_MAX)
+def cell_key(text: str, is_duration: bool) -> tuple[int, float, str]:
+    """Return a key that sorts numbers, quantities and durations by value, before other text."""
+    if is_duration and _DURATION.fullmatch(text):
+        parts = _DIGITS.split(text)
+        return 0, sum(int(n) * _UNIT_S[u] for n, u in zip(parts[1::2], parts[2::2], strict=True)), ""
+    if _QUANTITY.fullmatch(text):
+        return 0, float(quantity.parse(text)), ""
+    return 1, 0, natural(text)
+
+
+def shown_cell(cell: object, column: Column) -> str:
+    """Return a cell's text. "3 (5m ago)" loses its time, which no event would keep current."""
+    text = cell_text(cell)[:CELL_CHARS_MAX]
+    return _AGO.sub("", text) if column.name == "Restarts" else text
+
+
+def is_shown(column: Column) -> bool:
+    """Return whether a column is neither the name nor the age, which the page adds."""
+    is_name = column.format == "name" or column.name == "Name"
+    return not is_name and column.name not in _TIME_COLUMNS
+
+
+class Rows:
+    """A Store for the view `list`. The age of an Event is the time since it was last seen."""
+
+    def __init__(self, *, of_events: bool = False) -> None:
+        self.include = "Object" if of_events else "Metadata"
+        self._of_events = of_events
+        self._columns: list[tuple[int, Column]] = []
+        self._rows: dict[Key, Row] = {}
+        self._orders: dict[str, Any] = {}
+
+    def set_columns(self, columns: tuple[Column, ...]) -> None:
+        """Take the columns of the rows that follow; rows with other columns are dropped."""
+        shown = [(at, it) for at, it in enumerate(columns) if not it.priority and is_shown(it)]
+        if shown != self._columns:
+            self._columns, self._rows, self._orders = shown, {}, {}
+
+    def put(self, row: TableRow) -> Key:
+        """Add or replace a row; return its key."""
+        meta = _PARTIAL.decode(row.object).metadata
+        key = (meta.namespace, meta.name)
+        created = meta.creation_timestamp or ""
+        if self._of_events:
+            created = last_seen(msgspec.json.decode(row.object))
+        cells = tuple([shown_cell(row.cells[at], column) for at, column in self._columns])
+        labels = [f"{name}={value}" for name, value in (meta.labels or {}).items()]
+        text = "\n".join((*key, *cells, *labels)).lower()
+        old = self._rows.get(key)
+        order = old.order if old else "\0".join((natural("\0".join(key)), *key))
+        if (new := Row(*key, created, cells, text, order)) != old:
+            self.remove(key)
+            self._rows[key] = new
+            for each in self._orders.values():
+                each.add(new)
+        return key
+
+    def remove(self, key: Key) -> None:
+        """Remove a row, if it is there."""
+        if (old := self._rows.pop(key, None)) is not None:
+            for each in self._orders.values():
+                each.remove(old)
+
+    def keys(self) -> set[Key]:
+        """Return the keys of all rows."""
+        return set(self._rows)
+
+    def names(self) -> list[str]:
+        """Return all names in natural order."""
+        return [row.name for row in self._sorted("")]
+
+    def page(self, params: Listing) -> Json:
+        """Return the rows that match, and how many there are. Raises BadRequest."""
+        ordered = self._sorted(params.sort) if self._rows else ()
+        is_reversed = params.descending != (params.sort == "Age")  # the youngest is the newest
+        rows: Iterable[Row] = reversed(ordered) if is_reversed else ordered
+        matched = len(ordered)
+        for word in dict.fromkeys(params.search.lower().split()):
+            rows = [row for row in rows if word in row.text]
+            matched = len(rows)
+        return {
+            "columns": [column.name for _, column in self._columns],
+            "rows": [
+                {"namespace": it.namespace, "name": it.name, "created": it.created, "cells": it.cells}
+                for it in islice(rows, params.offset, params.offset + PAGE_ROWS)
+            ],
+            "total": len(ordered),
+            "matched": matched,
+        }
+
+    def _sorted(self, sort: str) -> Any:
+        order = self._orders.pop(sort, None)
+        if order is None:
+            order = SortedKeyList(self._rows.values(), key=self._sort_key(sort))
+        if len(self._orders) >= ORDERS_MAX:
+            del self._orders[next(iter(self._orders))]
+        self._orders[sort] = order
+        return order
+
+    def _sort_key(self, sort: str) -> Callable[[Row], Any]:
+        if sort in ("", "Namespace"):
+            return attrgetter("order")
+        if sort == "Name":
+            return lambda row: row.order.partition("\0")[2]
+        if sort == "Age":
+            return attrgetter("created", "order")
+        for at, (_, column) in enumerate(self._columns):
+            if column.name == sort:
+                is_duration = column.type == "date" or sort in ("Duration", "Last Schedule")
+                return lambda row: (*cell_key(row.cells[at], is_duration), row.order)
+        raise BadRequest(f'cannot sort by "{sort}": there is no such column')

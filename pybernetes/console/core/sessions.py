@@ -1,0 +1,46 @@
+"""One-time login codes, and the sessions that they start. Both end with the process."""
+
+import hmac
+from collections import deque
+from collections.abc import Callable, Iterable
+
+from .params import Hello
+
+LOGIN_LIFETIME_S = 300
+LOGINS_MAX = 16
+SESSIONS_MAX = 64
+"""Beyond these, the oldest unused code and the least recently used session are revoked."""
+
+
+class Sessions:
+    """Decides who may use the console."""
+
+    def __init__(self, new_token: Callable[[], str]) -> None:
+        self._new_token = new_token
+        self._expiry_s: dict[str, float] = {}
+        self._sessions: deque[str] = deque(maxlen=SESSIONS_MAX)
+
+    def new_login(self, now_s: float) -> str:
+        """Return a code that starts one session."""
+        if len(self._expiry_s) >= LOGINS_MAX:
+            del self._expiry_s[next(iter(self._expiry_s))]
+        code = self._new_token()
+        self._expiry_s[code] = now_s + LOGIN_LIFETIME_S
+        return code
+
+    def admit(self, hello: Hello, now_s: float) -> str | None:
+        """Return the client's session token; None if it is refused."""
+        if session := _find(hello.session, self._sessions):
+            self._sessions.remove(session)
+        elif (code := _find(hello.login, self._expiry_s)) and now_s < self._expiry_s.pop(code):
+            session = self._new_token()
+        else:
+            return None
+        self._sessions.append(session)
+        return session
+
+
+def _find(given: str, known: Iterable[str]) -> str | None:
+    """Compare in constant time, so that a refusal's timing reveals nothing about a token."""
+    found = [each for each in known if hmac.compare_digest(each.encode(), given.encode())]
+    return found[0] if found else None

@@ -1,0 +1,218 @@
+"""Keeps a Store equal to a selection of objects: list in chunks, then watch, or poll."""
+
+import asyncio
+import re
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import aclosing, contextmanager, suppress
+from typing import Any, Generic, TypeVar
+
+from pybernetes.client.rest import Rest, path_of
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import ApiError, Forbidden, Gone, MethodNotAllowed, NotFound
+
+from .changes import Changes
+from .connection import ConnectionState, is_transient
+from .core import tables
+from .core.kinds import Kind
+from .core.tables import Store, Table
+
+FIRST_CHUNK_ROWS = 500
+CHUNK_ROWS = 1000
+LIST_TIMEOUT_S = 60.0
+WATCH_S = 600
+REWATCH_PAUSE_S = 0.25
+POLL_OBJECT_S = 2.0
+POLL_LIST_S = 10.0
+"""Without the verb `watch`, or the permission for it."""
+LINGER_S = 30.0
+LINGERING_MAX = 4
+
+S = TypeVar("S", bound=Store)
+_log = get_logger("console")
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """Objects of one kind: all, those with certain fields, or the one with a name."""
+
+    kind: Kind
+    namespace: str = ""
+    name: str = ""
+    fields: tuple[tuple[str, str], ...] = ()
+
+    def query(self) -> Mapping[str, str]:
+        """Return the field selector."""
+        fields = (("metadata.name", self.name),) if self.name else self.fields
+        terms = [key + "=" + re.sub(r"[\\,=]", r"\\\g<0>", value) for key, value in fields]
+        return {"fieldSelector": ",".join(terms)} if terms else {}
+
+
+class Mirror(Generic[S]):
+    """One selection. It outlasts outages of the API server; any other error ends it."""
+
+    def __init__(self, rest: Rest, connection: ConnectionState, of: Selection, store: S) -> None:
+        self.store = store
+        self.is_complete = False
+        """Whether the first list has been read to its end."""
+        self.changes = Changes()
+        self.error: ApiError | None = None
+        self._rest = rest
+        self._connection = connection
+        self._of = of
+        self._path = path_of(of.kind.resource, of.namespace)
+        self._columns: tuple[tables.Column, ...] | None = None
+        self._version = ""
+
+    async def updates(self, *, partial: bool = False) -> AsyncIterator[S]:
+        """Yield the store once it is complete, and after changes. Raises the mirror's error."""
+        async for _ in self.changes:
+            if self.error:
+                raise self.error
+            if self.is_complete or (partial and self.changes.version):
+                yield self.store
+
+    async def run(self) -> None:
+        """Follow the selection until it is cancelled or fails."""
+        try:
+            await self._follow()
+        except ApiError as error:
+            self.error = error
+        except Exception as error:
+            _log.exception("watch failed", path=self._path)
+            self.error = ApiError(f"internal error ({type(error).__name__}) in {self._path}")
+        self.changes.notify()
+
+    async def _follow(self) -> None:
+        retrying = self._connection.retrying
+        with suppress(Forbidden, MethodNotAllowed):
+            while "watch" in self._of.kind.verbs:
+                try:
+                    await retrying(self._watch if self._version else self._list)
+                except Gone:
+                    self._version = ""
+                    await asyncio.sleep(REWATCH_PAUSE_S)
+        while True:
+            with suppress(Gone):
+                await retrying(self._get if self._of.name else self._list)
+            await asyncio.sleep(POLL_OBJECT_S if self._of.name else POLL_LIST_S)
+
+    async def _read(self, path: str, query: Mapping[str, str], *, is_list: bool) -> Table:
+        query = {**query, "includeObject": self.store.include}
+        response = await self._rest.request(
+            "GET", path, query, accept=tables.ACCEPT, timeout_s=LIST_TIMEOUT_S
+        )
+        table = tables.parse(response.body, is_list=is_list)
+        self._columns = table.column_definitions or ()
+        self.store.set_columns(self._columns)
+        return table
+
+    async def _list(self) -> None:
+        stale = self.store.keys()
+        chunk = {"limit": str(FIRST_CHUNK_ROWS)}
+        while True:
+            table = await self._read(self._path, {**self._of.query(), **chunk}, is_list=True)
+            stale.difference_update(map(self.store.put, table.rows or ()))
+            if not table.metadata.next:
+                break
+            self.changes.notify()
+            chunk = {"limit": str(CHUNK_ROWS), "continue": table.metadata.next}
+        self._version = table.metadata.resource_version
+        self._finish(stale)
+
+    async def _get(self) -> None:
+        stale, of = self.store.keys(), self._of
+        with suppress(NotFound):
+            path = path_of(of.kind.resource, of.namespace, of.name)
+            table = await self._read(path, {}, is_list=False)
+            stale.difference_update(map(self.store.put, table.rows or ()))
+        self._finish(stale)
+
+    def _finish(self, stale: set[tables.Key]) -> None:
+        for key in stale:
+            self.store.remove(key)
+        self.is_complete = True
+        self.changes.notify()
+
+    async def _watch(self) -> None:
+        query = {
+            **self._of.query(),
+            **{"watch": "true", "allowWatchBookmarks": "true", "timeoutSeconds": str(WATCH_S)},
+            **{"resourceVersion": self._version, "includeObject": self.store.include},
+        }
+        start, rest = self._version, b""
+        try:
+            async with aclosing(self._rest.stream(self._path, query, accept=tables.ACCEPT)) as body:
+                async for chunk in body:
+                    *lines, rest = (rest + chunk).split(b"\n")
+                    for line in filter(None, lines):
+                        self._apply(*tables.parse_event(line))
+        except ApiError as error:
+            if self._version == start or not is_transient(error):
+                raise  # a watch that made progress does not count as a failure
+        await asyncio.sleep(REWATCH_PAUSE_S)
+
+    def _apply(self, type: str, table: Table) -> None:
+        if type != "BOOKMARK":
+            if table.column_definitions and table.column_definitions != self._columns:
+                raise Gone("the columns have changed")
+            for key in map(self.store.put, table.rows or ()):
+                if type == "DELETED":
+                    self.store.remove(key)
+            self.changes.notify()
+        self._version = table.metadata.resource_version
+
+
+@dataclass(slots=True)
+class _Shared:
+    mirror: Mirror[Any]
+    task: asyncio.Task[None]
+    users: int = 0
+    expiry: asyncio.TimerHandle | None = None
+
+
+class Mirrors:
+    """Starts mirrors. Shared ones linger, because the page reopens a list at each keystroke."""
+
+    def __init__(self, rest: Rest, connection: ConnectionState, tasks: asyncio.TaskGroup) -> None:
+        self._rest = rest
+        self._connection = connection
+        self._tasks = tasks
+        self._shared: dict[Selection, _Shared] = {}
+
+    @contextmanager
+    def private(self, of: Selection, store: S) -> Iterator[Mirror[S]]:
+        """Run a mirror for the duration of a block."""
+        mirror = Mirror(self._rest, self._connection, of, store)
+        task = self._tasks.create_task(mirror.run())
+        try:
+            yield mirror
+        finally:
+            task.cancel()
+
+    @contextmanager
+    def shared(self, of: Selection, new_store: Callable[[], S]) -> Iterator[Mirror[S]]:
+        """Use the mirror of a selection. All its users must want the same type of store."""
+        entry = self._shared.pop(of, None)
+        if entry and entry.expiry:
+            entry.expiry.cancel()
+        if entry is None or entry.mirror.error:
+            mirror = Mirror(self._rest, self._connection, of, new_store())
+            entry = _Shared(mirror, self._tasks.create_task(mirror.run()))
+        self._shared[of] = entry
+        entry.users += 1
+        try:
+            yield entry.mirror
+        finally:
+            entry.users -= 1
+            if not entry.users and self._shared.get(of) is entry:
+                entry.expiry = asyncio.get_running_loop().call_later(LINGER_S, self._stop, of)
+                unused = [key for key, each in self._shared.items() if not each.users]
+                for key in unused[:-LINGERING_MAX]:
+                    self._stop(key)
+
+    def _stop(self, of: Selection) -> None:
+        entry = self._shared.pop(of)
+        entry.task.cancel()
+        if entry.expiry:
+            entry.expiry.cancel()

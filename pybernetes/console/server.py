@@ -1,0 +1,148 @@
+"""The HTTP server: the page's files, and the WebSocket behind its Host, Origin and login checks."""
+
+import asyncio
+import re
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+import msgspec
+from aiohttp import WSCloseCode, WSMsgType, web
+
+from .cluster import Cluster
+from .core.params import Hello
+from .core.sessions import Sessions
+from .page import Page
+from .static_files import StaticFiles
+
+HELLO_TIMEOUT_S = 5.0
+HELLO_BYTES_MAX = 1024
+MESSAGE_BYTES_MAX = 8 << 20
+"""An edit has two copies of an object of up to 1.5 MiB, as YAML in JSON."""
+SOCKETS_MAX = 64
+"""Of pages that are logged in, and as many again that are not yet."""
+CLOSE_TIMEOUT_S = 1.0
+NOT_LOGGED_IN = 4401
+
+HEADERS = {
+    "Content-Security-Policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+        "connect-src 'self'; require-trusted-types-for 'script'; trusted-types 'none'; "
+        "frame-ancestors 'none'; base-uri 'none'; form-action 'none'"
+    ),
+    "X-Content-Type-Options": "nosniff",
+    "Referrer-Policy": "no-referrer",
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+}
+
+_HOST = re.compile(r"(127\.0\.0\.1|localhost)(:[0-9]{1,5})?")
+"""Any other name could be DNS rebinding. The port is free, because `ssh -L` may change it."""
+
+
+@asynccontextmanager
+async def serving(
+    listener: socket.socket, cluster: Cluster, sessions: Sessions
+) -> AsyncIterator[None]:
+    """Serve the console on a socket for the duration of a block."""
+    handler = _Handler(cluster, sessions)
+    server = web.Server(handler.respond, access_log=None, handler_cancellation=True)
+    runner = web.ServerRunner(server, shutdown_timeout=CLOSE_TIMEOUT_S)
+    await runner.setup()
+    try:
+        await web.SockSite(runner, listener).start()
+        yield
+    finally:
+        handler.disconnect()
+        await runner.cleanup()
+
+
+class _Handler:
+    def __init__(self, cluster: Cluster, sessions: Sessions) -> None:
+        self._cluster = cluster
+        self._sessions = sessions
+        self._files = StaticFiles()
+        self._anonymous: list[asyncio.Transport] = []
+        self._admitted: list[asyncio.Transport] = []
+
+    def disconnect(self) -> None:
+        for transport in (*self._anonymous, *self._admitted):
+            transport.abort()
+
+    async def respond(self, request: web.BaseRequest) -> web.StreamResponse:
+        host = request.headers.get("Host", "")
+        if not _HOST.fullmatch(host):
+            response = web.Response(status=403, text="The host must be 127.0.0.1 or localhost.\n")
+        elif request.method not in ("GET", "HEAD"):
+            response = web.Response(status=405, headers={"Allow": "GET, HEAD"})
+        elif request.path != "/ws":
+            response = self._files.respond(request)
+        elif request.headers.get("Origin") != f"http://{host}":
+            response = web.Response(status=403, text="The origin must be the console's own.\n")
+        else:
+            return await self._socket(request)
+        response.headers.update(HEADERS)
+        return response
+
+    async def _socket(self, request: web.BaseRequest) -> web.WebSocketResponse:
+        ws = web.WebSocketResponse(
+            timeout=CLOSE_TIMEOUT_S, compress=False, max_msg_size=MESSAGE_BYTES_MAX
+        )
+        await ws.prepare(request)
+        if (transport := request.transport) is None:
+            return ws
+        session = await self._log_in(ws, transport)
+        if session is None:
+            await ws.close(code=NOT_LOGGED_IN, message=b"not logged in")
+        elif len(self._admitted) >= SOCKETS_MAX:
+            await ws.close(code=WSCloseCode.TRY_AGAIN_LATER, message=b"too many open pages")
+        else:
+            self._admitted.append(transport)
+            try:
+                await Page(ws, self._cluster).run(session)
+            finally:
+                self._admitted.remove(transport)
+        return ws
+
+    async def _log_in(self, ws: web.WebSocketResponse, transport: asyncio.Transport) -> str | None:
+        if len(self._anonymous) >= SOCKETS_MAX:  # silent sockets must not lock the user out
+            self._anonymous[-SOCKETS_MAX].abort()
+        self._anonymous.append(transport)
+        try:
+            with _BytesLimit(transport), suppress(TimeoutError, msgspec.DecodeError):
+                async with asyncio.timeout(HELLO_TIMEOUT_S):
+                    message = await ws.receive()
+                if message.type is WSMsgType.TEXT:
+                    hello = msgspec.json.decode(message.data, type=Hello)
+                    return self._sessions.admit(hello, self._cluster.clock.now().timestamp())
+            return None
+        finally:
+            self._anonymous.remove(transport)
+
+
+class _BytesLimit(asyncio.Protocol):
+    """Ends a connection that sends too much before its login; aiohttp has one limit per socket."""
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self._transport = transport
+        self._left = HELLO_BYTES_MAX
+        protocol = transport.get_protocol()
+        assert isinstance(protocol, asyncio.Protocol)
+        self._protocol = protocol
+
+    def __enter__(self) -> None:
+        self._transport.set_protocol(self)
+
+    def __exit__(self, *_: object) -> None:
+        if not self._transport.is_closing():
+            self._transport.set_protocol(self._protocol)
+
+    def data_received(self, data: bytes) -> None:
+        self._left -= len(data)
+        if self._left < 0:
+            self._transport.abort()
+        else:
+            self._protocol.data_received(data)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self._protocol.connection_lost(error)
