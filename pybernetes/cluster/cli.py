@@ -13,7 +13,7 @@ import orjson
 
 import pybernetes
 
-from . import control, forks, leftovers, places, plan, renewal, status, up_command
+from . import console_command, control, forks, leftovers, places, plan, renewal, status, up_command
 from .backup import commands as backup_commands
 from .commands import (
     Commands,
@@ -110,6 +110,7 @@ def build_parser() -> argparse.ArgumentParser:
         "-v", "--verbose", action="store_true", help="also show controllers and proxy routes"
     )
     _add_why(of_one("why", _why, "Explain a pod's scheduling, or NetworkPolicy verdicts on it."))
+    console_command.add_commands(commands)
     _add_chaos(of_one("chaos", _chaos, "Kill and freeze a cluster's processes; report the impact."))
     listing = command("list", _list, "List all clusters.")
     for sub in (showing, listing):

@@ -79,22 +79,26 @@ async def _serve(listener: socket.socket, options: Options, say: Callable[[str],
             cluster = Cluster(clients, user, tasks)
 
             def new_link() -> str:
-                link = f"{origin}/#login={sessions.new_login(cluster.clock.now().timestamp())}"
-                say(f"  {link}")
-                return link
+                return f"{origin}/#login={sessions.new_login(cluster.clock.now().timestamp())}"
 
             async with serving(listener, cluster, sessions):
-                say(f"Console for {cluster.server} as {user if user.isprintable() else repr(user)}.")
-                say(f"Log in with this link. It works once, within {LOGIN_LIFETIME_S // 60} minutes:")
-                link = new_link()
-                if terminal.on_enter(lambda: loop.call_soon_threadsafe(new_link)):
-                    say("Press Enter for a new link, or Ctrl-C to stop.")
-                if options.opens_browser and (program := terminal.browser(os.environ)):
-                    try:
-                        terminal.open_link(program, link)
-                    except OSError as error:
-                        say(f"Cannot start {program}: {error.strerror}")
+                shown = user if user.isprintable() else repr(user)
+                say(f"Console for {cluster.server} as {shown}.")
+                _offer_links(new_link, options, say)
                 await cluster.connection.run()
+
+
+def _offer_links(new_link: Callable[[], str], options: Options, say: Callable[[str], None]) -> None:
+    loop, link = asyncio.get_running_loop(), new_link()
+    say(f"Log in with this link. It works once, within {LOGIN_LIFETIME_S // 60} minutes:")
+    say(f"  {link}")
+    if terminal.on_enter(lambda: loop.call_soon_threadsafe(lambda: say(f"  {new_link()}"))):
+        say("Press Enter for a new link, or Ctrl-C to stop.")
+    if options.opens_browser and (program := terminal.browser(os.environ)):
+        try:
+            terminal.open_link(program, link)
+        except OSError as error:
+            say(f"Cannot start {program}: {error.strerror}")
 
 
 async def _user(clients: Connection) -> str:

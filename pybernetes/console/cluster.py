@@ -39,7 +39,9 @@ class Cluster:
         """Discover the server's resources. During an outage, wait for its end."""
 
         async def discover() -> dict[str, Kind]:
-            return kinds.parse([await self.rest.get(it, accept=DISCOVERY) for it in ("/api", "/apis")])
+            return kinds.parse(
+                [await self.rest.get(it, accept=DISCOVERY) for it in ("/api", "/apis")]
+            )
 
         self._kinds = await self.connection.retrying(discover)
         self._discovered_s = self.clock.monotonic_s()

@@ -7,7 +7,14 @@ from typing import TypeVar
 
 from pybernetes.client.rest import Rest
 from pybernetes.machinery.backoff import doubled_s
-from pybernetes.machinery.errors import ApiError, Forbidden, Timeout, TooManyRequests, Unauthorized, Unavailable
+from pybernetes.machinery.errors import (
+    ApiError,
+    Forbidden,
+    Timeout,
+    TooManyRequests,
+    Unauthorized,
+    Unavailable,
+)
 
 from .changes import Changes
 
@@ -101,7 +108,9 @@ class ConnectionState:
                 finally:
                     self._guarded.discard(timeout)
         except TimeoutError:
-            raise Unavailable(self.message or "The connection to the API server was lost.") from None
+            raise Unavailable(
+                self.message or "The connection to the API server was lost."
+            ) from None
 
     async def _problem(self) -> str:
         try:

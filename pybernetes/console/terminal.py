@@ -19,7 +19,7 @@ def on_enter(pressed: Callable[[], object]) -> bool:
     """Call `pressed`, in a thread, for each line of input. Return False without a terminal."""
     if not os.isatty(0):
         return False
-    signal.signal(signal.SIGTTIN, signal.SIG_IGN)  # a background job's read fails, and does not stop
+    signal.signal(signal.SIGTTIN, signal.SIG_IGN)  # or reading would stop a background job
 
     def read() -> None:
         while True:

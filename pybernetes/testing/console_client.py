@@ -80,7 +80,9 @@ class Page:
         """Return the result of a call, or the last value of a view that ends."""
         return (await (await self.open(call, **params)).rest())[-1]
 
-    async def view(self, view: str, wanted: Callable[[Any], object] = bool, /, **params: Any) -> Any:
+    async def view(
+        self, view: str, wanted: Callable[[Any], object] = bool, /, **params: Any
+    ) -> Any:
         """Return the first value of a view that is `wanted`, and close the view."""
         channel = await self.open(view, **params)
         value = await channel.until(wanted)

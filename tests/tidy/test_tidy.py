@@ -21,6 +21,8 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/cluster/in_process.py": "a service's outermost frame, as a task",
     "pybernetes/component/grpcio_server.py": "the RPC boundary",
     "pybernetes/component/run.py": "the process's outermost frame",
+    "pybernetes/console/mirror.py": "one watch: the error is logged and becomes its views' 500",
+    "pybernetes/console/page.py": "one channel: the error is logged and becomes a 500",
     "pybernetes/transport/call.py": "a caller's deserializer: the error becomes the status",
     "pybernetes/transport/light.py": "a coroutine's step: the error is handed to its call",
     "pybernetes/transport/server_call.py": "one call's handler: the error becomes its status",

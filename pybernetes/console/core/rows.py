@@ -72,7 +72,11 @@ def cell_key(text: str, is_duration: bool) -> tuple[int, float, str]:
     """Return a key that sorts numbers, quantities and durations by value, before other text."""
     if is_duration and _DURATION.fullmatch(text):
         parts = _DIGITS.split(text)
-        return 0, sum(int(n) * _UNIT_S[u] for n, u in zip(parts[1::2], parts[2::2], strict=True)), ""
+        return (
+            0,
+            sum(int(n) * _UNIT_S[u] for n, u in zip(parts[1::2], parts[2::2], strict=True)),
+            "",
+        )
     if _QUANTITY.fullmatch(text):
         return 0, float(quantity.parse(text)), ""
     return 1, 0, natural(text)
@@ -151,7 +155,12 @@ class Rows:
         return {
             "columns": [column.name for _, column in self._columns],
             "rows": [
-                {"namespace": it.namespace, "name": it.name, "created": it.created, "cells": it.cells}
+                {
+                    "namespace": it.namespace,
+                    "name": it.name,
+                    "created": it.created,
+                    "cells": it.cells,
+                }
                 for it in islice(rows, params.offset, params.offset + PAGE_ROWS)
             ],
             "total": len(ordered),
