@@ -112,7 +112,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     asking = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _judges(config, caches, asking, lambda: registry, resources)
     registry, own = Registry(transactor, clock, ids, admission), Registry(transactor, clock, ids)
-    _housekeep(tasks, "definitions", Definitions(served, registry, caches, clock).run)
+    _housekeep(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
         config, served, reader, registry, authorizers, clock, ids, tls, resources
@@ -131,10 +131,11 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     auditor = optional.auditor(config, clock, tasks, resources)
     recorder = Recorder(served, clock.monotonic_s)
     flow_control = optional.flow_control(config, served, own, caches, watches, clock, tasks)
-    gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids)
+    gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids, recorder)
     rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
     metrics = ApiServerMetrics(
-        recorder, watches, caches, etcd.timings, VERSION, asking.figures, flow_control
+        *(recorder, watches, caches, etcd.timings, VERSION, asking.figures),
+        *(flow_control, identity.callers, crds),
     )
     documents = Documents(served, Health.of(caches), clock, Metrics(metrics.collect).text, config)
     handler = Handler(

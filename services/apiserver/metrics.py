@@ -1,15 +1,20 @@
 """The API server's Prometheus metrics, with Kubernetes' names so that its dashboards work."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from pybernetes.component.metrics import labelled, labelled_histogram
+from pybernetes.component.metrics import histogram, labelled, labelled_histogram
+from pybernetes.component.workqueue_metrics import queue_metrics
+from pybernetes.machinery.errors import TooManyRequests
 from pybernetes.machinery.resource import Resource
 
 from .admission.webhook_metrics import WebhookMetrics
 from .aggregation.local_services import API_SERVICES
+from .auth.callers import Callers
 from .core.aggregation.conditions import is_available
 from .core.watching.selection import Selection
+from .custom.definitions import Definitions
 from .flow_control import metrics as flow_control
 from .flow_control.admission import FlowControl
 from .http.recording import LABELS, Recorder
@@ -40,7 +45,11 @@ class ApiServerMetrics:
         version: Mapping[str, str],
         webhooks: WebhookMetrics,
         flow_control: FlowControl,
+        callers: Callers,
+        definitions: Definitions,
     ) -> None:
+        self._callers = callers
+        self._definitions = definitions
         self._recorder = recorder
         self._watches = watches
         self._caches = caches
@@ -62,6 +71,12 @@ class ApiServerMetrics:
             self._apiservices(),
         )
         yield from flow_control.collect(self._flow_control)
+        yield from queue_metrics([("crd_controller", self._definitions.queue)])
+        yield histogram(
+            "apiserver_client_certificate_expiration_seconds",
+            "Remaining lifetime of the client certificates that requests present.",
+            self._callers.expirations_s,
+        )
         values = [self._version[_camel(name)] for name in _BUILD_LABELS]
         yield labelled(
             "kubernetes_build_info", "Version and build information.", _BUILD_LABELS, [(values, 1)]
@@ -90,6 +105,21 @@ class ApiServerMetrics:
             "Request latency.",
             (*LABELS, "dry_run", "component"),
             [((*one.key, COMPONENT), one.seconds) for one in series],
+        )
+        yield labelled_histogram(
+            "apiserver_request_sli_duration_seconds",
+            "Request latency, excluding admission webhooks and waiting in APF queues.",
+            (*LABELS, "component"),
+            [((*key, COMPONENT), took) for key, took in self._recorder.sli_seconds.items()],
+        )
+        throttled: Counter[tuple[str, ...]] = Counter()
+        for one in series:
+            throttled[*one.key[:-1], COMPONENT, str(TooManyRequests.http_code)] += one.throttled
+        yield labelled(
+            "apiserver_request_terminations_total",
+            "Requests that the API server rejected to protect itself.",
+            (*LABELS, "component", "code"),
+            [(labels, count) for labels, count in throttled.items() if count],
         )
         yield labelled_histogram(
             "apiserver_response_sizes",

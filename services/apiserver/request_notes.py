@@ -1,4 +1,4 @@
-"""Collects a request's warnings and audit annotations.
+"""Collects a request's warnings, audit annotations and waiting times.
 
 Whoever serves a request begins; whatever runs for it adds to them, however deep inside.
 """
@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import field
 from itertools import chain
+from time import monotonic
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
@@ -21,9 +22,16 @@ class RequestNotes:
     """For the caller, each once."""
     annotations: dict[str, str] = field(default_factory=dict)
     """For the audit log."""
+    waited_s: float = 0.0
+    """In an APF queue and for admission webhooks: the latency SLI excludes both."""
+    is_throttled: bool = False
+    """Whether APF rejected the request."""
 
 
 _CURRENT: ContextVar[RequestNotes | None] = ContextVar("request_notes", default=None)
+
+current = _CURRENT.get
+"""Returns the notes of this task's request; a REST read has none unless APF held it back."""
 
 
 def begin() -> RequestNotes:
@@ -45,6 +53,21 @@ def annotate(key: str, value: str) -> None:
     notes = _CURRENT.get()
     if notes is not None:
         notes.annotations.setdefault(key, value)
+
+
+@contextmanager
+def waiting() -> Iterator[None]:
+    """Exclude the time of a block from the request's latency SLI."""
+    notes, began_s = current() or begin(), monotonic()
+    try:
+        yield
+    finally:
+        notes.waited_s += monotonic() - began_s
+
+
+def throttled() -> None:
+    """Note that APF rejects the request."""
+    (current() or begin()).is_throttled = True
 
 
 @contextmanager

@@ -94,7 +94,8 @@ class MutatingWebhooks(_Webhooks):
                 continue
             if not await self._calls.is_meant(invocation, attributes):
                 continue
-            said = await self._calls.ask(invocation, attributes, hook.index)
+            with request_notes.waiting():
+                said = await self._calls.ask(invocation, attributes, hook.index)
             has_changed = said is not None and await self._patched(invocation, attributes, said)
             if has_changed:
                 rounds.is_wanted = True
@@ -159,11 +160,12 @@ class ValidatingWebhooks(_Webhooks):
         ]
         if not meant:
             return
-        async with asyncio.TaskGroup() as tasks:
-            asking = [
-                tasks.create_task(self._refusal(invocation, attributes, index), name="webhook")
-                for index, invocation in enumerate(meant)
-            ]
+        with request_notes.waiting():
+            async with asyncio.TaskGroup() as tasks:
+                asking = [
+                    tasks.create_task(self._refusal(invocation, attributes, index), name="webhook")
+                    for index, invocation in enumerate(meant)
+                ]
         for task in asking:
             if (refusal := task.result()) is not None:
                 raise refusal

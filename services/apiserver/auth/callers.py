@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
+from pybernetes.component.metrics import Histogram
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.transport.http.request import Headers
@@ -15,6 +16,12 @@ from pybernetes.transport.peer import Peer
 from .authn import ANONYMOUS, UNSECURED, Authenticators, User, bearer, named_by
 from .authz import PUBLIC_PATHS
 from .front_proxy import FrontProxy
+
+HOUR_S, DAY_S = 3_600.0, 86_400.0
+EXPIRATIONS_S = (
+    *(hours * HOUR_S for hours in (0, 0.5, 1, 2, 6, 12)),
+    *(days * DAY_S for days in (1, 2, 4, 7, 30, 90, 180, 360)),
+)
 
 log = get_logger("callers")
 
@@ -59,6 +66,8 @@ class Callers:
         self._anonymous = anonymous
         self._proxy = proxy
         self._is_secure = is_secure
+        self.expirations_s = Histogram(EXPIRATIONS_S)
+        """The remaining lifetime of the client certificate of each request."""
 
     async def identify(
         self, peer: Peer, headers: Headers, path: str | None, token: str = ""
@@ -100,6 +109,8 @@ class Callers:
             named = named_by(peer.certificate)
         except Unauthorized as error:
             return None, error.message
-        if named.begins <= self._clock.now() <= named.ends:
+        now = self._clock.now()
+        self.expirations_s.observe((named.ends - now).total_seconds())
+        if named.begins <= now <= named.ends:
             return named.user, ""
         return None, "certificate has expired"  # it was good when the connection began

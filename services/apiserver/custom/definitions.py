@@ -50,7 +50,7 @@ class Definitions:
         self._clock = clock
         self._served = resources.find(DEFINITIONS.group, DEFINITIONS.version, DEFINITIONS.plural)
         self._names = naming.NamesInUse()
-        self._queue: WorkQueue[str] = WorkQueue()
+        self.queue: WorkQueue[str] = WorkQueue()
         self._catalogue.listeners.append(self._heard)
         caches.listen(DEFINITIONS, self)
 
@@ -77,18 +77,18 @@ class Definitions:
 
     async def _work(self) -> None:
         while True:
-            name = await self._queue.get()
+            name = await self.queue.get()
             try:
                 await self._settle(name)
             except (Conflict, NotFound):
                 pass  # it has changed: the cache will say so
             except ApiError as error:
                 log.warning("reconcile failed", definition=name, why=error.message)
-                self._queue.retry(name, error)
+                self.queue.retry(name, error)
             else:
-                self._queue.forget(name)
+                self.queue.forget(name)
             finally:
-                self._queue.done(name)
+                self.queue.done(name)
 
     def _put(self, name: str, raw: bytes, revision: int) -> None:
         before = self._catalogue.definitions.get(name)
@@ -107,12 +107,12 @@ class Definitions:
             is_settled = naming.is_settled(after)
             self._names.settle(after, is_refused=not is_settled)
             if after.is_deleted or not is_settled:
-                self._queue.add(after.name)
+                self.queue.add(after.name)
         if before is None:
             return
         if before.accepted.plural and (after is None or after.accepted != before.accepted):
             for name in self._names.refused(before.group):
-                self._queue.add(name)
+                self.queue.add(name)
         if after is None or after.changed_at != before.changed_at:
             self._caches.of(stored_by(before).resource).finish_all()
         if after is None:
@@ -166,7 +166,7 @@ class Definitions:
             definition, crd_finalizer.blocked(unreadable) if unreadable else crd_finalizer.BEGUN
         )
         self._caches.listen(
-            stored.resource, _Emptying(objects, partial(self._queue.add, definition.name))
+            stored.resource, _Emptying(objects, partial(self.queue.add, definition.name))
         )
         for entry in list(objects.select(paths.prefix(stored.resource), Selection())):
             if entry.key not in unreadable and "deletionTimestamp" not in entry.tree()["metadata"]:

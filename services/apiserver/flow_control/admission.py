@@ -12,6 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import THROTTLED, TooManyRequests
 from pybernetes.machinery.resource import Json
 
+from .. import request_notes
 from ..auth.authn import User
 from ..core.auth.grants import Access
 from ..core.flow_control.defaults import LEVELS, SCHEMAS
@@ -124,8 +125,9 @@ class FlowControl:
         ):
             raise self._refused(flow, "queue-full" if level.queues else "concurrency-limit")
         try:
-            async with asyncio.timeout(WAIT_S):
-                await waiting
+            with request_notes.waiting():
+                async with asyncio.timeout(WAIT_S):
+                    await waiting
         except TimeoutError:
             if not waiting.done() or waiting.cancelled():
                 level.remove(waiting)
@@ -156,4 +158,5 @@ class FlowControl:
 
     def _refused(self, flow: Flow, why: str) -> TooManyRequests:
         flow.rejected[why] = flow.rejected.get(why, 0) + 1
+        request_notes.throttled()
         return TooManyRequests(THROTTLED, details={"retryAfterSeconds": 1})

@@ -12,12 +12,15 @@ from typing import Final
 from pybernetes.component.metrics import Histogram
 from pybernetes.transport.http import request as http
 
+from .. import request_notes
+from ..core.auth.grants import Access
 from ..served_resources import ServedResources
 from ..storage.etcd_timings import DURATIONS_S
 from .messages import Answer, Response
 from .paths import ResourcePath, parse
 
 SIZES: Final = tuple(10.0**power for power in range(3, 10))
+SLI_S: Final = tuple(limit for limit in DURATIONS_S if limit >= 0.05)
 LABELS: Final = ("verb", "group", "version", "resource", "subresource", "scope")
 
 _VERBS: Final = {
@@ -29,6 +32,9 @@ _VERBS: Final = {
     "DELETE": "DELETE",
     "OPTIONS": "OPTIONS",
 }
+_CALL_VERBS: Final = {"create": "POST", "update": "PUT"}
+"""The label of any other verb of a gRPC call is the verb in upper case."""
+_CALL_READS: Final = frozenset(("get", "list", "watch"))
 _OTHER: Final = "other"
 _CONNECTS: Final = frozenset(("attach", "exec", "portforward", "proxy"))
 _ENDPOINTS: Final = frozenset(("healthz", "livez", "metrics", "openapi", "readyz", "version"))
@@ -46,33 +52,39 @@ Key = tuple[str, str, str, str, str, str, str]
 class Series:
     """The figures of one combination of labels."""
 
-    __slots__ = ("codes", "key", "running", "seconds", "sizes")
+    __slots__ = ("codes", "key", "running", "seconds", "sizes", "sli_seconds", "throttled")
 
-    def __init__(self, key: Key) -> None:
+    def __init__(self, key: Key, sli_seconds: Histogram) -> None:
         self.key = key
         self.codes: dict[int, int] = {}
         self.seconds = Histogram(DURATIONS_S)
+        self.sli_seconds = sli_seconds
+        """Shared with the series that differs only in dry_run."""
+        self.throttled = 0
+        """Requests that APF rejected."""
         self.sizes = Histogram(SIZES)
         self.running = 0
         """Watches and other streams that are open now."""
 
 
 class Recorder:
-    """Every request that is answered over HTTP."""
+    """Every request that is answered, over REST or gRPC."""
 
     def __init__(self, resources: ServedResources, now_s: Callable[[], float]) -> None:
         """Take a clock that never goes back, in seconds."""
         self.now_s = now_s
         self.inflight = {"mutating": 0, "readOnly": 0}
         """Requests under way that are no streams."""
+        self.sli_seconds: dict[tuple[str, ...], Histogram] = {}
+        """Latencies without the time in APF queues and admission webhooks, by LABELS."""
         self._series: dict[Key, Series] = {}
         self._reads: dict[str, Series] = {}
         self._resources = resources
         resources.custom.listeners.append(lambda before, after: self._reads.clear())
 
-    def begin(self, request: http.Request) -> "Recording":
+    def begin(self, request: http.Request) -> "RestRecording":
         """Count a request that has come; whoever calls this ends it."""
-        return Recording(self, request)
+        return RestRecording(self, request)
 
     def series(self) -> list[Series]:
         """Return the figures of every combination of labels that was seen."""
@@ -113,10 +125,28 @@ class Recorder:
                 "application/apply-patch"
             ):
                 verb = "APPLY"
+        return self._named(verb, named, scope, dry_run)
+
+    def of_call(self, access: Access, verb: str, dry_run: str) -> Series:
+        """Return where a gRPC call is counted: with the same request over REST."""
+        if access.path:
+            return self._named(verb, _endpoint(access.path), "", "")
+        scope = "resource" if access.name or verb == "POST" else "cluster"
+        if access.namespace and scope == "cluster":
+            scope = "namespace"
+        group, version, resource = access.group, access.version, access.resource
+        key = (verb, group, version, resource, access.subresource, scope, dry_run)
+        if (found := self._series.get(key)) is not None:
+            return found
+        path = ResourcePath(group, version, resource, subresource=access.subresource)
+        return self._named(verb, path if self._is_served(path) else _NOWHERE, scope, dry_run)
+
+    def _named(self, verb: str, named: ResourcePath, scope: str, dry_run: str) -> Series:
         key = (verb, named.group, named.version, named.resource, named.subresource, scope, dry_run)
         found = self._series.get(key)
         if found is None:
-            found = self._series[key] = Series(key)
+            sli_seconds = self.sli_seconds.setdefault(key[:-1], Histogram(SLI_S))
+            found = self._series[key] = Series(key, sli_seconds)
         return found
 
     def _is_served(self, path: ResourcePath) -> bool:
@@ -127,30 +157,21 @@ class Recorder:
 class Recording:
     """One request on its way."""
 
-    __slots__ = ("_began_s", "_code", "_kind", "_recorder", "_request", "_series", "_size")
+    __slots__ = ("_began_s", "_code", "_kind", "_recorder", "_series")
 
-    def __init__(self, recorder: Recorder, request: http.Request) -> None:
+    def __init__(self, recorder: Recorder, is_read: bool) -> None:
         self._recorder = recorder
-        self._request = request
         self._began_s = recorder.now_s()
         self._series: Series | None = None
-        self._code = self._size = 0
-        self._kind = "readOnly" if request.method in _READING else "mutating"
+        self._code = 0
+        self._kind = "readOnly" if is_read else "mutating"
         recorder.inflight[self._kind] += 1
 
-    def answered(self, answer: Answer) -> None:
-        """Note what will be sent: a stream does not count as in flight any more."""
-        if isinstance(answer, Response):
-            self._code = answer.status
-            body = answer.body
-            self._size = len(body) if isinstance(body, bytes) else body.size
-            self._series = self._recorder.of(self._request, is_stream=False)
-            return
-        self._code = 200
+    def _stream(self, series: Series) -> None:
+        """A stream does not count as in flight any more."""
         self._recorder.inflight[self._kind] -= 1
-        self._kind = ""
-        self._series = self._recorder.of(self._request, is_stream=True)
-        self._series.running += 1
+        self._code, self._kind, self._series = 200, "", series
+        series.running += 1
 
     def end(self) -> None:
         """Count it. A client that left before there was an answer is counted nowhere."""
@@ -163,9 +184,60 @@ class Recording:
             series.running -= 1
         codes, code = series.codes, self._code
         codes[code] = codes.get(code, 0) + 1
-        series.seconds.observe(self._recorder.now_s() - self._began_s)
-        if self._kind and series.key[0] in _SIZED:
-            series.sizes.observe(self._size)
+        took_s = self._recorder.now_s() - self._began_s
+        series.seconds.observe(took_s)
+        notes = request_notes.current()
+        if notes is not None and (notes.waited_s or notes.is_throttled):
+            took_s = max(0.0, took_s - notes.waited_s)
+            series.throttled += notes.is_throttled
+            notes.waited_s, notes.is_throttled = 0.0, False  # a later read may inherit the notes
+        series.sli_seconds.observe(took_s)
+
+
+class RestRecording(Recording):
+    """One REST request."""
+
+    __slots__ = ("_request",)
+
+    def __init__(self, recorder: Recorder, request: http.Request) -> None:
+        Recording.__init__(self, recorder, request.method in _READING)
+        self._request = request
+
+    def answered(self, answer: Answer) -> None:
+        """Note what will be sent."""
+        if not isinstance(answer, Response):
+            self._stream(self._recorder.of(self._request, is_stream=True))
+            return
+        self._code = answer.status
+        series = self._series = self._recorder.of(self._request, is_stream=False)
+        if series.key[0] in _SIZED:
+            body = answer.body
+            series.sizes.observe(len(body) if isinstance(body, bytes) else body.size)
+
+
+class CallRecording(Recording):
+    """One gRPC call. The size of its response is not known here."""
+
+    __slots__ = ("_access", "_dry_run", "verb")
+
+    def __init__(self, recorder: Recorder, access: Access, *, is_dry_run: bool) -> None:
+        Recording.__init__(self, recorder, access.verb in _CALL_READS)
+        self._access = access
+        self._dry_run = "All" if is_dry_run else ""
+        self.verb = _CALL_VERBS.get(access.verb) or access.verb.upper()
+        if access.subresource in _CONNECTS:
+            self.verb = "CONNECT"
+
+    def answered(self, code: int) -> None:
+        """Note the status code that REST would have; that of a stream is settled at its start."""
+        if self._kind:
+            self._code = code
+            self._series = self._recorder.of_call(self._access, self.verb, self._dry_run)
+
+    def streaming(self) -> None:
+        """Note that a long-running response begins."""
+        verb = "CONNECT" if self._access.subresource else "WATCH"
+        self._stream(self._recorder.of_call(self._access, verb, ""))
 
 
 def _endpoint(path: str) -> ResourcePath:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from pybernetes.component.ids import Ids
 from pybernetes.component.rpc_server import Context
-from pybernetes.machinery.errors import ApiError, Unauthorized
+from pybernetes.machinery.errors import ApiError, Internal, Unauthorized
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.transport.http.request import Headers
 from pybernetes.transport.metadata import to_headers
@@ -28,6 +28,7 @@ from ..core.auth.accesses import selecting
 from ..core.auth.grants import Access
 from ..flow_control.admission import FlowControl
 from ..http.messages import limited_warnings
+from ..http.recording import CallRecording, Recorder
 from ..served_resources import STREAMED
 
 if TYPE_CHECKING:
@@ -40,8 +41,11 @@ WARNING_OVERHEAD_BYTES = 39
 class Call:
     """An authorized call."""
 
-    def __init__(self, context: Context, auditor: "Auditor | None") -> None:
+    def __init__(
+        self, context: Context, auditor: "Auditor | None", recording: CallRecording
+    ) -> None:
         self.user: User
+        self.recording = recording
         self.event: Event | None = None
         """Its audit event, if the policy wants one."""
         self.remarks = request_notes.begin()
@@ -57,13 +61,15 @@ class Call:
             self._auditor.sent(body, is_patch=is_patch)
 
     def responded(self, code: int, body: bytes = b"") -> None:
-        """Record the response in the audit event, with the status code that REST would have."""
+        """Record the response, with the status code that REST would have."""
+        self.recording.answered(code)
         if self._auditor is not None:
             self._auditor.replied(code, body)
 
     async def start_stream(self, code: int = 200) -> None:
         """Begin a long-running response: it holds no seat, and the client gets the headers now."""
         self.release()
+        self.recording.streaming()
         if self._auditor is not None:
             self._auditor.replied(code, b"")
             self._auditor.started()
@@ -96,7 +102,9 @@ class Gate:
         flow_control: FlowControl,
         auditor: "Auditor | None",
         ids: Ids,
+        recorder: Recorder,
     ) -> None:
+        self._recorder = recorder
         self._callers = callers
         self._filters = Filters(authorizers, auditor)
         self._flow_control = flow_control
@@ -123,6 +131,7 @@ class Gate:
         selection: pb.Selection | None = None,
         *,
         is_open_to_all: bool = False,
+        is_dry_run: bool = False,
     ) -> AsyncIterator[Call]:
         """Authorize a call and follow it to its end. Raises ApiError.
 
@@ -134,12 +143,13 @@ class Gate:
         user = (
             known if isinstance(known, User) else await self._identify(peer, headers, access, uri)
         )
-        auditor, call = self._auditor, Call(context, self._auditor)
-        if auditor is not None:
-            asked = self._asked(peer, headers, uri())
-            call.event = auditor.follow(asked, user, access, access.version)
-            call.headers.append(("audit-id", _printable(asked.audit_id)))
+        recording = CallRecording(self._recorder, access, is_dry_run=is_dry_run)
+        auditor, call = self._auditor, Call(context, self._auditor, recording)
         try:
+            if auditor is not None:
+                asked = self._asked(peer, headers, uri())
+                call.event = auditor.follow(asked, user, access, access.version)
+                call.headers.append(("audit-id", _printable(asked.audit_id)))
             user = await self._filters.impersonate(user, headers, access, accounts_first=True)
             call.user = user
             if access.subresource not in STREAMED:
@@ -151,11 +161,16 @@ class Gate:
             yield call
             await call.send_headers()
         except ApiError as error:
+            recording.answered(error.http_code)
             if call.event is not None:
                 call.event.answered(error.http_code, error.to_status())
             await call.send_headers()
             raise
+        except Exception:
+            recording.answered(Internal.http_code)
+            raise
         finally:
+            recording.end()
             call.release()
             if auditor is not None and call.event is not None:
                 call.event.annotations.update(call.remarks.annotations)

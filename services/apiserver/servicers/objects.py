@@ -162,6 +162,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         async with self._write(request, "patch", context, body) as (call, target):
             kind = _PATCH_TYPES.get(request.type) or patch_type(str(request.type))
             patch_type(kind.value, is_strategic=not isinstance(target.served, CustomResource))
+            if kind is PatchType.APPLY:
+                call.recording.verb = "APPLY"
             options = replace(_options(request.options), force=request.force)
             payload = payload_of(request.payload, target)
             written = await self._operations.patch(target, PatchRequest(kind, body), options)
@@ -272,7 +274,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
     ) -> AbstractAsyncContextManager[Call]:
         check_size(ref, selection)
         uri = partial(rest_uri, ref, selection, query)
-        return self._gate.call(context, access_of(ref, verb), uri, selection)
+        access = access_of(ref, verb)
+        return self._gate.call(context, access, uri, selection, is_dry_run=query is _DRY_RUN)
 
     @asynccontextmanager
     async def _discovery(self, context: Context) -> AsyncIterator[None]:
