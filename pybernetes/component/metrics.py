@@ -6,7 +6,9 @@ brings an HTTP server of its own, is loaded with the first.
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
 from pybernetes.machinery.cached import cached_property
@@ -17,6 +19,9 @@ if TYPE_CHECKING:
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 """Of what `Metrics.text` returns."""
+
+DEFAULT_BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
+"""Those of Prometheus' client libraries."""
 
 
 class Histogram:
@@ -46,6 +51,36 @@ class Histogram:
             total += count
             found.append(("+Inf" if limit == float("inf") else str(limit), float(total)))
         return found
+
+
+class Timings:
+    """A histogram of durations for each combination of labels. Threads may add to it."""
+
+    def __init__(self, limits_s: Sequence[float]) -> None:
+        self._limits_s = limits_s
+        self._of: dict[tuple[str, ...], Histogram] = {}
+
+    def add(self, labels: tuple[str, ...], took_s: float) -> None:
+        """Count one."""
+        found = self._of.get(labels) or self._of.setdefault(labels, Histogram(self._limits_s))
+        found.observe(took_s)
+
+    @contextmanager
+    def timed(self, *labels: str) -> Iterator[None]:
+        """Count how long a block takes, whether or not it fails."""
+        began_s = perf_counter()
+        try:
+            yield
+        finally:
+            self.add(labels, perf_counter() - began_s)
+
+    def forget(self, labels: tuple[str, ...]) -> None:
+        """Drop the series of something that is gone."""
+        self._of.pop(labels, None)
+
+    def items(self) -> list[tuple[tuple[str, ...], Histogram]]:
+        """Return all that was counted."""
+        return list(self._of.items())
 
 
 def gauge(name: str, help: str, value: float) -> "Metric":

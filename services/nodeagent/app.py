@@ -98,7 +98,9 @@ async def start(
     images = ImageGarbage(config, settings, runtime, clock)
     evictions = Evictions(config, settings, statistics, images, manager.workers, recorder, clock)
     manager.host = partial(evictions.host, keeps_strict_groups=runtime.keeps_strict_groups)
-    stop_serving = await serve(settings, actions, manager, statistics, server, client, clock, tasks)
+    stop_serving = await serve(
+        settings, actions, manager, statistics, evictions, credentials, server, client, clock, tasks
+    )
     informers.start()
     tasks.create_task(runtime.run_events(), name="runtime-events")
     tasks.create_task(recorder.run(), name="events")

@@ -28,7 +28,8 @@ from ..core.resources.groups import Values
 from ..core.resources.psi import KINDS, Stalls, stalls_of
 
 TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
-CONTROLLERS: Final = ("cpu", "cpuacct", "memory", "pids", "hugetlb")
+CONTROLLERS: Final = ("cpu", "cpuacct", "memory", "pids", "hugetlb", "io")
+"""Without `blkio`, the `io` of version 1: recent kernels count there only on throttled devices."""
 ENDING_S: Final = 2.0
 """How long processes that were killed may take to leave their group."""
 LOOK_S: Final = 0.002

@@ -8,12 +8,14 @@ import errno
 import hashlib
 import os
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import nullcontext
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.logs import get_logger
+from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings
 
 from ..config import Config
 from ..core.node.report import memory_of
@@ -76,6 +78,8 @@ class PodGroups:
         self.machine_bytes = memory_of(MEMINFO.read_text()).total_kib * KIB
         self.memory_bytes = self.machine_bytes - int(reserved("memory", settings))
         """What all pods together may take."""
+        self.timings = Timings(DEFAULT_BUCKETS_S)
+        """Of the operations on the cgroups of pods and QoS classes."""
         self.why_not = why_not
         """Why nothing is limited here; empty where it is."""
 
@@ -98,7 +102,8 @@ class PodGroups:
         if self._hierarchy is None or self.why_not:
             return ""
         group = f"{self._root}/{pod_path(pod)}"
-        self._hierarchy.make(group, pod_values(pod, self._pids, self._period_us))
+        with self.timings.timed("create"):
+            self._hierarchy.make(group, pod_values(pod, self._pids, self._period_us))
         return group
 
     def follow(self, pod: Pod) -> None:
@@ -113,7 +118,8 @@ class PodGroups:
         if usage and (values.memory_bytes or 0) <= usage.working_set_bytes:
             values = replace(values, memory_bytes=None)  # cgroup v2 would kill the containers
         try:
-            self._hierarchy.change(f"{self._root}/{pod_path(pod)}", values)
+            with self.timings.timed("update"):
+                self._hierarchy.change(f"{self._root}/{pod_path(pod)}", values)
         except FileNotFoundError:
             return
         except OSError as error:
@@ -131,7 +137,10 @@ class PodGroups:
         """Remove a pod's group with all that still runs there, whatever its class was."""
         if self._hierarchy is not None and not self.why_not:
             for parent in CLASSES:
-                self._hierarchy.remove(f"{self._root}/{parent}/{_POD}{uid}")
+                group = f"{self._root}/{parent}/{_POD}{uid}"
+                exists = self._hierarchy.directory(group).exists()
+                with self.timings.timed("destroy") if exists else nullcontext():
+                    self._hierarchy.remove(group)
 
     def remove_all(self) -> None:
         """Remove all groups of this node, and be done."""
@@ -182,7 +191,8 @@ class PodGroups:
             return
         for name, values in class_values(pods).items():
             if self._said.get(name) != values:
-                self._hierarchy.make(f"{self._root}/{name}", values)
+                with self.timings.timed("update"):
+                    self._hierarchy.make(f"{self._root}/{name}", values)
                 self._said[name] = values
 
     def place(self, pod_group: str, container: str, limits: Limits) -> dict[str, Any]:

@@ -5,17 +5,19 @@ Source: kubelet, pkg/kubelet/metrics/metrics.go, and the queries of Kubernetes' 
 
 import ssl
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
-from pybernetes.component.metrics import gauge, labelled
-from pybernetes.component.tls import TlsFiles
+from pybernetes.component.metrics import gauge, labelled, labelled_histogram
 from pybernetes.transport.subjects import end_of
 
+from ..core.node.certificates import CLIENT, SERVING
 from ..core.node.report import VERSION
-from ..pods.counts import Counts
+from ..node.credentials import Credentials
+from ..pods.actions import PodActions
 from .requests import Requests
 
 if TYPE_CHECKING:
@@ -27,29 +29,29 @@ class OwnMetrics:
 
     def __init__(
         self,
-        node_name: str,
+        actions: PodActions,
         pods: Callable[[], Iterable[Pod]],
-        counts: Counts,
+        evictions: Mapping[str, int],
         requests: Requests,
         asked: "Callable[[], Iterable[Metric]]",
-        tls: TlsFiles,
+        credentials: Credentials,
         clock: Clock,
     ) -> None:
         """`requests` come to us; `asked` tells of those that we send to the API server."""
-        self._node_name = node_name
+        self._actions = actions
         self._pods = pods
-        self._counts = counts
+        self._evictions = evictions
         self._requests = requests
         self._asked = asked
-        self._tls = tls
+        self._credentials = credentials
         self._clock = clock
 
     def collect(self) -> "Iterator[Metric]":
         """Yield all."""
-        pods = list(self._pods())
+        pods, actions = list(self._pods()), self._actions
         running = sum(pod.status.phase == "Running" for pod in pods)
         yield labelled(
-            "kubelet_node_name", "The node's name.", ("node",), [((self._node_name,), 1)]
+            "kubelet_node_name", "The node's name.", ("node",), [((actions.config.node_name,), 1)]
         )
         yield gauge("kubelet_running_pods", "Running pods.", running)
         yield labelled(
@@ -58,24 +60,50 @@ class OwnMetrics:
             ("container_state",),
             Counter((state,) for pod in pods for state in _states(pod)).items(),
         )
-        left = end_of(self._certificate()) - self._clock.now()
-        name = "kubelet_certificate_manager_server_ttl_seconds"
-        yield gauge(name, "Seconds until the certificate expires.", left.total_seconds())
+        yield from self._certificates()
         yield labelled(
             "kubernetes_build_info",
             "Version and build information.",
             ("git_version",),
             [((VERSION,), 1)],
         )
-        yield from self._counts.metrics()
+        yield labelled(
+            "kubelet_evictions",
+            "Pods evicted, by signal.",
+            ("eviction_signal",),
+            [((signal,), count) for signal, count in self._evictions.items()],
+        )
+        yield labelled_histogram(
+            "kubelet_cgroup_manager_duration_seconds",
+            "Duration of operations on the cgroups of pods and QoS classes.",
+            ("operation_type",),
+            actions.groups.timings.items(),
+        )
+        yield from actions.volumes.metrics.collect(pods)
+        yield from actions.prober.counts.metrics()
         yield from self._requests.collect()
         yield from self._asked()
 
-    def _certificate(self) -> bytes:
-        """Return our certificate (DER), the first of a file that may hold others, and the key."""
-        text = self._tls.cert.read_text()
-        begin, end = text.index(ssl.PEM_HEADER), text.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER)
-        return ssl.PEM_cert_to_DER_cert(text[begin:end])
+    def _certificates(self) -> "Iterator[Metric]":
+        credentials = self._credentials
+        for side, files in (("client", credentials.client), ("server", credentials.serving)):
+            if files is not None:
+                left = end_of(_certificate(files.cert)) - self._clock.now()
+                name = f"kubelet_certificate_manager_{side}_ttl_seconds"
+                yield gauge(name, "Seconds until the certificate expires.", left.total_seconds())
+        if credentials.directory is None:  # the agent does not renew certificates that it was given
+            return
+        for prefix, purpose in (("certificate_manager_client", CLIENT), ("server", SERVING)):
+            name = f"kubelet_{prefix}_expiration_renew_errors"
+            errors = credentials.renew_errors[purpose.file_name]
+            yield gauge(name, "Failed attempts to renew the certificate.", errors)
+
+
+def _certificate(file: Path) -> bytes:
+    """Return our certificate (DER), the first of a file that may hold others, and the key."""
+    text = file.read_text()
+    begin, end = text.index(ssl.PEM_HEADER), text.index(ssl.PEM_FOOTER) + len(ssl.PEM_FOOTER)
+    return ssl.PEM_cert_to_DER_cert(text[begin:end])
 
 
 def _states(pod: Pod) -> Iterator[str]:

@@ -16,6 +16,8 @@ from pybernetes.transport.http.request import Request
 
 from ..core.http.configuration import configuration
 from ..core.node.settings import Settings
+from ..node.credentials import Credentials
+from ..node.evictions import Evictions
 from ..node.statistics import Statistics
 from ..pods.actions import PodActions
 from ..pods.manager import PodManager
@@ -36,6 +38,8 @@ async def serve(
     actions: PodActions,
     pods: PodManager,
     statistics: Statistics,
+    evictions: Evictions,
+    credentials: Credentials,
     rpc: RpcServer,
     client: ObjectsClient,
     clock: Clock,
@@ -62,7 +66,7 @@ async def serve(
         return rpc.drain
     requests = Requests()
     asked = partial(client.requests.metrics, config.apiserver)
-    own = OwnMetrics(config.node_name, pods.pods, counts, requests, asked, tls, clock)
+    own = OwnMetrics(actions, pods.pods, evictions.counts, requests, asked, credentials, clock)
     api = KubeletApi(
         pods,
         runtime,

@@ -13,7 +13,15 @@ from pybernetes.component.pids import told
 
 from ..cgroups.pods import PodGroups
 from ..config import Config
-from ..core.http.cadvisor import NODE, Group, cadvisor_metrics, groups_of, machine_metrics, total
+from ..core.http.cadvisor import (
+    NODE,
+    Group,
+    cadvisor_metrics,
+    disk_metrics,
+    groups_of,
+    machine_metrics,
+    total,
+)
 from ..core.http.families import text_of
 from ..core.node.stats import Summary
 from ..core.node.usage import NANOS
@@ -24,6 +32,7 @@ from ..node.meter import Measured
 from ..node.statistics import Statistics
 
 PROC: Final = Path("/proc")
+BLOCK_DEVICES: Final = Path("/sys/dev/block")
 
 
 class Measuring:
@@ -77,6 +86,7 @@ class Measuring:
         return text_of(
             (
                 *cadvisor_metrics(groups, now.timestamp()),
+                *disk_metrics(groups, _block_devices()),
                 *machine_metrics(
                     machine.cpus,
                     machine.memory_kib << 10,
@@ -94,6 +104,11 @@ class Measuring:
         pids = {"": os.getpid()} if self._shares_network else {**pids, "": os.getpid()}
         read = {uid: told(pid, "net/dev") for uid, pid in pids.items()}
         return {uid: traffic_of(each) for uid, each in read.items() if each is not None}
+
+
+def _block_devices() -> dict[str, str]:
+    """Return the path of each block device, by MAJOR:MINOR; none without sysfs."""
+    return {link.name: f"/dev/{link.resolve().name}" for link in BLOCK_DEVICES.glob("*")}
 
 
 def _booted_at() -> datetime:

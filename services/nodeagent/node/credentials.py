@@ -5,7 +5,8 @@ Most nodes are given theirs; `joining` is loaded by the others only.
 
 import socket
 import ssl
-from dataclasses import replace
+from collections import Counter
+from dataclasses import field, replace
 from pathlib import Path
 
 import grpc
@@ -33,6 +34,8 @@ class Credentials:
     """For those who call the node."""
     directory: Path | None = None
     """Where those are that it asks for itself; None: it was given them."""
+    renew_errors: Counter[str] = field(default_factory=Counter, compare=False)
+    """Failed attempts to get a certificate, by its `Purpose.file_name`."""
 
     def annotations(self) -> dict[str, str]:
         """Return the Node annotation that names a joined node's own copy of the CA."""

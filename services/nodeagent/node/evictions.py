@@ -4,6 +4,7 @@ Source: Kubernetes, pkg/kubelet/eviction/eviction_manager.go.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
@@ -69,6 +70,8 @@ class Evictions:
         self._reclaim_at_s = 0.0
         self._evicted: Sequence[PodWorker] = ()
         self._evicted_until_s = 0.0
+        self.counts: Counter[str] = Counter()
+        """Evictions, by signal."""
         self.on_change: Callable[[], None] = lambda: None
         """Called when the node's conditions have turned."""
 
@@ -175,6 +178,7 @@ class Evictions:
         meta = why.pod.metadata
         log.warning("pod evicted", pod=meta.name, namespace=meta.namespace, why=why.message)
         self._recorder.event(why.pod, "Warning", eviction.REASON, why.message)
+        self.counts[why.signal] += 1
         worker.fail(PodFailure(eviction.REASON, why.message, why.grace_s, why.is_disruption))
 
     async def _until_ended(self, workers: Iterable[PodWorker]) -> None:

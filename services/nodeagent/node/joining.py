@@ -10,6 +10,7 @@ import asyncio
 import random
 from base64 import b64encode
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -96,7 +97,8 @@ async def renew(
     async with asyncio.TaskGroup() as tasks:
         for purpose, use in uses.items():
             files = KeyFiles(credentials.directory, purpose)
-            work = _renew(purpose, config, clock, files, ByClient(client), use)
+            failed = partial(credentials.renew_errors.update, [purpose.file_name])
+            work = _renew(purpose, config, clock, files, ByClient(client), use, failed)
             tasks.create_task(work, name=f"renew-{purpose.file_name}")
 
 
@@ -107,6 +109,7 @@ async def _renew(
     files: KeyFiles,
     asker: CsrClient,
     use: Callable[[], None],
+    failed: Callable[[], None],
 ) -> None:
     rng = random.Random()
     while True:
@@ -115,12 +118,17 @@ async def _renew(
             due = renewed_at(*known, rng.random())
             while (left_s := (due - clock.now()).total_seconds()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(min(left_s, CLOCK_CHECK_S))
-        await _until_signed(purpose, config, clock, files, asker)
+        await _until_signed(purpose, config, clock, files, asker, failed)
         use()
 
 
 async def _until_signed(
-    purpose: Purpose, config: Config, clock: Clock, files: KeyFiles, asker: CsrClient
+    purpose: Purpose,
+    config: Config,
+    clock: Clock,
+    files: KeyFiles,
+    asker: CsrClient,
+    failed: Callable[[], None] = lambda: None,
 ) -> None:
     """Ask until there is a certificate, and take it into use."""
     delay_s = RETRY_MIN_S
@@ -138,6 +146,7 @@ async def _until_signed(
         else:
             log.info("certificate renewed", purpose=purpose.file_name)
             return
+        failed()
         await asyncio.sleep(delay_s)
         delay_s = min(2 * delay_s, RETRY_MAX_S)
 

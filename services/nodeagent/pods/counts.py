@@ -6,20 +6,21 @@ Source: kubelet, pkg/kubelet/metrics/metrics.go and pkg/kubelet/prober/prober_ma
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from time import perf_counter
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.component.metrics import Histogram, labelled, labelled_histogram
+from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings, labelled, labelled_histogram
 
 from ..core.pods.probes import Kind
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
-SHORT_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
-LONG_S: Final = (0.1, 0.25, 0.5, 1, 2, 3, 5, 10, 30, 60, 120, 300, 600)
-"""Pulling an image may take so long."""
+OPERATIONS_S: Final = tuple(0.005 * 2.5**power for power in range(14))
+STARTS_S: Final = (
+    *(0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60),
+    *(120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600),
+)
 PROBE: Final = ("probe_type", "container", "pod", "namespace")
 GOOD, BAD = "successful", "failed"
 
@@ -27,46 +28,27 @@ Probed = tuple[str, str, str, str]
 """Values of `PROBE`."""
 
 
-class Timings:
-    """How long things took, by what they are."""
-
-    def __init__(self, limits_s: tuple[float, ...]) -> None:
-        self._limits_s = limits_s
-        self._of: dict[tuple[str, ...], Histogram] = {}
-
-    def add(self, labels: tuple[str, ...], took_s: float) -> None:
-        """Count one."""
-        self._of.setdefault(labels, Histogram(self._limits_s)).observe(took_s)
-
-    def forget(self, labels: tuple[str, ...]) -> None:
-        """Tell no more of something that is gone."""
-        self._of.pop(labels, None)
-
-    def items(self) -> Iterable[tuple[tuple[str, ...], Histogram]]:
-        """Return all that was counted."""
-        return self._of.items()
-
-
 class Counts:
     """Of one node, since its agent began."""
 
     def __init__(self) -> None:
-        self._operations = Timings(SHORT_S)
+        self._operations = Timings(OPERATIONS_S)
         self._errors: Counter[tuple[str, ...]] = Counter()
-        self._passes = Timings(SHORT_S)
-        self._starts = Timings(LONG_S)
+        self._passes = Timings(DEFAULT_BUCKETS_S)
+        self._starts = Timings(STARTS_S)
         self._probes: Counter[tuple[str, ...]] = Counter()
-        self._probe_times = Timings(SHORT_S)
+        self._probe_times = Timings(DEFAULT_BUCKETS_S)
         self._terminations: Counter[tuple[str, ...]] = Counter()
 
     @contextmanager
     def operation(self, name: str) -> Iterator[None]:
         """Count a block in which the runtime does something, as CRI calls it."""
-        began_s = perf_counter()
-        try:
-            yield
-        finally:
-            self._operations.add((name,), perf_counter() - began_s)
+        with self._operations.timed(name):
+            try:
+                yield
+            except Exception:
+                self.failed(name)
+                raise
 
     def failed(self, name: str) -> None:
         """Count an operation as one that failed, too."""
@@ -106,7 +88,7 @@ class Counts:
             by_type,
             [(labels, each.count) for labels, each in took],
         )
-        errors = self._errors.items()
+        errors = [(labels, self._errors[labels]) for labels, _ in took]
         yield labelled(
             f"{operations}_errors_total", "Failed container runtime operations.", by_type, errors
         )

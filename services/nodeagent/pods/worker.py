@@ -352,14 +352,14 @@ class PodWorker:
                 try:
                     await self._actions.create_sandbox(self._pod)
                 except StartError as error:
-                    self._note("", error)
+                    self._note(step, "", error)
                 else:
                     self._failures.pop("", None)
             case ResizeContainer():
                 try:
                     await self._actions.resize_container(self._pod, step)
                 except StartError as error:
-                    self._note(step.name, error)
+                    self._note(step, step.name, error)
                 else:
                     self._failures.pop(step.name, None)
             case StartContainer():
@@ -370,7 +370,7 @@ class PodWorker:
         try:
             await self._actions.start_container(self._pod, step, _ip(observed))
         except StartError as error:
-            self._note(step.name, error)
+            self._note(step, step.name, error)
             kept = (await self._actions.runtime.inspect(self._pod.metadata.uid)).newest(step.name)
             if kept is None or kept.attempt != step.attempt:
                 return  # otherwise the failed start is a run, and the restart policy applies
@@ -382,9 +382,9 @@ class PodWorker:
             image = next(each.image for each in every(self._pod) if each.name == step.name)
             self._backoffs[step.name] = backoff.after(run, image)
 
-    def _note(self, name: str, error: StartError) -> None:
+    def _note(self, step: Step, name: str, error: StartError) -> None:
         """Keep why a container, or the sandbox, could not be had, and tell of it."""
-        self._counts.failed(OPERATIONS[StartContainer if name else CreateSandbox])
+        self._counts.failed(OPERATIONS[type(step)])
         before, now = self._failures.get(name), self._clock.now()
         image = next((each.image for each in every(self._pod) if each.name == name), "")
         self._failures[name] = failed(before, error.reason, str(error), now, image)

@@ -10,7 +10,8 @@ csi/                      volumes that drivers have made ready (csi/mounter.py)
 import errno
 import os
 import shutil
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
 from .. import log_links
@@ -30,28 +31,37 @@ NOT_SUPPORTED = (errno.ENOSYS, errno.EINVAL)
 
 
 def prepare(
-    root: Path, contents: Iterable[Content], group: int | None = None, *, policy: str = ""
+    root: Path,
+    contents: Iterable[Content],
+    group: int | None = None,
+    *,
+    policy: str = "",
+    counted: Callable[[str], AbstractContextManager[object]] = nullcontext,
 ) -> dict[str, Path]:
     """Make every volume that is a directory or a path of the node; return where each is.
 
     Those that are there already are brought up to date. They belong to `group`; with the policy
-    `OnRootMismatch` one that seems to is not gone through. Raises NotMounted.
+    `OnRootMismatch` one that seems to is not gone through. `counted` is entered with the name of
+    each volume while it is made. Raises NotMounted.
     """
     places: dict[str, Path] = {}
     if not root.is_dir():
         root.parent.mkdir(parents=True, exist_ok=True)
         root.parent.chmod(0o700)  # what pods keep is nothing for other users of the machine
     for content in contents:
+        if not isinstance(content, Empty | Written | Host | Local):
+            continue
         try:
-            place = _prepare(root / content.name, content, group, policy)
+            with counted(content.name):
+                places[content.name] = _prepare(root / content.name, content, group, policy)
         except (OSError, ConfigError) as error:
             raise failed(label(content), error) from error
-        if place is not None:
-            places[content.name] = place
     return places
 
 
-def _prepare(directory: Path, content: Content, group: int | None, policy: str) -> Path | None:
+def _prepare(
+    directory: Path, content: Empty | Written | Host | Local, group: int | None, policy: str
+) -> Path:
     match content:
         case Empty():
             _empty(directory, content, group)
@@ -65,8 +75,6 @@ def _prepare(directory: Path, content: Content, group: int | None, policy: str) 
             return paths.host(content, directory.parents[2])
         case Local():
             return _local(content, group, policy)
-        case _:
-            return None
     return directory
 
 

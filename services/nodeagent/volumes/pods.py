@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
+from functools import partial
 from pathlib import Path
 
 from pybernetes.api.core_v1 import Container, Pod
@@ -23,6 +24,7 @@ from . import files, layers, mounting, ownership, remote
 from .csi.driver import Driver
 from .csi.mounter import CsiMounter
 from .csi.registry import Registry
+from .metrics import VolumeMetrics
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +50,7 @@ class PodVolumes:
         self._recorder = recorder
         self.drivers = Registry(client, config)
         self._csi = CsiMounter(client, config, self.drivers)
+        self.metrics = VolumeMetrics(lambda name: self.driver(name) is not None)
         self.on_change: Callable[[str], None] = lambda _uid: None
         """Told the uid of a pod whose volumes can be had now, or have to be written anew."""
         self._waiting: dict[str, set[str]] = {}
@@ -73,13 +76,16 @@ class PodVolumes:
         ip: str,
     ) -> Bound:
         """Bring a pod's volumes, and return what a container gets. Raises ConfigError."""
-        held = list(contents(pod, references, self._config.node_ip, ip))
+        uid, held = pod.metadata.uid, self._contents(pod, references, ip)
         places = await self._prepare(pod, held)
         for volume in held:
             if isinstance(volume, Csi | Remote):
-                places[volume.name] = await self._mounted(pod, volume)
+                with self.metrics.mounting(uid, volume.name):
+                    places[volume.name] = await self._mounted(pod, volume)
             elif isinstance(volume, Image):
-                places[volume.name] = await self._image(pod, volume, references)
+                with self.metrics.mounting(uid, volume.name):
+                    places[volume.name] = await self._image(pod, volume, references)
+        self.metrics.in_use(uid)
         if self._config.runtime == "fake":
             return Bound()
         wanted = mounts(container, variables, held)
@@ -88,8 +94,8 @@ class PodVolumes:
 
     async def refresh(self, pod: Pod, references: References, ip: str) -> None:
         """Bring the files of ConfigMaps and Secrets up to date. Raises ConfigError."""
-        held = list(contents(pod, references, self._config.node_ip, ip))
-        uid = pod.metadata.uid
+        uid, held = pod.metadata.uid, self._contents(pod, references, ip)
+        self.metrics.in_use(uid)  # its containers run
         files_of = [each for each in held if isinstance(each, Written)]
         if self._written.get(uid) != files_of:
             await self._prepare(pod, files_of)
@@ -108,15 +114,30 @@ class PodVolumes:
         root = files.root_of(self._config.data_dir, uid)
         await self._csi.unmount_all(root)
         await in_thread(files.release, root)
+        self.metrics.forget(uid)
 
     async def remove(self, uid: str) -> None:
         """Remove all volumes of a pod; what lives on without it stays. Raises OSError."""
         root = files.root_of(self._config.data_dir, uid)
         await self._csi.unmount_all(root)
         await in_thread(files.remove, root)
+        self.metrics.forget(uid)
         self._given.discard(uid)
         self._written.pop(uid, None)
         self._kept.pop(uid, None)
+
+    def _contents(self, pod: Pod, references: References, ip: str) -> list[Content]:
+        """Return what each volume of a pod is. Raises NotMounted."""
+        held: list[Content] = []
+        try:
+            for content in contents(pod, references, self._config.node_ip, ip):
+                held.append(content)
+        except NotMounted:
+            self.metrics.unresolved(pod, len(held))
+            raise
+        finally:
+            self.metrics.resolved(pod, held)
+        return held
 
     async def _prepare(self, pod: Pod, held: Sequence[Content]) -> dict[str, Path]:
         uid, group = pod.metadata.uid, fs_group(pod)
@@ -124,7 +145,8 @@ class PodVolumes:
         written = [each for each in held if isinstance(each, Written)]
         if self._config.runtime == "fake":  # nobody reads what its pods would find
             held = [each for each in held if each not in written]
-        places = await in_thread(files.prepare, self._root(pod), held, group, policy=policy)
+        root, counted = self._root(pod), partial(self.metrics.mounting, uid)
+        places = await in_thread(files.prepare, root, held, group, policy=policy, counted=counted)
         self._written[uid] = written
         if group is not None:
             self._given.add(uid)

@@ -8,7 +8,7 @@ Source: cAdvisor, metrics/prometheus.go, with the labels that the kubelet sets.
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, fields
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
@@ -67,6 +67,13 @@ NETWORK: Final = {
     "transmit_errors_total": "tx_errors",
 }
 
+DISK: Final = {
+    "reads_bytes_total": ("Bytes read from a block device.", "read_bytes"),
+    "writes_bytes_total": ("Bytes written to a block device.", "written_bytes"),
+    "reads_total": ("Reads from a block device.", "reads"),
+    "writes_total": ("Writes to a block device.", "writes"),
+}
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group:
@@ -110,10 +117,11 @@ def groups_of(
 
 
 def total(usages: Iterable[Usage]) -> Usage:
-    """Return what several use together."""
+    """Return what several use together, except for disk I/O."""
     every = list(usages)
-    names = [each.name for each in fields(Usage)]
-    return Usage(**{name: sum(getattr(each, name) for each in every) for name in names})
+    names = [each.name for each in fields(Usage) if each.name != "disks"]
+    sums: dict[str, Any] = {name: sum(getattr(each, name) for each in every) for name in names}
+    return Usage(**sums)
 
 
 def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
@@ -147,6 +155,19 @@ def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
                 for traffic in each.traffic
             ],
         )
+
+
+def disk_metrics(groups: Sequence[Group], devices: Mapping[str, str]) -> Iterator[Family]:
+    """Yield the disk I/O on `devices`, which maps MAJOR:MINOR to a path such as /dev/sda."""
+    rows = [
+        ((*each.labels, devices[disk.device]), disk)
+        for each in groups
+        for disk in each.usage.disks
+        if disk.device in devices
+    ]
+    for name, (help, counter) in DISK.items():
+        values = [(labels, getattr(disk, counter), None) for labels, disk in rows]
+        yield Family(f"container_fs_{name}", help, (*LABELS, "device"), values)
 
 
 def machine_metrics(

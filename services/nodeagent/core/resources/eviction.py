@@ -41,6 +41,8 @@ class Eviction:
 
     pod: Pod
     message: str
+    signal: str
+    """The threshold or the limit that it exceeds, as the metric `kubelet_evictions` names it."""
     grace_s: int = IMMEDIATE_GRACE_S
     """How long it may take to end, at most."""
     is_disruption: bool = False
@@ -78,7 +80,7 @@ def for_pressure(
     soft_s = grace_max_s if own_s is None else min(grace_max_s, own_s)
     message = _message(going, resource, stats.get(going.metadata.uid), due, left)
     grace_s = IMMEDIATE_GRACE_S if first.is_hard else soft_s
-    return Eviction(going, message, grace_s, is_disruption=True)
+    return Eviction(going, message, first.signal, grace_s, is_disruption=True)
 
 
 def for_limits(pod: Pod, seen: PodStats, *, own_image_disk: bool = False) -> Eviction | None:
@@ -88,13 +90,13 @@ def for_limits(pod: Pod, seen: PodStats, *, own_image_disk: bool = False) -> Evi
     volumes = {each.name: each.used_bytes or 0 for each in seen.volumes}
     limit = limited(pod.spec, partly=True).get(STORAGE)
     if text := excess(pod, volumes):
-        return Eviction(pod, text)
+        return Eviction(pod, text, "emptydirfs.limit")
     if limit is not None and _bytes(seen.ephemeral_storage) > limit:
         spelled = _binary(limit)
         text = (
             f"Pod ephemeral local storage usage exceeds the total limit of containers {spelled}. "
         )
-        return Eviction(pod, text)
+        return Eviction(pod, text, "ephemeralpodfs.limit")
     used = {each.name: each for each in seen.containers}
     for container in pod.spec.containers:
         own = container.resources.limits.get(STORAGE)
@@ -102,7 +104,7 @@ def for_limits(pod: Pod, seen: PodStats, *, own_image_disk: bool = False) -> Evi
         if own is not None and 0 < quantity.value(own) < taken:
             name = container.name
             text = f'Container {name} exceeded its local ephemeral storage limit "{own}". '
-            return Eviction(pod, text)
+            return Eviction(pod, text, "ephemeralcontainerfs.limit")
     return None
 
 

@@ -27,6 +27,17 @@ class Setting(NamedTuple):
     text: str
 
 
+class DiskIo(NamedTuple):
+    """What a cgroup has read from and written to one block device."""
+
+    device: str
+    """MAJOR:MINOR."""
+    read_bytes: int
+    written_bytes: int
+    reads: int
+    writes: int
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Usage:
     """Counters of a control group, and what it holds now."""
@@ -52,6 +63,7 @@ class Usage:
     limit_hits: int = 0
     oom_kills: int = 0
     pids: int = 0
+    disks: tuple[DiskIo, ...] = ()
 
 
 def weight_of(shares: int) -> int:
@@ -96,7 +108,10 @@ def settings_v2(values: Values) -> Iterator[Setting]:
         yield Setting("hugetlb", f"hugetlb.{size}.max", str(limit))
 
 
+IO_BYTES_V1: Final = "blkio.throttle.io_service_bytes_recursive"
+IO_OPERATIONS_V1: Final = "blkio.throttle.io_serviced_recursive"
 READ_V1: Final = (
+    *(("blkio", IO_BYTES_V1), ("blkio", IO_OPERATIONS_V1)),
     *(("cpuacct", "cpuacct.usage"), ("cpuacct", "cpuacct.stat"), ("cpu", "cpu.stat")),
     *(("memory", "memory.stat"), ("memory", "memory.usage_in_bytes")),
     *(("memory", "memory.max_usage_in_bytes"), ("memory", "memory.limit_in_bytes")),
@@ -104,7 +119,7 @@ READ_V1: Final = (
 )
 READ_V2: Final = (
     *("cpu.stat", "memory.stat", "memory.current", "memory.peak", "memory.max"),
-    *("memory.events", "memory.swap.current", "pids.current"),
+    *("memory.events", "memory.swap.current", "pids.current", "io.stat"),
 )
 
 
@@ -134,6 +149,7 @@ def usage_v1(told: Mapping[str, str], ticks_per_s: int) -> Usage:
         limit_hits=_number(told.get("memory.failcnt")),
         oom_kills=numbers(told.get("memory.oom_control", "")).get("oom_kill", 0),
         pids=_number(told.get("pids.current")),
+        disks=tuple(_disks_v1(told.get(IO_BYTES_V1, ""), told.get(IO_OPERATIONS_V1, ""))),
     )
 
 
@@ -161,7 +177,30 @@ def usage_v2(told: Mapping[str, str]) -> Usage:
         limit_hits=events.get("max", 0),
         oom_kills=events.get("oom_kill", 0),
         pids=_number(told.get("pids.current")),
+        disks=tuple(_disks_v2(told.get("io.stat", ""))),
     )
+
+
+def _disks_v1(bytes_text: str, operations_text: str) -> Iterator[DiskIo]:
+    """Read lines such as `254:0 Read 4096`."""
+    sizes, counts = (
+        {(line[0], line[1]): int(line[2]) for line in map(str.split, text.splitlines()) if line[2:]}
+        for text in (bytes_text, operations_text)
+    )
+    for device in dict.fromkeys(device for device, _ in sizes):
+        values = (
+            each.get((device, way), 0) for each in (sizes, counts) for way in ("Read", "Write")
+        )
+        yield DiskIo(device, *values)
+
+
+def _disks_v2(text: str) -> Iterator[DiskIo]:
+    """Read lines such as `254:0 rbytes=4096 wbytes=0 rios=1 wios=0`."""
+    for device, *pairs in filter(None, map(str.split, text.splitlines())):
+        values = dict(pair.partition("=")[::2] for pair in pairs)
+        if "rbytes" in values:  # a device without any I/O has no counters
+            keys = ("rbytes", "wbytes", "rios", "wios")
+            yield DiskIo(device, *(_number(values.get(key)) for key in keys))
 
 
 def numbers(text: str) -> dict[str, int]:

@@ -30,16 +30,19 @@ _NOT_HERE = ("iscsi", "fc", "flex_volume")
 """Differs: kinds of volumes that a kubelet can mount, and this node cannot."""
 
 
+def used_volumes(pod: Pod) -> list[Volume]:
+    """Return the volumes of a pod that one of its containers uses."""
+    used = {mount.name for each in every(pod) for mount in each.volume_mounts}
+    used |= {device.name for each in every(pod) for device in each.volume_devices}
+    return [volume for volume in pod.spec.volumes if volume.name in used]
+
+
 def contents(pod: Pod, references: References, host_ip: str, pod_ip: str) -> Iterator[Content]:
-    """Yield what each volume of a pod is that one of its containers uses.
+    """Yield what each of a pod's `used_volumes` is.
 
     Raises NotMounted for what cannot be made yet.
     """
-    used = {mount.name for each in every(pod) for mount in each.volume_mounts}
-    used |= {device.name for each in every(pod) for device in each.volume_devices}
-    for volume in pod.spec.volumes:
-        if volume.name not in used:
-            continue
+    for volume in used_volumes(pod):
         try:
             yield _content(pod, volume, references, (host_ip, pod_ip))
         except NotMounted:

@@ -1,0 +1,103 @@
+"""Metrics of the volume manager: how long mounts take, and how many volumes are set up.
+
+Source: kubelet, pkg/volume/util/metrics.go and pkg/kubelet/volumemanager/metrics.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from time import perf_counter
+from typing import TYPE_CHECKING, Final
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.component.metrics import Timings, labelled, labelled_histogram
+
+from ..core.pods.admission import is_over
+from ..core.volumes.contents import used_volumes
+from ..core.volumes.kinds import Content
+from ..core.volumes.plugins import CSI, plugin_of
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric
+
+MOUNTS_S: Final = (0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0)
+DESIRED, ACTUAL = "desired_state_of_world", "actual_state_of_world"
+SUCCESS, FAILURE = "success", "fail-unknown"
+
+
+class VolumeMetrics:
+    """The volumes of one node; a restarted agent counts them again as it syncs its pods."""
+
+    def __init__(self, has_driver: Callable[[str], bool]) -> None:
+        self._has_driver = has_driver
+        self._mounts = Timings(MOUNTS_S)
+        self._plugins: dict[str, dict[str, str]] = {}
+        """By pod and volume; that of a PVC is known only once its PV is."""
+        self._mounted: dict[str, set[str]] = {}
+
+    def resolved(self, pod: Pod, held: Sequence[Content]) -> None:
+        """Note what the first of a pod's volumes are, or all of them."""
+        if held:
+            self._plugins.setdefault(pod.metadata.uid, {}).update(
+                (volume.name, plugin_of(volume, content))
+                for volume, content in zip(used_volumes(pod), held, strict=False)
+            )
+
+    def unresolved(self, pod: Pod, index: int) -> None:
+        """Count a mount that fails at once, such as that of a missing ConfigMap."""
+        if plugin := plugin_of(used_volumes(pod)[index]):
+            self._count(plugin, FAILURE, 0.0)
+
+    @contextmanager
+    def mounting(self, uid: str, volume: str) -> Iterator[None]:
+        """Count a block that sets a resolved volume up, unless it is set up already."""
+        plugin, began_s = self._plugins[uid][volume], perf_counter()
+        try:
+            yield
+        except Exception:
+            self._count(plugin, FAILURE, perf_counter() - began_s)
+            raise
+        mounted = self._mounted.setdefault(uid, set())
+        if volume not in mounted:
+            mounted.add(volume)
+            self._count(plugin, SUCCESS, perf_counter() - began_s)
+
+    def in_use(self, uid: str) -> None:
+        """Note that all resolved volumes of a pod are set up."""
+        if uid in self._plugins:
+            self._mounted[uid] = set(self._plugins[uid])
+
+    def forget(self, uid: str) -> None:
+        """Note that a pod's volumes are torn down."""
+        self._plugins.pop(uid, None)
+        self._mounted.pop(uid, None)
+
+    def collect(self, pods: Iterable[Pod]) -> "Iterator[Metric]":
+        """Yield all metrics, given the pods of the node."""
+        totals: Counter[tuple[str, str]] = Counter()
+        for pod in pods:
+            known = self._plugins.get(pod.metadata.uid, {})
+            for volume in () if is_over(pod) else used_volumes(pod):
+                if plugin := known.get(volume.name) or plugin_of(volume):
+                    totals[plugin, DESIRED] += 1
+                    totals[plugin, ACTUAL] += 0
+        for uid, names in list(self._mounted.items()):  # copies: threads set volumes up
+            totals.update((self._plugins[uid][name], ACTUAL) for name in list(names))
+        yield labelled(
+            "volume_manager_total_volumes",
+            "Volumes that pods need, and volumes that are set up.",
+            ("plugin_name", "state"),
+            totals.items(),
+        )
+        yield labelled_histogram(
+            "storage_operation_duration_seconds",
+            "Duration of volume operations.",
+            ("volume_plugin", "operation_name", "status", "migrated"),
+            self._mounts.items(),
+        )
+
+    def _count(self, plugin: str, status: str, took_s: float) -> None:
+        kind, _, driver = plugin.partition(":")
+        if kind == CSI and not self._has_driver(driver):
+            plugin = CSI  # any user can invent driver names
+        self._mounts.add((plugin, "volume_mount", status, "false"), took_s)
