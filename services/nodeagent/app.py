@@ -58,13 +58,11 @@ async def start(
     """Start the agent: its runtime, its pods, its Lease, its streams."""
     clock, ids, progress = SystemClock(), SystemIds(), Progress()
     private_dirs.protect(config)
-    credentials = await credentials_of(config, clock)
-    config = credentials.applied(config)
+    config = (credentials := await credentials_of(config, clock)).applied(config)
     channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
     config = overlaid(config, settings := read(config.config))
-    groups = open_groups(config, settings)
-    resources.callback(groups.leave)
+    resources.callback((groups := open_groups(config, settings)).leave)
     runtime = await choose(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
     recorder = EventRecorder(
