@@ -37,13 +37,22 @@ async def open_connection(
     """Like `connect`; `strict` is as in `kubeconfig.load`. Raises KubeconfigError."""
     with tempfile.TemporaryDirectory(prefix="pybernetes-client-") as scratch:
         access = kubeconfigs.load(Path(scratch), kubeconfig, context, strict=strict)
-        try:
-            channel = dial(access.target, access.tls, server_name=access.server_name or None)
-        except (OSError, ValueError) as error:
-            problem = f"{kubeconfig or 'kubeconfig'}: cannot load its certificates: {error}"
-            raise kubeconfigs.KubeconfigError(problem) from None
-        async with channel, aclosing(Rest(access, timeout_s=timeout_s)) as rest:
-            client = ObjectsClient(
-                channel, field_manager=field_manager, timeout_s=timeout_s, token=access.token
-            )
-            yield Connection(client, rest, Resources(client), access)
+        async with connection_to(access, field_manager, timeout_s) as connection:
+            yield connection
+
+
+@asynccontextmanager
+async def connection_to(
+    access: kubeconfigs.Access, field_manager: str = FIELD_MANAGER, timeout_s: float = TIMEOUT_S
+) -> AsyncIterator[Connection]:
+    """Like `open_connection`, for credentials that are already known."""
+    try:
+        channel = dial(access.target, access.tls, server_name=access.server_name or None)
+    except (OSError, ValueError) as error:
+        problem = f"cannot load the certificates for {access.url}: {error}"
+        raise kubeconfigs.KubeconfigError(problem) from None
+    async with channel, aclosing(Rest(access, timeout_s=timeout_s)) as rest:
+        client = ObjectsClient(
+            channel, field_manager=field_manager, timeout_s=timeout_s, token=access.token
+        )
+        yield Connection(client, rest, Resources(client), access)

@@ -13,7 +13,17 @@ import orjson
 
 import pybernetes
 
-from . import console_command, control, forks, leftovers, places, plan, renewal, status, up_command
+from . import (
+    control,
+    forks,
+    leftovers,
+    places,
+    plan,
+    renewal,
+    status,
+    up_command,
+    why_command,
+)
 from .backup import commands as backup_commands
 from .commands import (
     Commands,
@@ -109,8 +119,7 @@ def build_parser() -> argparse.ArgumentParser:
     showing.add_argument(
         "-v", "--verbose", action="store_true", help="also show controllers and proxy routes"
     )
-    _add_why(of_one("why", _why, "Explain a pod's scheduling, or NetworkPolicy verdicts on it."))
-    console_command.add_commands(commands)
+    why_command.add_commands(commands)
     _add_chaos(of_one("chaos", _chaos, "Kill and freeze a cluster's processes; report the impact."))
     listing = command("list", _list, "List all clusters.")
     for sub in (showing, listing):
@@ -124,25 +133,6 @@ def build_parser() -> argparse.ArgumentParser:
     systemd_commands.add_commands(commands)
     command("kind", _kind, "Manage clusters with kind's arguments.")
     return parser
-
-
-def _add_why(why: argparse.ArgumentParser) -> None:
-    add = why.add_argument
-    add("pod", metavar="pod/NAME", help="the pod to explain")
-    add("-n", "--namespace", default="default", help='namespace (default "default")')
-    topic = why.add_mutually_exclusive_group().add_argument
-    topic("--node", default="", help="show only the scheduler's result for this node")
-    topic("--to", metavar="TARGET", help="explain connections to svc/NAME, pod/NAME or an IP")
-    add(
-        "--to-namespace",
-        default="",
-        metavar="NAME",
-        help="namespace of TARGET (default: the pod's)",
-    )
-    add("--port", default="", help="port of TARGET, such as 80, 53/UDP or http (default: all)")
-    add(
-        "--kubeconfig", type=Path, metavar="FILE", help="with --to: read as this user, not as admin"
-    )
 
 
 def _add_chaos(chaos: argparse.ArgumentParser) -> None:
@@ -249,25 +239,6 @@ def _kind(arguments: argparse.Namespace) -> int:
     from .kind import cli
 
     return cli.main(arguments.rest)
-
-
-def _why(arguments: argparse.Namespace) -> int:
-    kind, slash, name = arguments.pod.rpartition("/")
-    if slash and kind not in ("pod", "pods", "po"):
-        raise ClusterError(f'{arguments.pod}: Invalid value: "{kind}": only pods are supported')
-    if arguments.to is None:
-        from .why import explain
-
-        if arguments.to_namespace or arguments.port or arguments.kubeconfig:
-            raise ClusterError("--to-namespace, --port and --kubeconfig need --to")
-        print(explain(control_plane(arguments), arguments.namespace, name, arguments.node))
-        return 0
-    from . import why_connection
-
-    spec, target = control_plane(arguments), (arguments.to, arguments.to_namespace, arguments.port)
-    question = why_connection.Question(arguments.namespace, name, *target)
-    print(why_connection.explain(spec, arguments.kubeconfig or spec.kubeconfig, question))
-    return 0
 
 
 def _list(arguments: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""`pybernetes why`: prints the scheduler's explanation for a pod."""
+"""`pybernetes why pod/NAME`: the scheduler's explanation for a pod."""
 
 import asyncio
 from collections.abc import Iterator, Sequence
@@ -22,21 +22,30 @@ NAMES_SHOWN = 3
 
 def explain(spec: ClusterSpec, namespace: str, name: str, node: str = "") -> str:
     """Return why a pod is where it is, or nowhere; or why not on `node`. Raises ClusterError."""
-    reply = asyncio.run(_ask(spec, pb.ExplainRequest(namespace=namespace, name=name)))
-    pod = f"{namespace}/{name}"
+
+    async def as_admin() -> pb.ExplainReply:
+        async with dial(f"{LOOPBACK}:{spec.ports['scheduler']}", admin_files(spec)) as channel:
+            try:
+                return await ask(channel, namespace, name)
+            except grpc.aio.AioRpcError as error:
+                raise ClusterError(f"the scheduler: {error.details()}") from error
+
+    reply, pod = asyncio.run(as_admin()), f"{namespace}/{name}"
     return "\n".join(about(node, pod, reply) if node else lines(pod, reply))
 
 
-async def _ask(spec: ClusterSpec, request: pb.ExplainRequest) -> pb.ExplainReply:
-    files = TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
-    async with dial(f"{LOOPBACK}:{spec.ports['scheduler']}", files) as channel:
-        try:
-            reply: pb.ExplainReply = await pb_grpc.SchedulingStub(channel).Explain(
-                request, timeout=TIMEOUT_S
-            )
-        except grpc.aio.AioRpcError as error:
-            raise ClusterError(f"the scheduler: {error.details()}") from error
-        return reply
+def admin_files(spec: ClusterSpec) -> TlsFiles:
+    """Return the administrator's certificate."""
+    return TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
+
+
+async def ask(channel: grpc.aio.Channel, namespace: str, name: str) -> pb.ExplainReply:
+    """Return the scheduler's explanation for a pod. Raises AioRpcError."""
+    request = pb.ExplainRequest(namespace=namespace, name=name)
+    reply: pb.ExplainReply = await pb_grpc.SchedulingStub(channel).Explain(
+        request, timeout=TIMEOUT_S
+    )
+    return reply
 
 
 def about(node: str, pod: str, reply: pb.ExplainReply) -> Iterator[str]:

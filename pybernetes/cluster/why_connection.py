@@ -27,8 +27,10 @@ from pybernetes.services.proxy.core.policy.model import Endpoint, Member, Policy
 from pybernetes.services.proxy.core.table import TCP
 
 from .spec import ClusterError, ClusterSpec
+from .why_command import POD_KINDS
 
-POD_KINDS, SERVICE_KINDS = ("pod", "pods", "po"), ("svc", "service", "services")
+SERVICE_KINDS = ("svc", "service", "services")
+ANY_NETWORK: Final = "0.0.0.0/0"
 PORT_MAX: Final = 65_535
 
 
@@ -55,15 +57,23 @@ class _Port(NamedTuple):
         )
 
 
-def explain(spec: ClusterSpec, kubeconfig: Path, question: Question) -> str:
-    """Return the verdict for each port and backend. Raises ClusterError."""
+async def answer(client: ObjectsClient, spec: ClusterSpec | None, question: Question) -> str:
+    """Return the verdict for each port and backend. Raises ApiError, ClusterError.
 
-    async def ask() -> list[str]:
+    Only `spec` knows the cluster's networks, so without it the target cannot be an IP.
+    """
+    return "\n".join(await _Inquiry(client, spec).answer(question))
+
+
+def explain(spec: ClusterSpec, kubeconfig: Path, question: Question) -> str:
+    """Like `answer`, as the user of a kubeconfig. Raises ClusterError."""
+
+    async def ask() -> str:
         async with connect(kubeconfig) as client:
-            return await _Inquiry(client, spec).answer(question)
+            return await answer(client, spec, question)
 
     try:
-        return "\n".join(asyncio.run(ask()))
+        return asyncio.run(ask())
     except ApiError as error:
         raise ClusterError(error.message) from error
     except KubeconfigError as error:
@@ -84,9 +94,11 @@ def _parse_port(text: str) -> _Port:
 class _Inquiry:
     """Reads each namespace once."""
 
-    def __init__(self, client: ObjectsClient, spec: ClusterSpec) -> None:
+    def __init__(self, client: ObjectsClient, spec: ClusterSpec | None) -> None:
         self._client = client
         self._spec = spec
+        self._pod_cidr = IPv4Network(spec.pod_cidr if spec else ANY_NETWORK)
+        self._service_cidr = IPv4Network(spec.service_cidr if spec else ANY_NETWORK)
         self._policies: dict[str, Sequence[Policy] | None] = {}
         self._labels: dict[str, dict[str, str] | None] = {}
         self._pods: dict[str, Sequence[Pod]] = {}
@@ -112,6 +124,10 @@ class _Inquiry:
         except ValueError:
             wanted = "must be svc/NAME, pod/NAME or an IPv4 address"
             raise ClusterError(f'--to: Invalid value: "{text}": {wanted}') from None
+        if self._spec is None:
+            raise ClusterError(
+                "--to: an IP needs a control-plane machine; use svc/NAME or pod/NAME"
+            )
         if address == self._spec.dns_address:
             return await self._direct(
                 client, await self._end("cluster DNS", model.cluster_dns(address)), port
@@ -121,7 +137,7 @@ class _Inquiry:
         except Forbidden:
             services = (await self._client.list(Service, client.namespace)).items
             is_known = any(each.spec.cluster_ip == address for each in services)
-            if not is_known and IPv4Address(address) in IPv4Network(self._spec.service_cidr):
+            if not is_known and IPv4Address(address) in self._service_cidr:
                 raise
         for service in services:
             balanced = (each.ip for each in service.status.load_balancer.ingress)
@@ -155,7 +171,7 @@ class _Inquiry:
             return [explanation.examine(client, each, protocol, port.port) for each in ends]
         selector = f"{SERVICE_NAME_LABEL}={meta.name}"
         slices = await self._client.list(EndpointSlice, meta.namespace, label_selector=selector)
-        nowhere = Nodes({}, (), IPv4Network(self._spec.service_cidr))
+        nowhere = Nodes({}, (), self._service_cidr)
         return [
             explanation.examine(client, await self._at(address, meta.namespace), protocol, number)
             for address, number in Endpoints(port, slices.items, nowhere).cluster(())
@@ -182,7 +198,7 @@ class _Inquiry:
         if namespace not in self._pods:
             self._pods[namespace] = (await self._client.list(Pod, namespace)).items
         pods = [each for each in self._pods[namespace] if each.status.pod_ip == address]
-        if not pods and IPv4Address(address) in IPv4Network(self._spec.pod_cidr):
+        if not pods and IPv4Address(address) in self._pod_cidr:
             pods += (await self._client.list(Pod, field_selector=f"status.podIP={address}")).items
         for pod in pods:
             if (end := await self._of(pod)) is not None:

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -118,10 +119,21 @@ class Namespace:
             def test(found: Json | None) -> bool:
                 return found is not None and bool(until(_view(kind, found)))
 
+        diagnose = partial(self._diagnose, resource, name)
         found = await waiting.wait(
-            client, resource, name, self._place(resource), test, described, timeout_s
+            client, resource, name, self._place(resource), test, described, timeout_s, diagnose
         )
         return _view(kind, found)
+
+    async def _diagnose(self, resource: Resource, name: str) -> str:
+        """Return the findings of `pybernetes why` for an object; empty if there are none."""
+        from pybernetes.cluster.why_report import addresses_of  # only a failed wait loads the rules
+        from pybernetes.diagnosis import report
+
+        connection = (await self.cluster.access()).connection
+        addresses = addresses_of(self.cluster.spec)
+        found = await report.of_object(connection, addresses, resource, name, self.name)
+        return "\n\n".join(report.blocks(found)) if found.findings else ""
 
     async def settle(self, timeout_s: float = SETTLE_S) -> None:
         """Wait until the cluster has no pending work.

@@ -1,7 +1,7 @@
 """Waits for an object with a watch, and explains a timeout."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import aclosing
 
 import yaml
@@ -11,6 +11,8 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
 EVENTS_SHOWN = 20
+EXPLAIN_S = 10.0
+"""How long the diagnosis and the events of a failed wait may take."""
 
 Test = Callable[[Json | None], bool]
 """A predicate on an object, which is None if the object does not exist."""
@@ -47,10 +49,11 @@ async def wait(
     test: Test,
     described: str,
     timeout_s: float,
+    diagnose: Callable[[], Awaitable[str]] | None = None,
 ) -> Json:
     """Return the object once it passes the test; for a deleted one, its final state.
 
-    Raises AssertionError with the last state seen and the events.
+    Raises AssertionError with the result of `diagnose`, the last state seen and the events.
     """
     selector = f"metadata.name={name}"
     last: Json | None = None
@@ -79,12 +82,29 @@ async def wait(
                 except errors.Gone:
                     pass  # list again
     except TimeoutError:
-        told = await events_of(client, namespace)
-        where = f" in namespace {namespace}" if resource.namespaced else ""
-        raise AssertionError(
-            f"{resource.kind} {name}{where}: not {described} after {timeout_s:g} s\n\n"
-            f"{_seen(last)}\n\nEvents in its namespace:\n{told}"
-        ) from None
+        pass
+    async with asyncio.TaskGroup() as tasks:
+        events_read = tasks.create_task(_bounded(events_of(client, namespace), "  Not read"))
+        diagnosis = await _bounded(diagnose(), "No diagnosis") if diagnose and last else ""
+    where = f" in namespace {namespace}" if resource.namespaced else ""
+    parts = (
+        diagnosis,
+        f"{resource.kind} {name}{where}: not {described} after {timeout_s:g} s",
+        _seen(last),
+        f"Events in its namespace:\n{events_read.result()}",
+    )
+    raise AssertionError("\n\n".join(filter(None, parts)))
+
+
+async def _bounded(text: Awaitable[str], otherwise: str) -> str:
+    """Return a part of the message, or why there is none: nothing may hide the timeout."""
+    try:
+        async with asyncio.timeout(EXPLAIN_S):
+            return await text
+    except TimeoutError:
+        return f"{otherwise}: no response within {EXPLAIN_S:g} s"
+    except Exception as error:
+        return f"{otherwise}: {type(error).__name__}: {error}"
 
 
 def _seen(last: Json | None) -> str:

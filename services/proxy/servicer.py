@@ -40,7 +40,9 @@ class RoutesServicer(pb_grpc.RoutesServicer):
         if request.limit < 0:
             raise BadRequest(f"limit: Invalid value: {request.limit}: must not be negative")
         listeners = self._listeners
-        routes, token = page(listeners.routes.values(), request.page_token, request.limit)
+        prefix = request.namespace and f"{request.namespace}/"
+        selected = (each for each in listeners.routes.values() if each.service.startswith(prefix))
+        routes, token = page(selected, request.page_token, request.limit)
         connections = listeners.connections(route.front for route in routes)
         return pb.ListRoutesReply(
             routes=map(self._message, routes, connections), next_page_token=token

@@ -23,6 +23,7 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/component/run.py": "the process's outermost frame",
     "pybernetes/console/mirror.py": "one watch: the error is logged and becomes its views' 500",
     "pybernetes/console/page.py": "one channel: the error is logged and becomes a 500",
+    "pybernetes/pytest/waiting.py": "a failed diagnosis is reported beside the timeout",
     "pybernetes/transport/call.py": "a caller's deserializer: the error becomes the status",
     "pybernetes/transport/light.py": "a coroutine's step: the error is handed to its call",
     "pybernetes/transport/server_call.py": "one call's handler: the error becomes its status",

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1epybernetes/rpc/routes/v1.proto\x12\x14pybernetes.routes.v1\"6\n\x11ListRoutesRequest\x12\r\n\x05limit\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"W\n\x0fListRoutesReply\x12+\n\x06routes\x18\x01 \x03(\x0b\x32\x1b.pybernetes.routes.v1.Route\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xd9\x01\n\x05Route\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x11\n\tport_name\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x10\n\x08protocol\x18\x04 \x01(\t\x12\x13\n\x0b\x63onnections\x18\x05 \x01(\x05\x12\x15\n\rbackend_count\x18\x06 \x01(\x05\x12\x1d\n\x15healthy_backend_count\x18\x07 \x01(\x05\x12/\n\x08\x62\x61\x63kends\x18\x08 \x03(\x0b\x32\x1d.pybernetes.routes.v1.Backend\x12\r\n\x05\x65rror\x18\t \x01(\t\"@\n\x07\x42\x61\x63kend\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0f\n\x07healthy\x18\x02 \x01(\x08\x12\x13\n\x0b\x63onnections\x18\x03 \x01(\x05\x32`\n\x06Routes\x12V\n\x04List\x12\'.pybernetes.routes.v1.ListRoutesRequest\x1a%.pybernetes.routes.v1.ListRoutesReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1epybernetes/rpc/routes/v1.proto\x12\x14pybernetes.routes.v1\"I\n\x11ListRoutesRequest\x12\r\n\x05limit\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\x12\x11\n\tnamespace\x18\x03 \x01(\t\"W\n\x0fListRoutesReply\x12+\n\x06routes\x18\x01 \x03(\x0b\x32\x1b.pybernetes.routes.v1.Route\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xd9\x01\n\x05Route\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x11\n\tport_name\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x10\n\x08protocol\x18\x04 \x01(\t\x12\x13\n\x0b\x63onnections\x18\x05 \x01(\x05\x12\x15\n\rbackend_count\x18\x06 \x01(\x05\x12\x1d\n\x15healthy_backend_count\x18\x07 \x01(\x05\x12/\n\x08\x62\x61\x63kends\x18\x08 \x03(\x0b\x32\x1d.pybernetes.routes.v1.Backend\x12\r\n\x05\x65rror\x18\t \x01(\t\"@\n\x07\x42\x61\x63kend\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0f\n\x07healthy\x18\x02 \x01(\x08\x12\x13\n\x0b\x63onnections\x18\x03 \x01(\x05\x32`\n\x06Routes\x12V\n\x04List\x12\'.pybernetes.routes.v1.ListRoutesRequest\x1a%.pybernetes.routes.v1.ListRoutesReplyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,13 +32,13 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'pybernetes.rpc.routes.v1_pb
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_LISTROUTESREQUEST']._serialized_start=56
-  _globals['_LISTROUTESREQUEST']._serialized_end=110
-  _globals['_LISTROUTESREPLY']._serialized_start=112
-  _globals['_LISTROUTESREPLY']._serialized_end=199
-  _globals['_ROUTE']._serialized_start=202
-  _globals['_ROUTE']._serialized_end=419
-  _globals['_BACKEND']._serialized_start=421
-  _globals['_BACKEND']._serialized_end=485
-  _globals['_ROUTES']._serialized_start=487
-  _globals['_ROUTES']._serialized_end=583
+  _globals['_LISTROUTESREQUEST']._serialized_end=129
+  _globals['_LISTROUTESREPLY']._serialized_start=131
+  _globals['_LISTROUTESREPLY']._serialized_end=218
+  _globals['_ROUTE']._serialized_start=221
+  _globals['_ROUTE']._serialized_end=438
+  _globals['_BACKEND']._serialized_start=440
+  _globals['_BACKEND']._serialized_end=504
+  _globals['_ROUTES']._serialized_start=506
+  _globals['_ROUTES']._serialized_end=602
 # @@protoc_insertion_point(module_scope)

@@ -1,0 +1,159 @@
+"""Evidence from outside the API's objects: container logs, and the components' own reports.
+
+Everything is read with the caller's credentials. What cannot be read is returned as a `Gap`.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from typing import Final, NamedTuple, TypeVar
+
+import grpc
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.client.calls import api_error
+from pybernetes.client.kubeconfig import Access
+from pybernetes.client.rest import Rest, path_of
+from pybernetes.component.rpc_channel import dial
+from pybernetes.component.tls import TlsFiles
+from pybernetes.machinery import errors
+from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
+from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
+from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
+from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
+
+from .core.findings import Finding, LogRequest
+from .core.snapshot import RouteReport, Snapshot, SyncError
+
+T = TypeVar("T")
+
+LOG_LINES: Final = 10
+LOG_LINE_CHARS_MAX: Final = 500
+LOG_BYTES_MAX: Final = 256 << 10
+LOGS_MAX: Final = 20
+"""Only so many of the worst findings get a log."""
+TIMEOUT_S: Final = 3.0
+"""For one log or report: a frozen node or component must not hold up the diagnosis."""
+FORBIDDEN: Final = "forbidden"
+
+Addresses = Mapping[str, str]
+"""The `host:port` of `scheduler`, `controller` and `proxy`; empty if they are not known."""
+
+
+class Gap(NamedTuple):
+    """Something that could not be read, and was therefore not checked."""
+
+    what: str
+    """A resource such as `nodes` or `pods/log`, or a component."""
+    reason: str
+
+    @classmethod
+    def of(cls, what: str, error: errors.ApiError) -> "Gap":
+        """Return the gap that an error leaves."""
+        return cls(what, FORBIDDEN if isinstance(error, errors.Forbidden) else error.message)
+
+
+async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Finding], list[Gap]]:
+    """Return the findings with the last lines of the logs that they want."""
+    wanted = list(dict.fromkeys(each.wants_log for each in findings if each.wants_log))
+    logs: dict[LogRequest | None, tuple[str, ...]] = {}
+    gaps: set[Gap] = set()
+    if len(wanted) > LOGS_MAX:
+        gaps.add(Gap("pods/log", f"only the first {LOGS_MAX} logs are read"))
+
+    async def read(request: LogRequest) -> None:
+        try:
+            logs[request] = await log_tail(rest, request)
+        except errors.ApiError as error:
+            gaps.add(Gap.of("pods/log", error))
+
+    async with asyncio.TaskGroup() as tasks:
+        for each in wanted[:LOGS_MAX]:
+            tasks.create_task(read(each))
+    return [replace(each, log=logs.get(each.wants_log, ())) for each in findings], sorted(gaps)
+
+
+async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:
+    """Return the last lines of a container's log; long ones are truncated. Raises ApiError."""
+    query = {
+        "container": request.container,
+        "previous": str(request.previous).lower(),
+        "tailLines": str(LOG_LINES),
+        "limitBytes": str(LOG_BYTES_MAX),
+    }
+    path = path_of(Pod.resource, request.namespace, request.pod, "log")
+    body = (await rest.request("GET", path, query, timeout_s=TIMEOUT_S)).body
+    lines = (each.decode(errors="replace") for each in body.splitlines()[-LOG_LINES:])
+    return tuple(
+        each if len(each) <= LOG_LINE_CHARS_MAX else f"{each[:LOG_LINE_CHARS_MAX]}..."
+        for each in lines
+    )
+
+
+async def read_reports(
+    snapshot: Snapshot, access: Access, addresses: Addresses, namespace: str = ""
+) -> list[Gap]:
+    """Put the controllers' errors and the proxy's routes into a snapshot."""
+    gaps = []
+
+    async def controller(channel: grpc.aio.Channel) -> None:
+        snapshot.sync_errors = await _sync_errors(channel)
+
+    async def proxy(channel: grpc.aio.Channel) -> None:
+        snapshot.routes = await _routes(channel, namespace)
+
+    async def read(name: str, call: Callable[[grpc.aio.Channel], Awaitable[None]]) -> None:
+        try:
+            await ask(name, access, addresses, call)
+        except errors.ApiError as error:
+            gaps.append(Gap.of(name, error))
+
+    snapshot.sync_errors, snapshot.routes = (), {}
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(read("controller", controller))
+        tasks.create_task(read("proxy", proxy))
+    return sorted(gaps)
+
+
+async def ask(
+    component: str,
+    access: Access,
+    addresses: Addresses,
+    call: Callable[[grpc.aio.Channel], Awaitable[T]],
+) -> T:
+    """Call a component, which authorizes the caller's certificate itself. Raises ApiError."""
+    if component not in addresses:
+        raise errors.Unavailable("only available on a control-plane machine of the cluster")
+    if not isinstance(access.tls, TlsFiles):
+        raise errors.Unauthorized("needs a client certificate, not a token")
+    try:
+        async with dial(addresses[component], access.tls) as channel:
+            return await call(channel)
+    except grpc.aio.AioRpcError as error:
+        raise api_error(error) from None
+
+
+async def _sync_errors(channel: grpc.aio.Channel) -> list[SyncError]:
+    reply = await ControllersStub(channel).List(ListControllersRequest(), timeout=TIMEOUT_S)
+    failing = [(each.name, each.last_error) for each in reply.controllers if each.failing]
+    return [
+        SyncError(name, error.key, error.message, datetime.fromisoformat(error.time))
+        for name, error in failing
+        if error.time
+    ]
+
+
+async def _routes(channel: grpc.aio.Channel, namespace: str) -> dict[str, list[RouteReport]]:
+    routes: dict[str, list[RouteReport]] = {}
+    request = ListRoutesRequest(namespace=namespace)
+    while True:
+        reply = await RoutesStub(channel).List(request, timeout=TIMEOUT_S)
+        for each in reply.routes:
+            unhealthy = tuple(it.address for it in each.backends if not it.healthy)
+            counts = (each.backend_count, each.healthy_backend_count)
+            report = RouteReport(each.port_name, each.address, *counts, unhealthy, each.error)
+            routes.setdefault(each.service, []).append(report)
+        if not reply.next_page_token:
+            return routes
+        request.page_token = reply.next_page_token

@@ -1,0 +1,141 @@
+"""Reads a snapshot once: of all that the caller may list, or of what concerns one object."""
+
+import asyncio
+from collections.abc import Collection, Coroutine, Iterable
+from contextlib import suppress
+from typing import Any, Final, TypeVar
+
+from pybernetes.api.core_v1 import (
+    Event,
+    Namespace,
+    Node,
+    PersistentVolume,
+    PersistentVolumeClaim,
+    Pod,
+)
+from pybernetes.api.networking_v1 import IngressClass
+from pybernetes.api.storage_v1 import StorageClass
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.machinery import errors
+
+from .core.findings import Ref, resource_name
+from .core.snapshot import FIELD_SELECTORS, KINDS, Snapshot
+from .evidence import FORBIDDEN, Gap
+
+T = TypeVar("T")
+
+NAMESPACED: Final = tuple(each for each in KINDS if each.resource.namespaced)
+GETS_MAX: Final = 50
+"""With more objects to get by name, one list is cheaper."""
+NAMESPACES_SHOWN: Final = 5
+_FATAL: Final = (errors.Unauthorized, errors.Unavailable, errors.Timeout)
+"""Other errors concern one resource, and leave a gap."""
+
+
+async def together(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+    """Run coroutines concurrently. Raises the first ApiError, after cancelling the others."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(each) for each in work]
+    except* errors.ApiError as failed:
+        raise failed.exceptions[0] from None
+    return [each.result() for each in tasks]
+
+
+class Reader:
+    """Fills one snapshot. Its methods raise ApiError if the API server is of no use at all."""
+
+    def __init__(self, client: ObjectsClient) -> None:
+        self.snapshot = Snapshot()
+        self._client = client
+        self._failures: dict[type[Any], errors.ApiError] = {}
+        self._read_in: dict[type[Any], set[str]] = {}
+
+    async def cluster(self, own_namespace: str) -> None:
+        """Read everything. What is forbidden cluster-wide is read namespace by namespace.
+
+        A user who may not list namespaces is only known to work in `own_namespace`.
+        """
+        await together(self._list(each) for each in KINDS)
+        names = [each.metadata.name for each in self.snapshot.list(Namespace)] or [own_namespace]
+        refused = [it for it in NAMESPACED if isinstance(self._failures.get(it), errors.Forbidden)]
+        for name in names:
+            await together(self._list(kind, name) for kind in refused)
+        for kind in refused:
+            if self.snapshot.has_read(Namespace) and len(self._read_in.get(kind, ())) == len(names):
+                del self._failures[kind]
+        self._finish()
+
+    async def namespace(self, name: str) -> None:
+        """Read a namespace, and the cluster-scoped objects that can explain its problems."""
+        lists = [self._list(each, name) for each in (*NAMESPACED, StorageClass, IngressClass)]
+        await together([*lists, self._get(Namespace, [name])])
+        snapshot = self.snapshot
+        pods = (*snapshot.suspect_pods(), *snapshot.terminating())
+        work = [self._get(Node, {it.spec.node_name for it in pods if isinstance(it, Pod)} - {""})]
+        if any(each.status.phase != "Bound" for each in snapshot.list(PersistentVolumeClaim)):
+            work.append(self._list(PersistentVolume))
+        await together(work)
+        self._finish()
+
+    async def around(self, ref: Ref) -> None:
+        """Read what can explain the problems of one object."""
+        if ref.namespace or ref.resource == "namespaces":
+            await self.namespace(ref.namespace or ref.name)
+            return
+        work = [self._list(Event, selector=f"involvedObject.kind={ref.kind}")]
+        if ref.resource == "nodes":
+            work.append(self._list(Pod, selector=f"spec.nodeName={ref.name}"))
+        await together(work)
+        self._finish()
+
+    def require_any(self) -> None:
+        """Raise the error for pods if no namespaced resource could be listed."""
+        if not any(each in self._read_in for each in NAMESPACED):
+            raise self._failures[Pod]
+
+    def gaps(self) -> list[Gap]:
+        """Return the resources that were not read, or only in some namespaces."""
+        found = []
+        for kind, error in self._failures.items():
+            gap = Gap.of(resource_name(kind.resource), error)
+            if gap.reason == FORBIDDEN and (names := sorted(self._read_in.get(kind, ()))):
+                shown = ", ".join(names[:NAMESPACES_SHOWN])
+                if (more := len(names) - NAMESPACES_SHOWN) > 0:
+                    shown += f" and {more} more"
+                gap = gap._replace(reason=f"only read in namespace {shown}")
+            found.append(gap)
+        return sorted(found)
+
+    async def _list(self, kind: type[Any], namespace: str = "", selector: str = "") -> None:
+        fields = ",".join(filter(None, (FIELD_SELECTORS.get(kind), selector)))
+        try:
+            listed = await self._client.list(kind, namespace, field_selector=fields)
+        except _FATAL:
+            raise
+        except errors.ApiError as error:
+            self._failures[kind] = error
+            return
+        for each in listed.items:
+            self.snapshot.put(each)
+        if not selector:
+            self.snapshot.mark_read(kind, namespace)
+            self._read_in.setdefault(kind, set()).add(namespace)
+
+    async def _get(self, kind: type[Any], names: Collection[str]) -> None:
+        """Read some cluster-scoped objects, if they exist."""
+
+        async def get(name: str) -> None:
+            with suppress(errors.NotFound):
+                self.snapshot.put(await self._client.get(kind, name))
+
+        try:
+            await (self._list(kind) if len(names) > GETS_MAX else together(map(get, names)))
+        except _FATAL:
+            raise
+        except errors.ApiError as error:
+            self._failures[kind] = error
+
+    def _finish(self) -> None:
+        for kind in self._failures.keys() - self._read_in.keys():
+            self.snapshot.mark_unreadable(kind)

@@ -1,0 +1,75 @@
+"""One diagnosis from start to end, for `pybernetes why` and a failed `pyb.wait`."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import msgspec
+
+from pybernetes.api.core_v1 import Namespace
+from pybernetes.client.connection import Connection
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery.resource import Resource
+
+from . import evidence
+from .core import diagnose, findings
+from .core.findings import Finding, Ref
+from .core.snapshot import BY_RESOURCE
+from .evidence import Addresses, Gap
+from .reading import Reader
+
+
+class Report(NamedTuple):
+    """The findings, worst first, and what could not be read."""
+
+    findings: list[Finding]
+    gaps: list[Gap]
+
+
+async def of_cluster(connection: Connection, addresses: Addresses, namespace: str = "") -> Report:
+    """Diagnose one namespace, or all that the caller may read. Raises ApiError."""
+    reader, access = Reader(connection.client), connection.access
+    await (reader.namespace(namespace) if namespace else reader.cluster(access.namespace))
+    reader.require_any()
+    snapshot = reader.snapshot
+    if namespace and "namespaces" not in snapshot.unreadable and not snapshot.list(Namespace):
+        await connection.client.get(Namespace, namespace)  # raises NotFound
+    gaps = reader.gaps() + await evidence.read_reports(snapshot, access, addresses, namespace)
+    found = diagnose.everything(snapshot, SystemClock().now(), namespace)
+    found, unread_logs = await evidence.with_logs(connection.rest, found)
+    return Report(found, gaps + unread_logs)
+
+
+async def of_object(
+    connection: Connection, addresses: Addresses, resource: Resource, name: str, namespace: str
+) -> Report:
+    """Diagnose one object of any kind. Raises ApiError, also if the caller cannot get it."""
+    ref = Ref.to(resource, namespace, name)
+    kind = BY_RESOURCE.get(ref.resource)
+    tree = await connection.client.get_raw(kind.resource if kind else resource, name, namespace)
+    reader = Reader(connection.client)
+    snapshot = reader.snapshot
+    if kind:  # for a caller who may get it, but not list its kind
+        snapshot.put(msgspec.convert(tree, kind))
+    await reader.around(ref)
+    gaps = reader.gaps()
+    if scope := name if kind is Namespace else ref.namespace:
+        gaps += await evidence.read_reports(snapshot, connection.access, addresses, scope)
+    now = SystemClock().now()
+    found = (
+        diagnose.explain(snapshot, ref, now)
+        if kind
+        else diagnose.explain_other(snapshot, ref, tree, now)
+    )
+    found, unread_logs = await evidence.with_logs(connection.rest, found)
+    return Report(found, gaps + unread_logs)
+
+
+def blocks(report: Report) -> Iterator[str]:
+    """Yield a terminal-safe paragraph for each finding, and one for the gaps."""
+    yield from map(findings.format, report.findings)
+    by_reason: dict[str, list[str]] = {}
+    for what, reason in report.gaps:
+        by_reason.setdefault(reason, []).append(what)
+    lines = [f"Not checked: {', '.join(each)} ({reason})" for reason, each in by_reason.items()]
+    if lines:
+        yield "\n".join(map(findings.printable, lines))
