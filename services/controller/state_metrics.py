@@ -29,22 +29,18 @@ STANDBY: Final = b"# This controller is on standby. The leader reports the clust
 class StateMetrics:
     """Serves the state metrics of one controller."""
 
-    def __init__(
-        self,
-        caches: Caches,
-        elected: Elected | None,
-        progress: Progress,
-        scrape_s: float = SCRAPE_S,
-    ) -> None:
+    def __init__(self, caches: Caches, elected: Elected | None, progress: Progress) -> None:
         """`elected` is None for a controller without leader election."""
         self._caches = caches
         self._elected = elected
         self._progress = progress
-        self._scrape_s = scrape_s
         self._scrapes = asyncio.Semaphore(SCRAPES_MAX)
 
     async def serve(self, request: Request, reply: Reply) -> None:
         """Respond to an authorized scrape. Raises ApiError, before the response begins."""
+        # Handlers start eagerly, and miss a cancellation that comes before they first resume.
+        # Take the slot only after that, so that it is always released.
+        await asyncio.sleep(0)
         if self._elected is not None and not self._elected.is_leader:
             if not self._progress.stands_by:
                 raise Unavailable("this controller is not the leader, and knows of no other")
@@ -80,9 +76,9 @@ class StateMetrics:
 
     async def _send(self, chunks: Iterable[bytes], reply: Reply) -> None:
         try:
-            async with asyncio.timeout(self._scrape_s):
+            async with asyncio.timeout(SCRAPE_S):
                 for chunk in chunks:
                     await reply.write(chunk)
                     await asyncio.sleep(0)  # `write` suspends only for a slow client
         except TimeoutError:
-            raise HttpError(503, f"the scrape took more than {self._scrape_s:g} s") from None
+            raise HttpError(503, f"the scrape took more than {SCRAPE_S:g} s") from None
