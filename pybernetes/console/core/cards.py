@@ -1,0 +1,74 @@
+"""The states of objects as the views show them: an object's own, or a finding's if that is worse."""
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from pybernetes.api.core_v1 import Pod, Service
+from pybernetes.diagnosis.core.findings import Finding, Ref
+from pybernetes.machinery.resource import Json
+
+from . import states
+from .model import Model
+from .pod_states import RANK, State
+from .states import Summary
+from .workloads import Key, Workload
+
+HEALTHY: Final[tuple[State, ...]] = ("ok", "idle")
+
+
+def key_of(ref: Ref) -> Key:
+    """Return the key of the object that `ref` names."""
+    return Key(ref.name, ref.namespace, ref.kind, ref.resource.partition(".")[2])
+
+
+class Cards:
+    """Valid until the model changes."""
+
+    def __init__(self, model: Model, findings: Iterable[Finding]) -> None:
+        self.model = model
+        self.severities: dict[Key, State] = {}
+        for finding in findings:  # worst first
+            for ref in finding.chain + finding.also_affects:
+                self.severities.setdefault(key_of(ref), finding.severity)
+
+    def state(self, key: Key, own: State) -> State:
+        """Return an object's state, given what its own fields say."""
+        found = self.severities.get(key)
+        return own if found is None or RANK[own] < RANK[found] else found
+
+    def of_workload(self, workload: Workload) -> State:
+        """Return the state of a workload."""
+        return self.state(workload.key, workload.summary().state)
+
+    def backends(self, service: Service) -> set[Workload]:
+        """Return the workloads that a Service selects."""
+        return self.model.workloads.selected_by(service.metadata.namespace, service.spec.selector)
+
+    def of_service(self, service: Service, backends: Collection[Workload]) -> State:
+        """Return the state of a Service: ok if any pod behind it is ready."""
+        own: State = "ok"
+        is_known = self.model.snapshot.has_read(Pod, service.metadata.namespace)
+        if service.metadata.deletion_timestamp is not None:
+            own = "idle"
+        elif is_known and service.spec.selector and not any(it.has_ready() for it in backends):
+            worst = min(map(self.of_workload, backends), key=RANK.__getitem__, default="warning")
+            own = "busy" if worst == "ok" else worst
+        return self.state(Key.of(service), own)
+
+    def card(self, key: Key, summary: Summary) -> Json:
+        """Return a `Card` of static/protocol.d.ts."""
+        card: Json = self.model.ref(key)._asdict()
+        return card | {"state": self.state(key, summary.state), "detail": summary.detail}
+
+    def summary(self, key: Key) -> Summary:
+        """Summarize any object. One that has not been read is ok, unless a finding names it."""
+        if (route := self.model.routes.get(key)) is not None:
+            return route.summary
+        if (workload := self.model.workloads.get(key)) is not None:
+            return workload.summary()
+        obj = self.model.snapshot.find(self.model.ref(key))
+        if isinstance(obj, Service):
+            return Summary(self.of_service(obj, self.backends(obj)), states.of_object(obj).detail)
+        if obj is not None:
+            return states.of_object(obj)
+        return Summary("warning", "not found") if self.model.is_missing(key) else Summary("ok", "")

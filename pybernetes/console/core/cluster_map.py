@@ -1,0 +1,167 @@
+"""The value of the map view: routes, Services, workloads with their pods, and nodes."""
+
+import heapq
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import islice
+from typing import Final
+
+from pybernetes.api.core_v1 import Pod, Service
+from pybernetes.diagnosis.core.findings import Finding
+from pybernetes.machinery.resource import Json
+
+from . import pod_states, states
+from .cards import Cards
+from .model import Model
+from .pod_states import RANK, State
+from .states import Summary
+from .workloads import Batch, Key, Workload
+
+CARDS_MAX: Final = 50
+"""Of routes, of Services, and of workloads."""
+PODS_MAX: Final = 60
+"""Of each workload."""
+
+DRAWN: Final = frozenset(
+    {
+        "cronjobs.batch",
+        "daemonsets.apps",
+        "deployments.apps",
+        "grpcroutes.gateway.networking.k8s.io",
+        "httproutes.gateway.networking.k8s.io",
+        "ingresses.networking.k8s.io",
+        "jobs.batch",
+        "nodes",
+        "pods",
+        "replicasets.apps",
+        "replicationcontrollers",
+        "services",
+        "statefulsets.apps",
+    }
+)
+
+Links = dict[Key, list[Key]]
+"""What each route or Service leads to."""
+
+
+def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Finding]) -> Json:
+    """Return a `ClusterMap` of static/protocol.d.ts, in O(workloads + Services + nodes)."""
+    cards = Cards(model, findings)
+    roots = {each.key: each for each in model.workloads.roots(namespace)}
+    workloads = {key: cards.of_workload(each) for key, each in roots.items()}
+    by_key = {Key.of(each): each for each in model.snapshot.list(Service, namespace)}
+    services: dict[Key, State] = {}
+    backends: Links = {}
+    for key, service in by_key.items():
+        selected = cards.backends(service)
+        services[key] = cards.of_service(service, selected)
+        backends[key] = [each.key for each in selected]
+    routes: dict[Key, State] = {}
+    targets: Links = {}
+    for key, route in model.routes.items():
+        if namespace in ("", key.namespace):
+            routes[key] = cards.state(key, route.summary.state)
+            named = (Key(name, where, "Service", "") for where, name in route.services)
+            targets[key] = [each for each in named if each in services]
+    if words := search.lower().split():
+        found = _search(words, targets, backends, workloads)
+        routes, services, workloads = (
+            {key: state for key, state in each.items() if key in found}
+            for each in (routes, services, workloads)
+        )
+    shown_workloads = _choose(workloads, {}, {})
+    shown_services = _choose(services, backends, shown_workloads)
+    shown_routes = _choose(routes, targets, shown_services)
+    return {
+        "routes": [
+            cards.card(key, model.routes[key].summary) | _to(targets[key], shown_services)
+            for key in shown_routes
+        ],
+        "services": [
+            cards.card(key, Summary(services[key], states.of_object(by_key[key]).detail))
+            | _to(backends[key], shown_workloads)
+            for key in shown_services
+        ],
+        "workloads": [_workload(cards, roots[key]) for key in shown_workloads],
+        "moreRoutes": len(routes) - len(shown_routes),
+        "moreServices": len(services) - len(shown_services),
+        "moreWorkloads": len(workloads) - len(shown_workloads),
+        "nodes": model.nodes.rows(),
+        "unreadable": [each for each in model.unreadable(namespace) if each in DRAWN],
+    }
+
+
+def _search(words: list[str], targets: Links, backends: Links, workloads: Iterable[Key]) -> set[Key]:
+    """Return the objects on the paths from route to workload whose names have all the words."""
+    paths = [(key,) for key in workloads]
+    from_service = {key: [(key, it) for it in to] or [(key,)] for key, to in backends.items()}
+    every: list[tuple[Key, ...]] = [*paths, *(it for each in from_service.values() for it in each)]
+    for key, to in targets.items():
+        every += [(key, *rest) for service in to for rest in from_service[service]] or [(key,)]
+    found: set[Key] = set()
+    for path in every:
+        names = " ".join(each.name for each in path).lower()
+        if all(word in names for word in words):
+            found.update(path)
+    return found
+
+
+def _choose(states: Mapping[Key, State], links: Links, shown: Mapping[Key, int]) -> dict[Key, int]:
+    """Return the index of each card to show: first unhealthy ones, then those linked to `shown`."""
+
+    def priority(key: Key) -> tuple[bool, bool, int, Key]:
+        rank = RANK[states[key]]
+        is_linked = key in links and any(each in shown for each in links[key])
+        return rank > RANK["warning"], not is_linked, rank, key
+
+    chosen = heapq.nsmallest(CARDS_MAX, states, key=priority)
+    return {key: index for index, key in enumerate(sorted(chosen))}
+
+
+def _to(keys: list[Key], shown: Mapping[Key, int]) -> Json:
+    return {"to": sorted(shown[each] for each in keys if each in shown)}
+
+
+def _workload(cards: Cards, workload: Workload) -> Json:
+    batches = list(workload.batches())
+    pods: list[Json] = [
+        {
+            "name": pod.metadata.name,
+            "node": pod.spec.node_name,
+            "state": batch.state,
+            "status": pod_states.status(pod),
+            "outdated": batch.is_outdated,
+        }
+        for batch, pod in _sample(batches)
+    ]
+    pods.sort(key=lambda pod: str(pod["name"]))
+    if workload.key in cards.severities:
+        _mark_stuck(cards, workload.key.namespace, pods)
+    more = sum(len(each.pods) for each in batches) - len(pods)
+    return cards.card(workload.key, workload.summary()) | {"pods": pods, "morePods": more}
+
+
+def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
+    """Give a finding's severity to its pod, and to those that are starting in the same status."""
+    stuck: dict[str, State] = {}
+    for pod in pods:
+        state = cards.state(Key(pod["name"], namespace, "Pod", ""), pod["state"])
+        if pod["state"] == "busy" and state != "busy":
+            stuck[pod["status"]] = state
+        pod["state"] = state
+    for pod in pods:
+        if pod["state"] == "busy":
+            pod["state"] = stuck.get(pod["status"], "busy")
+
+
+def _sample(batches: list[Batch]) -> Iterator[tuple[Batch, Pod]]:
+    """Yield the pods to show: those that are not ok, then ok ones of each revision in proportion."""
+    room = PODS_MAX
+    left = sum(len(each.pods) for each in batches if each.state == "ok")
+    for batch in sorted(batches, key=lambda it: (it.state == "ok", RANK[it.state], it.is_outdated)):
+        count = min(room, len(batch.pods))
+        if batch.state == "ok":
+            count = min(count, round(room * len(batch.pods) / left))
+            left -= len(batch.pods)
+        room -= count
+        for pod in islice(batch.pods.values(), count):
+            yield batch, pod

@@ -1,0 +1,112 @@
+"""Everything that the health, map and relations views read: a snapshot, and totals kept per event."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.networking_v1 import Ingress
+from pybernetes.diagnosis.core.findings import Ref, resource_name
+from pybernetes.diagnosis.core.snapshot import BY_RESOURCE, KINDS, WORKLOADS, Snapshot
+from pybernetes.machinery.resource import Resource
+
+from . import pod_states, routes
+from .nodes import Nodes, is_heartbeat
+from .pod_states import State
+from .routes import GatewayRoute, Route
+from .workloads import Key, Workloads
+
+
+class Model:
+    """The objects that the user may list."""
+
+    def __init__(self) -> None:
+        self.snapshot = Snapshot()
+        self.workloads = Workloads()
+        self.nodes = Nodes()
+        self.routes: dict[Key, Route] = {}
+        self._pod_states: dict[str, Counter[State]] = {}
+        self._resources = {(it.resource.group, it.resource.kind): it.resource for it in KINDS}
+        self._readable: dict[type[Any], set[str]] = {}
+
+    def apply(self, old: Any, new: Any) -> bool:
+        """Apply a change as an informer reports it. Return whether a view can be affected."""
+        obj = new or old
+        if not isinstance(obj, GatewayRoute):
+            (self.snapshot.remove if new is None else self.snapshot.put)(obj)
+        if isinstance(obj, Pod):
+            self._apply_pod(old, new)
+        elif isinstance(obj, Node):
+            if old is not None and new is not None and is_heartbeat(old, new):
+                return False
+            self.nodes.apply(old, new)
+        elif isinstance(obj, WORKLOADS):
+            self.workloads.apply(old, new)
+        elif isinstance(obj, Ingress | GatewayRoute):
+            if new is None:
+                del self.routes[Key.of(old)]
+            else:
+                self.routes[Key.of(new)] = routes.of(new)
+        return True
+
+    def set_readable(self, kind: type[Any], namespaces: Iterable[str]) -> None:
+        """Record the namespaces in which a kind has been listed; the empty one means all."""
+        self._readable[kind] = set(namespaces)
+        self.snapshot.mark_unreadable(kind)
+        for each in self._readable[kind]:
+            self.snapshot.mark_read(kind, each)
+
+    def forget_kind(self, kind: type[Any]) -> None:
+        """Record that a kind is no longer served."""
+        self._readable.pop(kind, None)
+        self.snapshot.mark_unreadable(kind)
+        self.snapshot.unreadable.discard(resource_name(kind.resource))
+
+    def unreadable(self, namespace: str) -> list[str]:
+        """Return the resources that could not be listed for a view of this namespace."""
+        missing = (each for each in self._readable if not self.snapshot.has_read(each, namespace))
+        return sorted(resource_name(each.resource) for each in missing)
+
+    def scope(self, selected: str, own: str) -> str:
+        """Return the namespace to show: instead of all, the user's own if only that is readable."""
+        return selected or ("" if self.snapshot.has_read(Pod) else own)
+
+    def pod_states(self, namespace: str) -> Mapping[State, int]:
+        """Return how many pods have each state, in one namespace or in all."""
+        return self._pod_states.get(namespace, {})
+
+    def add_resources(self, resources: Iterable[Resource]) -> None:
+        """Record the server's resources, which owner references name only by kind."""
+        self._resources |= {(each.group, each.kind): each for each in resources}
+
+    def ref(self, key: Key) -> Ref:
+        """Return the reference by which the page opens an object."""
+        resource = self._resources.get((key.group, key.kind))
+        if resource is not None:
+            return Ref.to(resource, key.namespace, key.name)
+        name = f"{key.kind.lower()}.{key.group}".rstrip(".")  # as kubectl accepts it
+        return Ref(name, key.kind, key.namespace, key.name)
+
+    def is_missing(self, key: Key) -> bool:
+        """Return whether an object is known not to exist."""
+        kind = BY_RESOURCE.get(self.ref(key).resource)
+        return kind is not None and self.snapshot.is_missing(kind, key.namespace, key.name)
+
+    def _apply_pod(self, old: Pod | None, new: Pod | None) -> None:
+        changes = [(it, pod_states.state(it), step) for it, step in ((old, -1), (new, 1)) if it]
+        for pod, state, step in changes:
+            self.nodes.count_pod(pod, state, step)
+            for namespace in ("", pod.metadata.namespace):
+                counts = self._pod_states.get(namespace)
+                if counts is None:
+                    counts = self._pod_states[namespace] = Counter()
+                counts[state] += step
+                if step < 0 and not counts.total():
+                    del self._pod_states[namespace]
+        before, after = changes[0][1], changes[-1][1]
+        if old and new and before == after and self.workloads.replace_pod(old, new, after):
+            return
+        if old is not None:
+            self.workloads.remove_pod(old, before)
+        if new is not None:
+            self.workloads.add_pod(new, after)

@@ -1,0 +1,87 @@
+"""The objects that an object's own fields name."""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
+from pybernetes.api.core_v1 import (
+    Container,
+    Event,
+    PersistentVolume,
+    PersistentVolumeClaim,
+    Pod,
+    PodSpec,
+    Volume,
+)
+from pybernetes.api.networking_v1 import Ingress
+from pybernetes.diagnosis.core.snapshot import WORKLOADS, claims_of
+
+from .workloads import Key, template_of
+
+ROOT_CA: Final = "kube-root-ca.crt"
+"""Admission projects this ConfigMap into every pod, so it says nothing about one."""
+
+
+def named(api_version: str, kind: str, namespace: str, name: str) -> Key:
+    """Return the key for an owner reference or the like."""
+    return Key(name, namespace, kind, api_version.rpartition("/")[0])
+
+
+def of(obj: Any) -> Iterator[Key]:
+    """Yield what an object refers to, besides its owners. A name may be empty."""
+    namespace = obj.metadata.namespace
+    if isinstance(obj, Pod):
+        yield Key(obj.spec.node_name, "", "Node", "")
+        yield from (Key(each, namespace, "PersistentVolumeClaim", "") for each in claims_of(obj))
+        yield from _of_pod_spec(namespace, obj.spec)
+    elif isinstance(obj, WORKLOADS):
+        if (template := template_of(obj)) is not None:
+            yield from _of_pod_spec(namespace, template.spec)
+    elif isinstance(obj, Ingress):
+        yield Key(obj.spec.ingress_class_name or "", "", "IngressClass", "networking.k8s.io")
+        yield from (Key(each.secret_name, namespace, "Secret", "") for each in obj.spec.tls)
+    elif isinstance(obj, HorizontalPodAutoscaler):
+        target = obj.spec.scale_target_ref
+        yield named(target.api_version, target.kind, namespace, target.name)
+    elif isinstance(obj, Event):
+        about = obj.involved_object
+        yield named(about.api_version, about.kind, about.namespace, about.name)
+    elif isinstance(obj, PersistentVolumeClaim | PersistentVolume):
+        if isinstance(obj, PersistentVolumeClaim):
+            yield Key(obj.spec.volume_name, "", "PersistentVolume", "")
+        elif (claim := obj.spec.claim_ref) is not None:
+            yield Key(claim.name, claim.namespace, "PersistentVolumeClaim", "")
+        yield Key(obj.spec.storage_class_name or "", "", "StorageClass", "storage.k8s.io")
+
+
+def _of_pod_spec(namespace: str, spec: PodSpec) -> Iterator[Key]:
+    found = [pair for each in spec.volumes for pair in _of_volume(each)]
+    found += [pair for it in spec.init_containers + spec.containers for pair in _of_container(it)]
+    found += [("Secret", each.name) for each in spec.image_pull_secrets]
+    found.append(("ServiceAccount", spec.service_account_name or "default"))
+    return (Key(name, namespace, kind, "") for kind, name in found)
+
+
+def _of_volume(volume: Volume) -> Iterator[tuple[str, str]]:
+    if volume.persistent_volume_claim is not None:
+        yield "PersistentVolumeClaim", volume.persistent_volume_claim.claim_name
+    if volume.config_map is not None:
+        yield "ConfigMap", volume.config_map.name
+    if volume.secret is not None:
+        yield "Secret", volume.secret.secret_name
+    for source in volume.projected.sources if volume.projected else ():
+        if source.config_map is not None and source.config_map.name != ROOT_CA:
+            yield "ConfigMap", source.config_map.name
+        if source.secret is not None:
+            yield "Secret", source.secret.name
+
+
+def _of_container(container: Container) -> Iterator[tuple[str, str]]:
+    values = [each.value_from for each in container.env if each.value_from is not None]
+    config_maps = [each.config_map_ref for each in container.env_from]
+    secrets = [each.secret_ref for each in container.env_from]
+    found: dict[str, list[Any]] = {
+        "ConfigMap": [*config_maps, *(each.config_map_key_ref for each in values)],
+        "Secret": [*secrets, *(each.secret_key_ref for each in values)],
+    }
+    return ((kind, each.name) for kind, refs in found.items() for each in refs if each is not None)

@@ -1,0 +1,152 @@
+"""The value of the relations view: an object's findings, and the objects related to it."""
+
+import heapq
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final
+
+from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
+from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Service
+from pybernetes.api.networking_v1 import Ingress, NetworkPolicy
+from pybernetes.diagnosis.core.findings import Finding, Ref, to_json
+from pybernetes.diagnosis.core.snapshot import WORKLOADS
+from pybernetes.machinery import labels
+from pybernetes.machinery.resource import Json
+
+from . import references
+from .cards import Cards, key_of
+from .health import FINDINGS_MAX
+from .model import Model
+from .nodes import natural
+from .pod_states import RANK
+from .routes import GATEWAY_GROUP
+from .workloads import Key, Workload, labels_of_template
+
+RELATED_MAX: Final = 100
+
+_USED_BY_PODS: Final = ("configmaps", "secrets", "serviceaccounts", "persistentvolumeclaims")
+
+
+def relations(cards: Cards, ref: Ref, obj: Any, findings: Sequence[Finding]) -> Json:
+    """Return a `Relations` of static/protocol.d.ts.
+
+    `obj` is None if the object does not exist, and may have only its metadata if it is not in the
+    snapshot. Owners come first and pods last.
+    """
+    model, own = cards.model, key_of(ref)
+    owned = sorted(_owned(model, obj), key=lambda each: (each.kind, natural(each.name)))
+    found = [*_owners(model, obj), *_users(model, ref, obj), *_used(model, own, obj), *owned]
+    keys = [each for each in dict.fromkeys(found) if each.name and each != own]
+    more = max(0, len(keys) - RELATED_MAX)
+    keys = keys[:RELATED_MAX]
+    pods, total = _pods(model, ref, obj, RELATED_MAX - len(keys))
+    return {
+        "findings": [to_json(each) for each in findings[:FINDINGS_MAX]],
+        "related": [cards.card(key, cards.summary(key)) for key in keys + pods],
+        "moreRelated": more + total - len(pods),
+    }
+
+
+def _owners(model: Model, obj: Any) -> list[Key]:
+    """Return the owners, and their owners as far as the snapshot has them; outermost first."""
+    found: dict[Key, None] = {}
+    pending = [] if obj is None else [obj]
+    while pending and len(found) < RELATED_MAX:
+        meta = pending.pop().metadata
+        for each in meta.owner_references:
+            ref = model.ref(references.named(each.api_version, each.kind, meta.namespace, each.name))
+            if key_of(ref) not in found and (owner := model.snapshot.find(ref)) is not None:
+                pending.append(owner)
+            found[key_of(ref)] = None
+    return list(found)[::-1]
+
+
+def _owned(model: Model, obj: Any) -> Iterator[Key]:
+    """Yield the owned objects other than pods."""
+    if obj is None:
+        return
+    yield from (Key.of(each) for each in model.snapshot.owned_by(obj) if not isinstance(each, Pod))
+    for key, route in model.routes.items():
+        if any(each.uid == obj.metadata.uid for each in route.obj.metadata.owner_references):
+            yield key
+
+
+def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
+    """Return the objects that refer to this one, or select it."""
+    snapshot, own, pair = model.snapshot, key_of(ref), (ref.namespace, ref.name)
+    found: list[Key] = []
+    if isinstance(obj, (Pod, *WORKLOADS)):
+        pod_labels = obj.metadata.labels if isinstance(obj, Pod) else labels_of_template(obj)
+        found += map(Key.of, snapshot.services_of(ref.namespace, pod_labels))
+        policies = snapshot.list(NetworkPolicy, ref.namespace)
+        found += (Key.of(it) for it in policies if _selector(it).matches(pod_labels))
+    if ref.resource == "services":
+        found += (key for key, route in model.routes.items() if pair in route.services)
+    if ref.resource == f"gateways.{GATEWAY_GROUP}":
+        found += (key for key, route in model.routes.items() if pair in route.gateways)
+    if ref.resource in _USED_BY_PODS:
+        for each in model.workloads.roots(ref.namespace):
+            if each.key.kind != "Pod" or ref.resource != "persistentvolumeclaims":
+                found += [each.key] if own in references.of(_example(each)) else []
+    for kind in (HorizontalPodAutoscaler, Ingress, PersistentVolumeClaim):
+        found += (Key.of(it) for it in snapshot.list(kind, ref.namespace) if own in references.of(it))
+    return sorted(found, key=lambda each: (each.kind, each))
+
+
+def _used(model: Model, own: Key, obj: Any) -> Iterator[Key]:
+    """Yield the objects that this one refers to, selects or contains, other than pods."""
+    if (route := model.routes.get(own)) is not None:
+        yield from (Key(name, ns, "Gateway", GATEWAY_GROUP) for ns, name in sorted(route.gateways))
+        yield from (Key(name, ns, "Service", "") for ns, name in sorted(route.services))
+    if obj is None:
+        return
+    yield from references.of(obj)
+    workloads: Iterable[Workload] = ()
+    if isinstance(obj, Service):
+        selected = model.workloads.selected_by(own.namespace, obj.spec.selector)
+        workloads = (each for each in selected if each.key.kind != "Pod")
+    elif isinstance(obj, NetworkPolicy):
+        selector = _selector(obj)
+        roots = model.workloads.roots(own.namespace)
+        workloads = (each for each in roots if selector.matches(_pod_labels(each)))
+    elif (own.kind, own.group) == ("Namespace", ""):
+        workloads = model.workloads.roots(own.name)
+    yield from sorted(each.key for each in workloads)
+
+
+def _pods(model: Model, ref: Ref, obj: Any, room: int) -> tuple[list[Key], int]:
+    """Return the first of an object's pods, unhealthy ones preferred, and how many it has."""
+    snapshot = model.snapshot
+    workload = None if ref.resource == "pods" else model.workloads.get(key_of(ref))
+    if workload is not None:
+        batches = list(workload.batches())
+        ranked = [(RANK[batch.state], name) for batch in batches for name in batch.pods]
+        names = [name for _, name in heapq.nsmallest(room, ranked)]
+        return [Key(name, ref.namespace, "Pod", "") for name in names], len(ranked)
+    pods: Iterable[Any] = () if obj is None else snapshot.owned_by(obj)
+    if ref.resource == "nodes":
+        pods = snapshot.pods_on(ref.name)
+    elif ref.resource == "persistentvolumeclaims":
+        pods = snapshot.pods_using(ref.namespace, ref.name)
+    elif isinstance(obj, Service):
+        pods = snapshot.selected_by(ref.namespace, obj.spec.selector)
+    suspects = set(map(id, snapshot.suspect_pods()))
+    found = [
+        (id(each) not in suspects, each.metadata.name, each.metadata.namespace)
+        for each in pods
+        if isinstance(each, Pod)
+    ]
+    return [Key(name, ns, "Pod", "") for _, name, ns in heapq.nsmallest(room, found)], len(found)
+
+
+def _selector(policy: NetworkPolicy) -> labels.Selector:
+    return labels.from_label_selector(policy.spec.pod_selector)
+
+
+def _example(workload: Workload) -> Any:
+    """Return an object that has the workload's pod spec."""
+    return workload.obj or workload.any_pod() or next(iter(workload.children.values())).obj
+
+
+def _pod_labels(workload: Workload) -> Any:
+    obj = _example(workload)
+    return obj.metadata.labels if isinstance(obj, Pod) else labels_of_template(obj)

@@ -1,0 +1,139 @@
+"""The state and the one-line detail of workloads, nodes and other objects."""
+
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
+from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
+from pybernetes.api.batch_v1 import Job
+from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod, Service
+
+from . import pod_states
+from .pod_states import State
+
+PORTS_SHOWN: Final = 3
+
+_PHASES: Final[Mapping[str, State]] = {
+    "Pending": "busy",
+    "Released": "idle",
+    "Lost": "error",
+    "Failed": "error",
+}
+_NODE_PROBLEMS: Final = ("MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable")
+
+PodCounts = Mapping[State, int]
+
+
+class Summary(NamedTuple):
+    """What a card shows besides the name."""
+
+    state: State
+    detail: str
+
+
+def of_object(obj: Any) -> Summary:
+    """Summarize an object from its own fields. Workloads need `of_workload`."""
+    if isinstance(obj, Pod):
+        return Summary(pod_states.state(obj), pod_states.status(obj))
+    if obj.metadata.deletion_timestamp is not None:
+        return Summary("idle", "Terminating")
+    if isinstance(obj, Node):
+        return _of_node(obj)
+    if isinstance(obj, Service):
+        return Summary("ok", obj.spec.external_name or _ports(obj))
+    if isinstance(obj, PersistentVolumeClaim | PersistentVolume):
+        return Summary(_PHASES.get(obj.status.phase, "ok"), obj.status.phase)
+    if isinstance(obj, HorizontalPodAutoscaler):
+        return Summary("ok", f"{obj.spec.min_replicas} to {obj.spec.max_replicas} replicas")
+    return Summary("ok", "")
+
+
+def of_workload(obj: Any, pods: PodCounts) -> Summary:
+    """Summarize a Job or a workload that has replicas."""
+    if obj.metadata.deletion_timestamp is not None:
+        return Summary("idle", "Terminating")
+    if isinstance(obj, Job):
+        return _of_job(obj, pods)
+    if isinstance(obj, DaemonSet):
+        desired, ready = obj.status.desired_number_scheduled, obj.status.number_ready
+    else:
+        desired = 1 if obj.spec.replicas is None else obj.spec.replicas
+        ready = obj.status.ready_replicas
+    detail = f"{ready}/{desired} ready"
+    is_rolling = _is_rolling_out(obj, desired)
+    if ready >= desired and not is_rolling:
+        return Summary("ok" if desired else "idle", detail)
+    is_stuck = any(
+        (each.type, each.status) in (("Progressing", "False"), ("ReplicaFailure", "True"))
+        for each in obj.status.conditions
+    )
+    if is_stuck or _has_failing(pods):
+        return Summary("warning" if ready else "error", detail)
+    return Summary("busy", detail)
+
+
+def of_pods(pods: PodCounts) -> Summary:
+    """Summarize an owner of which only the pods are known."""
+    ready, active = pods.get("ok", 0), sum(pods.values()) - pods.get("idle", 0)
+    detail = f"{ready}/{active} ready"
+    if _has_failing(pods):
+        return Summary("warning" if ready else "error", detail)
+    return Summary("busy" if ready < active else "ok" if active else "idle", detail)
+
+
+def _has_failing(pods: PodCounts) -> bool:
+    return bool(pods.get("error") or pods.get("warning"))
+
+
+def _is_rolling_out(obj: Any, desired: int) -> bool:
+    status = obj.status
+    if status.observed_generation < obj.metadata.generation:
+        return True
+    if isinstance(obj, Deployment):
+        return not obj.spec.paused and status.updated_replicas < max(desired, status.replicas)
+    if not isinstance(obj, StatefulSet | DaemonSet) or obj.spec.update_strategy.type == "OnDelete":
+        return False
+    if isinstance(obj, DaemonSet):
+        return obj.status.updated_number_scheduled < desired
+    rolling = obj.spec.update_strategy.rolling_update
+    return obj.status.updated_replicas < desired - ((rolling and rolling.partition) or 0)
+
+
+def _of_job(job: Job, pods: PodCounts) -> Summary:
+    conditions = {each.type for each in job.status.conditions if each.status == "True"}
+    if "Failed" in conditions:
+        return Summary("error", "Failed")
+    if "Complete" in conditions:
+        return Summary("idle", "Complete")
+    if job.spec.suspend:
+        return Summary("idle", "Suspended")
+    detail = f"{job.status.succeeded}/{job.spec.completions or 1} succeeded"
+    if pods.get("ok"):
+        return Summary("ok", detail)
+    return Summary("warning" if _has_failing(pods) else "busy", detail)
+
+
+def _of_node(node: Node) -> Summary:
+    conditions = {each.type: each.status for each in node.status.conditions}
+    if conditions.get("Ready") != "True":
+        return Summary("error" if "Ready" in conditions else "busy", "NotReady")
+    for each in _NODE_PROBLEMS:
+        if conditions.get(each) == "True":
+            return Summary("warning", each)
+    if node.spec.unschedulable:
+        return Summary("idle", "SchedulingDisabled")
+    return Summary("ok", "Ready")
+
+
+def _ports(service: Service) -> str:
+    ports = [
+        f"{each.port}{f':{each.node_port}' if each.node_port else ''}/{each.protocol or 'TCP'}"
+        for each in service.spec.ports
+    ]
+    return first_of(ports, PORTS_SHOWN)
+
+
+def first_of(words: list[str], shown: int) -> str:
+    """Return the first words, and how many more there are."""
+    more = f" +{len(words) - shown}" if len(words) > shown else ""
+    return ", ".join(words[:shown]) + more

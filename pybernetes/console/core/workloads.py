@@ -1,0 +1,272 @@
+"""Pods grouped by their owners. An event costs O(1), and no query walks a workload's pods."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
+from pybernetes.api.batch_v1 import CronJob
+from pybernetes.api.core_v1 import Pod
+from pybernetes.diagnosis.core.snapshot import controller_reference
+
+from . import states
+from .pod_states import State
+from .states import Summary
+
+DEPLOYMENT_REVISION: Final = "deployment.kubernetes.io/revision"
+DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
+POD_GENERATION: Final = "pod-template-generation"
+POD_REVISION: Final = "controller-revision-hash"
+REVISION_DIGITS_MAX: Final = 19
+
+
+class Key(NamedTuple):
+    """Names a workload as an owner reference does. Keys sort by name."""
+
+    name: str
+    namespace: str
+    kind: str
+    group: str
+
+    @classmethod
+    def of(cls, obj: Any) -> "Key":
+        """Return the key of an object."""
+        return cls(obj.metadata.name, obj.metadata.namespace, obj.resource.kind, obj.resource.group)
+
+
+class Batch(NamedTuple):
+    """Pods of one workload that have the same state and revision."""
+
+    state: State
+    is_outdated: bool
+    pods: Mapping[str, Pod]
+
+
+class Workload:
+    """An owner of pods, or a pod without an owner."""
+
+    __slots__ = ("_summary", "children", "key", "obj", "parent", "pods")
+
+    def __init__(self, key: Key) -> None:
+        self.key = key
+        self.obj: Any = None
+        """None for a pod, and for an owner that is not in the snapshot."""
+        self.parent: Workload | None = None
+        """The owner of a ReplicaSet, or the CronJob of a Job."""
+        self.children: dict[Key, Workload] = {}
+        self.pods: dict[tuple[State, str], dict[str, Pod]] = {}
+        """By state and revision, then by name."""
+        self._summary: Summary | None = None
+
+    def changed(self) -> None:
+        """Forget what was derived from the object and its pods."""
+        self._summary = None
+        if self.parent is not None:
+            self.parent.changed()
+
+    def summary(self) -> Summary:
+        """Return the state and the detail."""
+        if self._summary is None:
+            self._summary = self._summarize()
+        return self._summary
+
+    def counts(self) -> dict[State, int]:
+        """Return how many pods have each state, those of its children included."""
+        found: dict[State, int] = {}
+        for each in (self, *self.children.values()):
+            for (state, _), pods in each.pods.items():
+                found[state] = found.get(state, 0) + len(pods)
+        return found
+
+    def has_ready(self) -> bool:
+        """Return whether any of its pods is ready."""
+        return "ok" in self.counts()
+
+    def any_pod(self) -> Pod | None:
+        """Return one of its pods."""
+        return next((pod for each in self.batches() for pod in each.pods.values()), None)
+
+    def batches(self) -> Iterator[Batch]:
+        """Yield its pods and those of its children."""
+        current = _current_revision(self.obj)
+        for (state, revision), pods in self.pods.items():
+            yield Batch(state, bool(current) and revision != current, pods)
+        newest = max(map(_deployment_revision, self.children.values()), default=0)
+        for child in self.children.values():
+            for (state, _), pods in child.pods.items():
+                yield Batch(state, 0 < _deployment_revision(child) < newest, pods)
+
+    def _summarize(self) -> Summary:
+        if self.key.kind == "Pod" and not self.key.group:
+            return states.of_object(self.any_pod())
+        if self.obj is None:
+            return states.of_pods(self.counts())
+        if not isinstance(self.obj, CronJob):
+            return states.of_workload(self.obj, self.counts())
+        if self.obj.spec.suspend:
+            return Summary("idle", "Suspended")
+        last = max(self.children.values(), key=_creation, default=None)
+        return Summary(last.summary().state if last else "idle", self.obj.spec.schedule)
+
+
+class Workloads:
+    """All workloads, and which of them have which pod labels."""
+
+    def __init__(self) -> None:
+        self._all: dict[Key, Workload] = {}
+        self._labelled: dict[tuple[str, str, str], Counter[Workload]] = {}
+        """By namespace, key and value: how many pods and templates of a workload have the label."""
+
+    def get(self, key: Key) -> Workload | None:
+        """Return one workload, which may have a parent."""
+        return self._all.get(key)
+
+    def roots(self, namespace: str) -> list[Workload]:
+        """Return the workloads without a parent, of one namespace or of all."""
+        return [
+            each
+            for each in self._all.values()
+            if each.parent is None and (not namespace or each.key.namespace == namespace)
+        ]
+
+    def selected_by(self, namespace: str, selector: Mapping[str, str]) -> set[Workload]:
+        """Return the roots whose pods or templates have all these labels."""
+        groups = [self._labelled.get((namespace, *pair), ()) for pair in selector.items()]
+        return {
+            each.parent or each
+            for each in min(groups, key=len, default=())
+            if all(each in group for group in groups)
+        }
+
+    def add_pod(self, pod: Pod, state: State) -> None:
+        """Add a pod that is not known."""
+        workload = self._ensure(_owner_of_pod(pod))
+        workload.pods.setdefault((state, _revision(pod)), {})[pod.metadata.name] = pod
+        self._count_labels(workload, pod.metadata.labels, 1)
+        workload.changed()
+
+    def remove_pod(self, pod: Pod, state: State) -> None:
+        """Remove a pod, exactly as it was added."""
+        workload = self._all[_owner_of_pod(pod)]
+        batch = state, _revision(pod)
+        del workload.pods[batch][pod.metadata.name]
+        if not workload.pods[batch]:
+            del workload.pods[batch]
+        self._count_labels(workload, pod.metadata.labels, -1)
+        self._release(workload)
+
+    def replace_pod(self, old: Pod, new: Pod, state: State) -> bool:
+        """Update a pod whose state is unchanged, if it can keep its place in its batch."""
+        owner = _owner_of_pod(old)
+        if old.metadata.labels != new.metadata.labels or owner != _owner_of_pod(new):
+            return False
+        self._all[owner].pods[state, _revision(new)][new.metadata.name] = new
+        self._all[owner].changed()
+        return True
+
+    def apply(self, old: Any, new: Any) -> None:
+        """Apply a change of a Deployment, Job or other workload."""
+        workload = self._ensure(Key.of(new or old))
+        self._count_labels(workload, _template_labels(workload), -1)
+        if (parent := workload.parent) is not None:
+            del parent.children[workload.key]
+            workload.parent = None
+            self._release(parent)
+        workload.obj = new
+        if new is not None and (owner := _parent_of(new)) is not None:
+            workload.parent = self._ensure(owner)
+            workload.parent.children[workload.key] = workload
+        self._count_labels(workload, _template_labels(workload), 1)
+        self._release(workload)
+
+    def _ensure(self, key: Key) -> Workload:
+        found = self._all.get(key)
+        if found is None:
+            found = self._all[key] = Workload(key)
+        return found
+
+    def _release(self, workload: Workload) -> None:
+        workload.changed()
+        if workload.obj is None and not workload.pods and not workload.children:
+            del self._all[workload.key]
+
+    def _count_labels(self, workload: Workload, labels: Mapping[str, str], step: int) -> None:
+        for key, value in labels.items():
+            label = workload.key.namespace, key, value
+            counts = self._labelled.get(label)
+            if counts is None:
+                counts = self._labelled[label] = Counter()
+            counts[workload] += step
+            if not counts[workload]:
+                del counts[workload]
+                if not counts:
+                    del self._labelled[label]
+
+
+def _owner(obj: Any) -> Key | None:
+    owner = controller_reference(obj)
+    if owner is None:
+        return None
+    return Key(owner.name, obj.metadata.namespace, owner.kind, owner.api_version.rpartition("/")[0])
+
+
+def _owner_of_pod(pod: Pod) -> Key:
+    owner = _owner(pod)
+    return Key.of(pod) if owner is None or owner[2:] in (("Node", ""), ("Pod", "")) else owner
+
+
+def _parent_of(obj: Any) -> Key | None:
+    """Return the workload that shows this one's pods. A parent never has a parent itself."""
+    owner = _owner(obj)
+    if owner is None:
+        return None
+    if obj.resource.kind == "Job":
+        return owner if owner[2:] == ("CronJob", "batch") else None
+    is_extension = "." in owner.group
+    is_parent = is_extension or owner[2:] == ("Deployment", "apps")
+    return owner if obj.resource.kind == "ReplicaSet" and is_parent else None
+
+
+def _template_labels(workload: Workload) -> Mapping[str, str]:
+    if workload.obj is None or workload.parent is not None:
+        return {}
+    return labels_of_template(workload.obj)
+
+
+def template_of(obj: Any) -> Any:
+    """Return the pod template of a workload; a ReplicationController may have none."""
+    return (obj.spec.job_template.spec if isinstance(obj, CronJob) else obj.spec).template
+
+
+def labels_of_template(obj: Any) -> Mapping[str, str]:
+    """Return the labels that a workload gives to its pods."""
+    template = template_of(obj)
+    return {} if template is None else template.metadata.labels
+
+
+def _revision(pod: Pod) -> str:
+    labels = pod.metadata.labels
+    return labels.get(POD_GENERATION) or labels.get(POD_REVISION, "")
+
+
+def _current_revision(obj: Any) -> str:
+    """Return the `_revision` of pods that are up to date; empty if no pod is outdated."""
+    if isinstance(obj, StatefulSet):
+        return obj.status.update_revision
+    if isinstance(obj, DaemonSet):
+        # After a rollback, pods of an earlier generation are up to date.
+        is_updated = obj.status.updated_number_scheduled >= obj.status.desired_number_scheduled
+        return "" if is_updated else obj.metadata.annotations.get(DAEMON_SET_GENERATION, "")
+    return ""
+
+
+def _deployment_revision(child: Workload) -> int:
+    if child.parent is None or child.parent.key.kind != Deployment.resource.kind:
+        return 0
+    text = child.obj.metadata.annotations.get(DEPLOYMENT_REVISION, "")
+    return int(text) if text.isdecimal() and len(text) <= REVISION_DIGITS_MAX else 0
+
+
+def _creation(child: Workload) -> tuple[float, str]:
+    created = child.obj.metadata.creation_timestamp
+    return created.timestamp() if created else 0, child.key.name
