@@ -18,7 +18,7 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.backoff import delay_s
 
 from .kinds import Key, Kind, T, key_of
-from .objects import ObjectsClient
+from .objects import Listed, ObjectsClient
 from .reflector import Change, List, Reflector
 from .sharing import CacheDecoder
 
@@ -134,8 +134,7 @@ class Informer(Generic[T]):
                 field_selector=self._field_selector,
                 decode=self._decoder.decode,
             )
-            for change in self._mirror.listed(answer):
-                self._apply(change)
+            await self._listed(answer)
             self._client.progress.moved()
             if not self.synced.is_set():
                 self.synced.set()
@@ -157,6 +156,11 @@ class Informer(Generic[T]):
                     self._apply(change)
                 self._client.progress.moved()
         return heard
+
+    async def _listed(self, answer: Listed[T]) -> None:
+        """Apply a full list at once; a subclass may give up that atomicity."""
+        for change in self._mirror.listed(answer):
+            self._apply(change)
 
     def _apply(self, change: Change[T]) -> None:
         either = change.new or change.old

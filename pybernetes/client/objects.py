@@ -9,6 +9,7 @@ reached, Timeout when the deadline passed. After either of those, a write may or
 happened.
 """
 
+import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import Any, Generic
@@ -27,6 +28,9 @@ from .raw import JsonEvent as JsonEvent
 from .raw import JsonPatch as JsonPatch
 from .raw import PatchType as PatchType
 from .raw import RawObjects, selection_of
+
+DECODED_AT_ONCE = 500
+"""A list lets other tasks run after decoding this many objects."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +80,10 @@ class ObjectsClient(RawObjects):
         )
         async with aclosing(pages):
             async for page in pages:
-                items.extend(map(decode, page.items))
+                for start in range(0, len(page.items), DECODED_AT_ONCE):
+                    if start:
+                        await asyncio.sleep(0)
+                    items.extend(map(decode, page.items[start : start + DECODED_AT_ONCE]))
         return Listed(items, page.resource_version)
 
     async def pages(

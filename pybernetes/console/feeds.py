@@ -1,0 +1,172 @@
+"""Informers that follow whatever the user may list, as RBAC changes."""
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable, Collection
+from typing import Any, Final
+
+from pybernetes.client.informer import Informer
+from pybernetes.client.objects import Listed, ObjectsClient
+from pybernetes.client.reflector import List
+from pybernetes.diagnosis.core.snapshot import FIELD_SELECTORS
+from pybernetes.machinery import errors
+
+from .core.model import Model
+
+APPLIED_AT_ONCE: Final = 500
+"""A list lets other tasks run after this many objects."""
+
+_TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Gone)
+
+
+class Reader(Informer[Any]):
+    """An informer that is empty while its list is refused, and then waits for `recheck`."""
+
+    def __init__(
+        self,
+        client: ObjectsClient,
+        kind: type[Any],
+        namespace: str,
+        field_selector: str,
+        on_access: Callable[[], None],
+    ) -> None:
+        """`on_access` is called when `is_readable` or `is_refused` may have changed."""
+        super().__init__(
+            client,
+            kind,
+            namespace=namespace,
+            field_selector=field_selector,
+            managed_fields=False,
+            rng=random.Random(),
+        )
+        self.is_readable = False
+        """Whether a whole list has been applied."""
+        self.is_refused = False
+        self._on_access = on_access
+        self._is_watch_refused = False
+        self._wait: asyncio.Timeout | None = None
+
+    def recheck(self) -> None:
+        """Repeat the last request. The server authorizes a watch only when it starts."""
+        if self._wait is not None and not self._wait.expired():
+            self._wait.reschedule(0)
+
+    def applied(self) -> list[Any]:
+        """Return the objects that the handlers know, even in the middle of a list."""
+        return [obj for each in self._indexes["namespace"].values() for obj in each.values()]
+
+    async def _ask(self) -> bool:
+        is_list = isinstance(self._mirror.next_request(), List)
+        try:
+            return await (super()._ask() if is_list else self._until_recheck(super()._ask()))
+        except errors.ApiError as error:
+            if isinstance(error, _TRANSIENT) or not (is_list or isinstance(error, errors.Forbidden)):
+                raise
+            self._mirror.failed(error)
+        if is_list:
+            self._set_access(is_readable=False, is_refused=self.is_refused)
+            await self._apply_in_steps(Listed([], ""))
+            self._set_access(is_readable=False, is_refused=True)
+        # A user who may list but not watch gets a new list at each recheck.
+        if is_list or self._is_watch_refused:
+            await self._until_recheck(asyncio.Event().wait())
+        self._is_watch_refused = not is_list
+        return True
+
+    async def _until_recheck(self, work: Awaitable[bool]) -> bool:
+        try:
+            async with asyncio.timeout(None) as self._wait:
+                return await work
+        except TimeoutError:
+            return True
+        finally:
+            self._wait = None
+
+    async def _listed(self, answer: Listed[Any]) -> None:
+        self._set_access(is_readable=self.is_readable, is_refused=False)
+        await self._apply_in_steps(answer)
+        self._set_access(is_readable=True, is_refused=False)
+
+    async def _apply_in_steps(self, answer: Listed[Any]) -> None:
+        for count, change in enumerate(self._mirror.listed(answer), 1):
+            self._apply(change)
+            if count % APPLIED_AT_ONCE == 0:
+                await asyncio.sleep(0)
+
+    def _set_access(self, *, is_readable: bool, is_refused: bool) -> None:
+        if (is_readable, is_refused) != (self.is_readable, self.is_refused):
+            self.is_readable, self.is_refused = is_readable, is_refused
+            self._on_access()
+
+    def _report(self, error: errors.ApiError) -> None:
+        """Log nothing: the page shows the state of the connection."""
+
+
+class Feed:
+    """Keeps one kind current in the model: cluster-wide, or else in the namespaces in use."""
+
+    def __init__(
+        self,
+        client: ObjectsClient,
+        kind: type[Any],
+        model: Model,
+        tasks: asyncio.TaskGroup,
+        changed: Callable[[], None],
+    ) -> None:
+        self._client = client
+        self._kind = kind
+        self._model = model
+        self._tasks = tasks
+        self._changed = changed
+        self._wanted: Collection[str] = ()
+        self._readers: dict[str, tuple[Reader, asyncio.Task[None]]] = {}
+        self._start("")
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether every list has been applied or refused."""
+        return all(each.is_readable or each.is_refused for each, _ in self._readers.values())
+
+    def want(self, namespaces: Collection[str]) -> None:
+        """Set the namespaces to read if the kind is not readable cluster-wide."""
+        self._wanted = namespaces
+        is_limited = self._readers[""][0].is_refused and self._kind.resource.namespaced
+        scopes = {"", *namespaces} if is_limited else {""}
+        for each in self._readers.keys() - scopes:
+            self._stop(each)
+        for each in scopes - self._readers.keys():
+            self._start(each)
+        readable = (name for name, (reader, _) in self._readers.items() if reader.is_readable)
+        self._model.set_readable(self._kind, readable)
+
+    def recheck(self) -> None:
+        """Find out whether the user has gained or lost access."""
+        for reader, _ in self._readers.values():
+            reader.recheck()
+
+    def close(self) -> None:
+        """Stop reading, and remove the kind from the model."""
+        for each in list(self._readers):
+            self._stop(each)
+        self._model.forget_kind(self._kind)
+        self._changed()
+
+    def _start(self, namespace: str) -> None:
+        selector = FIELD_SELECTORS.get(self._kind, "")
+        reader = Reader(self._client, self._kind, namespace, selector, self._access_changed)
+        reader.add_handler(self._apply)
+        self._readers[namespace] = reader, self._tasks.create_task(reader.run())
+
+    def _stop(self, namespace: str) -> None:
+        reader, task = self._readers.pop(namespace)
+        task.cancel()
+        for each in reader.applied():
+            self._apply(each, None)
+
+    def _apply(self, old: Any, new: Any) -> None:
+        if self._model.apply(old, new):
+            self._changed()
+
+    def _access_changed(self) -> None:
+        self.want(self._wanted)
+        self._changed()
