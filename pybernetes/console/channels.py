@@ -10,7 +10,7 @@ from typing import Any
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from . import lists
+from . import lists, live_views
 from .cluster import Cluster
 from .core import params
 
@@ -36,5 +36,8 @@ class Call:
 CHANNELS: Mapping[str, View | Call] = {
     "kinds": Call(lists.kinds, params.Nothing),
     "namespaces": View(lists.namespaces, params.Nothing),
+    "health": View(live_views.health_view, params.Scope),
+    "map": View(live_views.map_view, params.Searched),
+    "relations": View(live_views.relations_view, params.Ref),
     "list": View(lists.table, params.Listing),
 }

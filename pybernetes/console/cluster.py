@@ -11,6 +11,7 @@ from .connection import ConnectionState
 from .core import kinds
 from .core.kinds import Kind
 from .core.params import Ref
+from .live import Live
 from .mirror import Mirrors
 
 DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
@@ -32,6 +33,7 @@ class Cluster:
         """For work that outlives a channel. A task that fails ends the console."""
         self.connection = ConnectionState(self.rest)
         self.mirrors = Mirrors(self.rest, self.connection, tasks)
+        self.live = Live(self.client, self.kinds, self.connection, tasks)
         self._kinds: dict[str, Kind] = {}
         self._discovered_s = 0.0
 

@@ -27,7 +27,6 @@ class Reader(Informer[Any]):
         client: ObjectsClient,
         kind: type[Any],
         namespace: str,
-        field_selector: str,
         on_access: Callable[[], None],
     ) -> None:
         """`on_access` is called when `is_readable` or `is_refused` may have changed."""
@@ -35,7 +34,7 @@ class Reader(Informer[Any]):
             client,
             kind,
             namespace=namespace,
-            field_selector=field_selector,
+            field_selector=FIELD_SELECTORS.get(kind, ""),
             managed_fields=False,
             rng=random.Random(),
         )
@@ -60,7 +59,9 @@ class Reader(Informer[Any]):
         try:
             return await (super()._ask() if is_list else self._until_recheck(super()._ask()))
         except errors.ApiError as error:
-            if isinstance(error, _TRANSIENT) or not (is_list or isinstance(error, errors.Forbidden)):
+            if isinstance(error, _TRANSIENT) or not (
+                is_list or isinstance(error, errors.Forbidden)
+            ):
                 raise
             self._mirror.failed(error)
         if is_list:
@@ -152,8 +153,7 @@ class Feed:
         self._changed()
 
     def _start(self, namespace: str) -> None:
-        selector = FIELD_SELECTORS.get(self._kind, "")
-        reader = Reader(self._client, self._kind, namespace, selector, self._access_changed)
+        reader = Reader(self._client, self._kind, namespace, self._access_changed)
         reader.add_handler(self._apply)
         self._readers[namespace] = reader, self._tasks.create_task(reader.run())
 

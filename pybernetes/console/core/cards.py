@@ -1,4 +1,4 @@
-"""The states of objects as the views show them: an object's own, or a finding's if that is worse."""
+"""The states that the views show: an object's own, or a finding's if that is worse."""
 
 from collections.abc import Collection, Iterable
 from typing import Final
@@ -9,7 +9,7 @@ from pybernetes.machinery.resource import Json
 
 from . import states
 from .model import Model
-from .pod_states import RANK, State
+from .pod_states import RANK, WORST_FIRST, State
 from .states import Summary
 from .workloads import Key, Workload
 
@@ -51,7 +51,8 @@ class Cards:
         if service.metadata.deletion_timestamp is not None:
             own = "idle"
         elif is_known and service.spec.selector and not any(it.has_ready() for it in backends):
-            worst = min(map(self.of_workload, backends), key=RANK.__getitem__, default="warning")
+            found = set(map(self.of_workload, backends))
+            worst: State = next((each for each in WORST_FIRST if each in found), "warning")
             own = "busy" if worst == "ok" else worst
         return self.state(Key.of(service), own)
 

@@ -2,7 +2,7 @@
 
 import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from pybernetes.api.core_v1 import Pod, Service
@@ -90,11 +90,14 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
     }
 
 
-def _search(words: list[str], targets: Links, backends: Links, workloads: Iterable[Key]) -> set[Key]:
+def _search(
+    words: list[str], targets: Links, backends: Links, workloads: Iterable[Key]
+) -> set[Key]:
     """Return the objects on the paths from route to workload whose names have all the words."""
-    paths = [(key,) for key in workloads]
-    from_service = {key: [(key, it) for it in to] or [(key,)] for key, to in backends.items()}
-    every: list[tuple[Key, ...]] = [*paths, *(it for each in from_service.values() for it in each)]
+    from_service: dict[Key, list[tuple[Key, ...]]] = {
+        key: [(key, each) for each in to] or [(key,)] for key, to in backends.items()
+    }
+    every = [*((key,) for key in workloads), *chain.from_iterable(from_service.values())]
     for key, to in targets.items():
         every += [(key, *rest) for service in to for rest in from_service[service]] or [(key,)]
     found: set[Key] = set()
@@ -154,7 +157,7 @@ def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
 
 
 def _sample(batches: list[Batch]) -> Iterator[tuple[Batch, Pod]]:
-    """Yield the pods to show: those that are not ok, then ok ones of each revision in proportion."""
+    """Yield the pods to show: those that are not ok, then a share of each revision's others."""
     room = PODS_MAX
     left = sum(len(each.pods) for each in batches if each.state == "ok")
     for batch in sorted(batches, key=lambda it: (it.state == "ok", RANK[it.state], it.is_outdated)):

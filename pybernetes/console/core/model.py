@@ -1,4 +1,4 @@
-"""Everything that the health, map and relations views read: a snapshot, and totals kept per event."""
+"""What the health, map and relations views read: a snapshot, and totals kept per event."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -75,9 +75,11 @@ class Model:
         """Return how many pods have each state, in one namespace or in all."""
         return self._pod_states.get(namespace, {})
 
-    def add_resources(self, resources: Iterable[Resource]) -> None:
-        """Record the server's resources, which owner references name only by kind."""
-        self._resources |= {(each.group, each.kind): each for each in resources}
+    def add_resources(self, resources: Iterable[Resource]) -> bool:
+        """Record resources, which owner references name by kind. Return whether any is new."""
+        before = self._resources
+        self._resources = before | {(each.group, each.kind): each for each in resources}
+        return self._resources != before
 
     def ref(self, key: Key) -> Ref:
         """Return the reference by which the page opens an object."""

@@ -101,7 +101,9 @@ def _initializing(pod: Pod) -> str:
 def _exit_reason(terminated: ContainerStateTerminated) -> str:
     if terminated.reason:
         return terminated.reason
-    return f"Signal:{terminated.signal}" if terminated.signal else f"ExitCode:{terminated.exit_code}"
+    return (
+        f"Signal:{terminated.signal}" if terminated.signal else f"ExitCode:{terminated.exit_code}"
+    )
 
 
 def _running(pod: Pod, reason: str) -> str:

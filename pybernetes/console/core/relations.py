@@ -53,7 +53,9 @@ def _owners(model: Model, obj: Any) -> list[Key]:
     while pending and len(found) < RELATED_MAX:
         meta = pending.pop().metadata
         for each in meta.owner_references:
-            ref = model.ref(references.named(each.api_version, each.kind, meta.namespace, each.name))
+            ref = model.ref(
+                references.named(each.api_version, each.kind, meta.namespace, each.name)
+            )
             if key_of(ref) not in found and (owner := model.snapshot.find(ref)) is not None:
                 pending.append(owner)
             found[key_of(ref)] = None
@@ -88,7 +90,9 @@ def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
             if each.key.kind != "Pod" or ref.resource != "persistentvolumeclaims":
                 found += [each.key] if own in references.of(_example(each)) else []
     for kind in (HorizontalPodAutoscaler, Ingress, PersistentVolumeClaim):
-        found += (Key.of(it) for it in snapshot.list(kind, ref.namespace) if own in references.of(it))
+        found += (
+            Key.of(it) for it in snapshot.list(kind, ref.namespace) if own in references.of(it)
+        )
     return sorted(found, key=lambda each: (each.kind, each))
 
 

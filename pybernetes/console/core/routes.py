@@ -51,7 +51,9 @@ def of(obj: Ingress | GatewayRoute) -> Route:
         for each in _objects(parent, "conditions")
     )
     hosts = [str(each) for each in _list(obj.spec, "hostnames")]
-    references = [ref for rule in _objects(obj.spec, "rules") for ref in _objects(rule, "backendRefs")]
+    references = [
+        ref for rule in _objects(obj.spec, "rules") for ref in _objects(rule, "backendRefs")
+    ]
     return Route(
         obj,
         Summary("error" if is_refused else "ok", _hosts(hosts)),

@@ -109,6 +109,9 @@ export interface ClusterMap {
   /** A pod without an owner is a workload. At most 50, unhealthy ones preferred; sorted by name. */
   workloads: MapWorkload[];
   moreWorkloads: number;
+  /** There are at most 50 of each too; unhealthy ones and those of `workloads` are preferred. */
+  moreRoutes: number;
+  moreServices: number;
   /** All of them, in natural order of their names. */
   nodes: MapNode[];
   unreadable: string[];

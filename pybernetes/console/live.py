@@ -1,0 +1,164 @@
+"""The model that all pages share. It is kept current while a view uses it, and a minute more."""
+
+import asyncio
+import types
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import aclosing, asynccontextmanager
+from typing import Any, Final
+
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.diagnosis.core.snapshot import KINDS
+from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.resource import Resource
+
+from .changes import Changes
+from .connection import ConnectionState
+from .core.kinds import Kind
+from .core.model import Model
+from .core.routes import GATEWAY_GROUP, GATEWAY_ROUTES, GatewayRoute
+from .feeds import Feed
+
+LINGER_S: Final = 60.0
+RECHECK_S: Final = 65.0
+"""How often RBAC and the CRDs are checked again. A watch gets a bookmark within this time."""
+RECHECK_MIN_S: Final = 3.0
+"""They are also checked when a view opens or the API server returns, but at most this often."""
+
+Discover = Callable[[], Awaitable[Mapping[str, Kind]]]
+
+
+class Watcher:
+    """One model, and the feeds that keep it current."""
+
+    def __init__(self, client: ObjectsClient) -> None:
+        self.model = Model()
+        self.changes = Changes()
+        self.users: Counter[str] = Counter()
+        """How many views use or have just used each namespace."""
+        self.failure: Exception | None = None
+        self._client = client
+        self._feeds: dict[Resource, Feed] = {}
+        self._is_discovered = False
+        self._recheck_wanted = Changes()
+
+    async def run(self, discover: Discover, connection: ConnectionState) -> None:
+        """Run until cancelled. A failure ends the views instead of the console."""
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for kind in KINDS:
+                    self._add(kind, tasks)
+                tasks.create_task(self._follow(connection))
+                while True:
+                    seen = self._recheck_wanted.version
+                    await self._discover(discover, tasks)
+                    await asyncio.sleep(RECHECK_MIN_S)
+                    await self._recheck_wanted.after(seen, RECHECK_S - RECHECK_MIN_S)
+                    for feed in self._feeds.values():
+                        feed.recheck()
+        except Exception as error:
+            self.failure = error
+            self.changes.notify()
+
+    async def settled(self) -> None:
+        """Wait until every list has been read or refused."""
+        while self.failure is None:
+            if self._is_discovered and all(each.is_settled for each in self._feeds.values()):
+                return
+            await self.changes.after(self.changes.version)
+        raise self.failure
+
+    def use(self, namespace: str) -> None:
+        """Count a view of a namespace."""
+        self.users[namespace] += 1
+        self._recheck_wanted.notify()
+        self._want()
+
+    def release(self, namespace: str) -> None:
+        """Undo `use`."""
+        self.users -= Counter([namespace])
+        self._want()
+
+    def _want(self) -> None:
+        for feed in self._feeds.values():
+            feed.want(set(self.users))
+
+    def _add(self, kind: type[Any], tasks: asyncio.TaskGroup) -> None:
+        feed = Feed(self._client, kind, self.model, tasks, self.changes.notify)
+        feed.want(set(self.users))
+        self._feeds[kind.resource] = feed
+
+    async def _follow(self, connection: ConnectionState) -> None:
+        was_connected = True
+        async with aclosing(connection.states()) as states:
+            async for is_connected, _ in states:
+                if is_connected and not was_connected:
+                    self._recheck_wanted.notify()
+                was_connected = is_connected
+
+    async def _discover(self, discover: Discover, tasks: asyncio.TaskGroup) -> None:
+        """Start and stop the feeds of the Gateway API, whose CRDs can come and go."""
+        try:
+            served = {each.resource for each in (await discover()).values()}
+        except ApiError:
+            served = set(self._feeds)  # until the next recheck
+        has_changed = self.model.add_resources(served) or not self._is_discovered
+        routes = {it for it in served if it.group == GATEWAY_GROUP and it.kind in GATEWAY_ROUTES}
+        for each in [it for it in self._feeds if it.group == GATEWAY_GROUP and it not in routes]:
+            self._feeds.pop(each).close()
+        for each in routes - self._feeds.keys():
+            self._add(_route_kind(each), tasks)
+        self._is_discovered = True
+        if has_changed:
+            self.changes.notify()
+
+
+class Live:
+    """Starts a Watcher for the first view, and stops it some time after the last."""
+
+    def __init__(
+        self,
+        client: ObjectsClient,
+        discover: Discover,
+        connection: ConnectionState,
+        tasks: asyncio.TaskGroup,
+        linger_s: float = LINGER_S,
+    ) -> None:
+        self._client = client
+        self._discover = discover
+        self._connection = connection
+        self._tasks = tasks
+        self._linger_s = linger_s
+        self._running: tuple[Watcher, asyncio.Task[None]] | None = None
+
+    @asynccontextmanager
+    async def watch(self, namespace: str) -> AsyncIterator[Watcher]:
+        """Yield the Watcher. It reads `namespace` for kinds that are not readable cluster-wide."""
+        if self._running is None or self._running[0].failure is not None:
+            new = Watcher(self._client)
+            self._running = new, self._tasks.create_task(new.run(self._discover, self._connection))
+        watcher, task = self._running
+        watcher.use(namespace)
+        try:
+            yield watcher
+        finally:
+            loop = asyncio.get_running_loop()
+            loop.call_later(self._linger_s, self._release, watcher, task, namespace)
+
+    def _release(self, watcher: Watcher, task: asyncio.Task[None], namespace: str) -> None:
+        if task.done():
+            return
+        watcher.release(namespace)
+        if not watcher.users:
+            task.cancel()
+            self._running = None
+
+
+def _route_kind(resource: Resource) -> type[Any]:
+    """Return a typed view of a resource that is known only at run time."""
+    return types.new_class(
+        resource.kind,
+        (GatewayRoute,),
+        {"frozen": True},
+        lambda body: body.update(resource=resource),
+    )
