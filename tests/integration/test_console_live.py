@@ -1,0 +1,220 @@
+"""The console's health, map and relations views, through its WebSocket, on simulated nodes."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from pybernetes.api.apps_v1 import Deployment
+from pybernetes.machinery.errors import Forbidden, NotFound
+from pybernetes.machinery.resource import Json
+from pybernetes.pytest import AsyncPyb, Cluster, Clusters
+from pybernetes.testing.console_client import Console, running_console
+
+NODES = 3
+SIMULATED = "simulated.pybernetes.io"
+RBAC = "rbac.authorization.k8s.io"
+
+
+@pytest.fixture(scope="module")
+def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
+    with pyb_factory.in_processes(nodes=0, simulated_nodes=NODES) as up:
+        yield up
+
+
+@pytest.fixture(scope="module")
+def console(cluster: Cluster) -> Iterator[Console]:
+    with running_console("--kubeconfig", cluster.kubeconfig) as found:
+        yield found
+
+
+@pytest.fixture
+def pyb(cluster: Cluster) -> Iterator[AsyncPyb]:
+    with cluster.namespace() as found:
+        yield found.aio
+
+
+def made(api_version: str, kind: str, name: str = "web", **fields: Any) -> Json:
+    return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}} | fields
+
+
+def web(image: str = "web:1", **simulated: str) -> Json:
+    annotations = {f"{SIMULATED}/{key}": value for key, value in simulated.items()}
+    container = {"name": "web", "image": image, "resources": {"requests": {"cpu": "2"}}}
+    template = {
+        "metadata": {"labels": {"app": "web"}, "annotations": annotations},
+        "spec": {"containers": [container]},
+    }
+    spec = {"replicas": 2, "selector": {"matchLabels": {"app": "web"}}, "template": template}
+    return made("apps/v1", "Deployment", spec=spec)
+
+
+def service() -> Json:
+    return made("v1", "Service", spec={"selector": {"app": "web"}, "ports": [{"port": 80}]})
+
+
+def crd(group: str, kind: str) -> Json:
+    plural = f"{kind.lower()}s"
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    spec = {
+        "group": group,
+        "scope": "Namespaced",
+        "names": {"kind": kind, "plural": plural},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    found = made("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{plural}.{group}")
+    found["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved, for a test"}
+    return found | {"spec": spec}
+
+
+def role(*rules: tuple[str, str]) -> Json:
+    listed = [
+        {"apiGroups": ["*"], "resources": resources.split(), "verbs": verbs.split()}
+        for resources, verbs in rules
+    ]
+    return made(f"{RBAC}/v1", "Role", rules=listed)
+
+
+def pods(value: Json) -> list[tuple[str, bool]]:
+    return sorted(
+        (it["state"], it["outdated"]) for each in value["workloads"] for it in each["pods"]
+    )
+
+
+def states(cards: list[Json]) -> list[tuple[str, str]]:
+    return [(each["kind"], each["state"]) for each in cards]
+
+
+def is_rolled_out(value: Json) -> bool:
+    is_ok = states(value["workloads"]) == [("Deployment", "ok")]
+    return is_ok and pods(value) == [("ok", False)] * 2
+
+
+async def test_the_map_follows_a_rollout(console: Console, pyb: AsyncPyb) -> None:
+    async with console.page() as page:
+        view = await page.open("map", namespace=pyb.namespace, search="")
+        assert (await view.until())["workloads"] == []
+        await pyb.apply(web(), service())
+        value = await view.until(lambda it: is_rolled_out(it) and it["services"])
+        assert [(each["state"], each["to"]) for each in value["services"]] == [("ok", [0])]
+
+        await pyb.apply(web("web:2", ready="1h"))
+        value = await view.until(lambda it: len(pods(it)) == 3)
+        assert [outdated for _, outdated in pods(value)].count(True) == 2
+        assert value["workloads"][0]["state"] != "ok"
+
+        await pyb.apply(web("web:3"))
+        await view.until(is_rolled_out)
+        await pyb.delete("deployment", "web")
+        await view.until(lambda it: not it["workloads"])
+
+
+async def test_a_failed_node_shows_on_the_map_and_in_the_counts(
+    console: Console, pyb: AsyncPyb
+) -> None:
+    await pyb.apply(web())
+    async with console.page() as page:
+        view = await page.open("map", namespace=pyb.namespace, search="web")
+        node = (await view.until(is_rolled_out))["workloads"][0]["pods"][0]["node"]
+        await pyb.kubectl("annotate", "node", node, f"{SIMULATED}/fails=NotReady")
+        try:
+            await view.until(lambda it: [node, "error"] in [row[:2] for row in it["nodes"]])
+            health = await page.view("health", bool, namespace="")
+            assert health["counts"]["nodes"] == {"total": NODES, "healthy": NODES - 1}
+            value = await view.until(lambda it: [node, "error", 0, 0, 0, 0] in it["nodes"])
+            assert node not in [each["node"] for each in value["workloads"][0]["pods"]]
+        finally:
+            await pyb.kubectl("annotate", "node", node, f"{SIMULATED}/fails-")
+        await view.until(lambda it: {row[1] for row in it["nodes"]} == {"ok"})
+
+
+async def test_a_crash_loop_is_reported_with_its_log_until_it_is_fixed(
+    console: Console, pyb: AsyncPyb
+) -> None:
+    await pyb.apply(web(lasts="1s", exits="1", logs="no database"))
+    ref = {"resource": "deployments.apps", "namespace": pyb.namespace, "name": "web"}
+    async with console.page() as page:
+        view = await page.open("health", namespace=pyb.namespace)
+        for each in (view, await page.open("relations", **ref)):
+            value = await each.until(lambda it: it["findings"] and it["findings"][0]["log"])
+            assert value["findings"][0]["log"] == ["no database"]
+            assert value["findings"][0]["chain"][0] == ref | {"kind": "Deployment"}
+        await pyb.apply(web())
+        healthy = {"total": 2, "healthy": 2}
+        await view.until(lambda it: not it["findings"] and it["counts"]["pods"] == healthy)
+
+
+async def test_custom_resources_appear_when_their_crds_do(console: Console, pyb: AsyncPyb) -> None:
+    gateway = "gateway.networking.k8s.io"
+    await pyb.apply(crd("example.com", "Shop"), crd(gateway, "HTTPRoute"), service())
+    rules = [{"backendRefs": [{"name": "web", "port": 80}]}]
+    route = made(f"{gateway}/v1", "HTTPRoute", spec={"hostnames": ["shop.test"], "rules": rules})
+    shop, _ = await pyb.apply(made("example.com/v1", "Shop"), route)
+    owned = web()
+    owner = {"apiVersion": "example.com/v1", "kind": "Shop", "uid": shop["metadata"]["uid"]}
+    owned["metadata"]["ownerReferences"] = [owner | {"name": "web"}]
+    await pyb.apply(owned)
+    where = {"namespace": pyb.namespace, "name": "web"}
+    async with console.page() as page:
+        view = await page.open("map", namespace=pyb.namespace, search="")
+        value = await view.until(lambda it: it["routes"] and is_rolled_out(it))
+        assert [(each["detail"], each["to"]) for each in value["routes"]] == [("shop.test", [0])]
+        of_shop = await page.view("relations", bool, resource="shops.example.com", **where)
+        assert states(of_shop["related"]) == [("Deployment", "ok")]
+        of_web = await page.view("relations", bool, resource="deployments.apps", **where)
+        assert of_web["related"][0]["resource"] == "shops.example.com"
+        with pytest.raises(NotFound, match='resource type "stores"'):
+            await page.view("relations", bool, resource="stores", **where)
+
+        await pyb.delete("crd", f"httproutes.{gateway}")
+        await page.view("health", bool, namespace="")  # a new view checks the CRDs again
+        await view.until(lambda it: not it["routes"] and not it["unreadable"])
+
+
+async def test_a_limited_user_sees_one_namespace_while_rbac_allows_it(pyb: AsyncPyb) -> None:
+    binding = {
+        "roleRef": {"apiGroup": RBAC, "kind": "Role", "name": "web"},
+        "subjects": [{"kind": "ServiceAccount", "name": "default"}],
+    }
+    reading = ("pods deployments replicasets", "list watch"), ("services", "list")
+    await pyb.apply(web(), service(), role(*reading), made(f"{RBAC}/v1", "RoleBinding", **binding))
+    await pyb.wait(Deployment, "web", lambda found: found.status.ready_replicas == 2)
+    with running_console("--kubeconfig", await pyb.kubeconfig_of("default")) as console:
+        async with console.page() as page:
+            view = await page.open("map", namespace="", search="")
+            value = await view.until(is_rolled_out)
+            assert (states(value["services"]), value["nodes"]) == ([("Service", "ok")], [])
+            health = await page.view("health", bool, namespace="")
+            assert sorted(health["counts"]) == ["pods", "services", "workloads"]
+            assert "nodes" in health["unreadable"]
+            assert "pods" not in health["unreadable"]
+            elsewhere = await page.view("health", bool, namespace="kube-system")
+            assert (elsewhere["counts"], "pods" in elsewhere["unreadable"]) == ({}, True)
+            with pytest.raises(Forbidden):
+                await page.view("relations", resource="secrets", namespace=pyb.namespace, name="a")
+
+            await pyb.apply(role(("deployments replicasets", "list watch")))
+            await pyb.settle()
+            await page.view("health", bool, namespace="")  # a new view checks RBAC again
+            value = await view.until(lambda it: {"pods", "services"} <= set(it["unreadable"]))
+            assert (pods(value), value["services"], len(value["workloads"])) == ([], [], 1)
+
+            await pyb.apply(role(*reading))
+            await pyb.settle()
+            await page.view("health", bool, namespace="")
+            await view.until(is_rolled_out)
+
+
+async def test_open_views_continue_after_an_api_server_restart(
+    console: Console, pyb: AsyncPyb
+) -> None:
+    await pyb.apply(web())
+    async with console.page() as page:
+        view = await page.open("map", namespace=pyb.namespace, search="")
+        await view.until(is_rolled_out)
+        seen = len(view.values)
+        pyb.cluster.kill("apiserver")
+        await pyb.list(Deployment)  # reads wait for the restart
+        await pyb.apply(service())
+        await view.until(lambda it: it["services"])
+        assert all(is_rolled_out(each) and not each["unreadable"] for each in view.values[seen:])
