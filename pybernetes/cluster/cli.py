@@ -14,6 +14,7 @@ import orjson
 import pybernetes
 
 from . import (
+    console_command,
     control,
     forks,
     leftovers,
@@ -120,6 +121,7 @@ def build_parser() -> argparse.ArgumentParser:
         "-v", "--verbose", action="store_true", help="also show controllers and proxy routes"
     )
     why_command.add_commands(commands)
+    console_command.add_commands(commands)
     _add_chaos(of_one("chaos", _chaos, "Kill and freeze a cluster's processes; report the impact."))
     listing = command("list", _list, "List all clusters.")
     for sub in (showing, listing):
