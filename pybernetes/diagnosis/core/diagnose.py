@@ -1,38 +1,217 @@
-"""What is wrong with a cluster, or with one object."""
+"""What is wrong with a cluster, or with one object.
 
+Each rule examines one object and yields causes. Here the causes that have the same root become one
+finding, and symptoms of a known cause are dropped.
+"""
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from datetime import datetime
+from typing import Any, Final, NamedTuple
 
+from pybernetes.api.apps_v1 import DaemonSet, Deployment, ReplicaSet, StatefulSet
+from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
+from pybernetes.api.batch_v1 import CronJob, Job
+from pybernetes.api.core_v1 import (
+    Namespace,
+    Node,
+    PersistentVolumeClaim,
+    Pod,
+    ReplicationController,
+    Service,
+)
+from pybernetes.api.networking_v1 import Ingress
 from pybernetes.machinery.resource import Json
 
-from .findings import ERROR, Finding, LogRequest, Ref
+from . import (
+    autoscalers,
+    deletion,
+    ingresses,
+    jobs,
+    nodes,
+    other,
+    paths,
+    pods,
+    services,
+    storage,
+    workloads,
+)
+from .findings import ERROR, WARNING, Finding, Ref
+from .inquiry import WAITING, Cause, Inquiry, some
+from .paths import Path
 from .snapshot import Snapshot
+
+_RULES: Final[Mapping[type[Any], Callable[[Inquiry, Any], Iterable[Cause]]]] = {
+    Pod: pods.check,
+    Deployment: workloads.check_deployment,
+    ReplicaSet: workloads.check_replica_set,
+    ReplicationController: workloads.check_replica_set,
+    StatefulSet: workloads.check_stateful_set,
+    DaemonSet: workloads.check_daemon_set,
+    Job: jobs.check_job,
+    CronJob: jobs.check_cron_job,
+    HorizontalPodAutoscaler: autoscalers.check,
+    Service: services.check,
+    Ingress: ingresses.check,
+    PersistentVolumeClaim: storage.check,
+    Node: nodes.check,
+}
+
+
+class _Placed(NamedTuple):
+    """A cause among the objects that it affects."""
+
+    cause: Cause
+    path: Path
+    """Leads to the examined object, and excludes it."""
+    affected: frozenset[Ref]
 
 
 def everything(snapshot: Snapshot, now: datetime, namespace: str = "") -> list[Finding]:
-    """Return one finding for each root cause, worst first."""
-    found = []
-    for pod in snapshot.suspect_pods():
-        meta = pod.metadata
-        for each in pod.status.container_statuses:
-            waiting = each.state.waiting
-            if waiting and waiting.message and namespace in ("", meta.namespace):
-                chain = [Ref.of(pod)]
-                owner = pod
-                while owner := snapshot.controller_of(owner):
-                    chain.insert(0, Ref.of(owner))
-                log = LogRequest(meta.namespace, meta.name, each.name, previous=True)
-                wanted = log if each.restart_count else None
-                found.append(
-                    Finding(ERROR, waiting.reason, waiting.message, tuple(chain), wants_log=wanted)
-                )
-    return found
+    """Return one finding for each root cause, worst first.
+
+    With a namespace, a node is reported only if that namespace has pods on it.
+    """
+    inquiry = Inquiry(snapshot, now, is_explaining=False)
+    causes = [it for obj in _candidates(snapshot, namespace) for it in _examine(inquiry, obj)]
+    causes += (it for it in other.sync_errors(inquiry) if namespace in ("", it.chain[0].namespace))
+    placed = [_Placed(each, *paths.above(inquiry, each.chain[0])) for each in causes]
+    return _fold(inquiry, [each for each in _without_symptoms(placed) if each.cause.due <= now])
 
 
 def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
-    """Return what is wrong with one object, or what it still waits for. Empty if it is healthy."""
-    return [each for each in everything(snapshot, now, ref.namespace) if ref in each.chain]
+    """Return what is wrong with one object, or else what it still waits for.
+
+    Each chain starts at `ref`. The list is empty if the object is healthy or not in the snapshot.
+    """
+    if (obj := snapshot.find(ref)) is None:
+        return []
+    inquiry = Inquiry(snapshot, now, is_explaining=True)
+    if isinstance(obj, Namespace) and obj.metadata.deletion_timestamp is None:
+        return everything(snapshot, now, ref.name)
+    below = paths.below(inquiry, obj)
+    if isinstance(obj, Namespace):
+        content = (each for each in snapshot.terminating() if each.metadata.namespace == ref.name)
+        below |= {Ref.of(each): (ref,) for each in content}
+    causes = [it for each in below for it in _examine(inquiry, snapshot.find(each))]
+    causes += (each for each in other.sync_errors(inquiry) if each.chain[0] in below)
+    # `everything` leaves these out once they have been replaced.
+    if not causes and isinstance(obj, Pod) and obj.status.phase == "Failed":
+        causes.append(pods.failure(inquiry, obj))
+    elif not causes and isinstance(obj, Job):
+        causes += jobs.failed(inquiry, obj)
+    if not isinstance(obj, Namespace):
+        # That the old pods of a rollout are terminating is no news about their workload.
+        causes = [
+            each
+            for each in causes
+            if each.reason != "Terminating" or each.due <= now or each.chain[0] == ref
+        ]
+    found = ((each, below.get(each.chain[0], (ref,))) for each in causes)
+    placed = [_Placed(cause, path, frozenset(path)) for cause, path in found]
+    return _fold(inquiry, _without_symptoms(placed))
 
 
 def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> list[Finding]:
     """Like `explain`, for an object of a kind outside `KINDS`; its metadata alone will do."""
-    return explain(snapshot, ref, now)
+    inquiry = Inquiry(snapshot, now, is_explaining=True)
+    return _fold(inquiry, [_Placed(it, (), frozenset()) for it in other.check(inquiry, ref, obj)])
+
+
+def _candidates(snapshot: Snapshot, namespace: str) -> Iterator[Any]:
+    """Yield each object that may have a fault, once."""
+    for kind in _RULES:
+        if namespace and not kind.resource.namespaced:
+            continue
+        for obj in snapshot.suspect_pods() if kind is Pod else snapshot.list(kind, namespace):
+            if obj.metadata.deletion_timestamp is None and namespace in (
+                "",
+                obj.metadata.namespace,
+            ):
+                yield obj
+    for obj in snapshot.terminating():
+        meta = obj.metadata
+        if namespace in ("", meta.name if isinstance(obj, Namespace) else meta.namespace):
+            yield obj
+
+
+def _examine(inquiry: Inquiry, obj: Any) -> Iterable[Cause]:
+    if obj.metadata.deletion_timestamp is not None:
+        return deletion.check(inquiry, obj)
+    namespace = inquiry.snapshot.get(Namespace, "", obj.metadata.namespace)
+    if namespace is not None and namespace.metadata.deletion_timestamp is not None:
+        return ()  # it is about to be deleted, like what it refers to
+    rule = _RULES.get(type(obj))
+    return rule(inquiry, obj) if rule else ()
+
+
+def _without_symptoms(placed: list[_Placed]) -> list[_Placed]:
+    """Drop each cause that has `unless`, if a better one affects that object.
+
+    A cause without `unless` is better, then one that is a fault, then one about a lower object.
+    """
+    if not any(each.cause.unless for each in placed):
+        return placed
+    explained: set[Ref] = set()
+    kept = []
+    symptoms = [each for each in placed if each.cause.unless]
+    symptoms.sort(key=lambda each: (each.cause.reason == WAITING, -len(each.path)))
+    for each in (*(each for each in placed if not each.cause.unless), *symptoms):
+        if each.cause.unless not in explained:
+            kept.append(each)
+            explained.add(each.cause.chain[0])
+            explained |= each.affected
+    return kept
+
+
+def _fold(inquiry: Inquiry, placed: Iterable[_Placed]) -> list[Finding]:
+    groups: dict[Hashable, list[_Placed]] = {}
+    for each in placed:
+        cause = each.cause
+        root: Ref | None = None if cause.is_shared else cause.chain[-1]
+        if root is not None and (obj := inquiry.snapshot.find(root)) is not None:
+            root = inquiry.top(obj)
+        groups.setdefault((cause.reason, cause.summary, root), []).append(each)
+    return sorted((_finding(inquiry, each) for each in groups.values()), key=_rank)
+
+
+def _finding(inquiry: Inquiry, group: list[_Placed]) -> Finding:
+    def preference(each: _Placed) -> tuple[Any, ...]:
+        chain = each.cause.chain
+        is_due, length = each.cause.due <= inquiry.now, len(each.path) + len(chain)
+        return not is_due, chain[0].kind != "Node", -length, chain
+
+    cause, path, _ = min(group, key=preference)
+    chain = (*path, *cause.chain)
+    examined = {each.cause.chain[0] for each in group}
+    affected = examined.union(*{each.affected for each in group})
+    others = sorted(
+        each
+        for each in affected.difference(chain)
+        if (obj := inquiry.snapshot.find(each)) is not None and not inquiry.owners(obj)
+    )
+    also = [f"It also affects {some(map(str, others))}."] if others else []
+    return Finding(
+        severity=cause.severity if cause.due <= inquiry.now else WARNING,
+        reason=cause.reason,
+        summary=cause.summary,
+        chain=chain,
+        evidence=(*cause.evidence, *also),
+        next=cause.next,
+        count=sum(each.kind == cause.chain[0].kind for each in examined),
+        wants_log=cause.log,
+        also_affects=tuple(others),
+    )
+
+
+def _rank(finding: Finding) -> tuple[Any, ...]:
+    """Errors first; among them nodes, then what clients notice, then what affects the most."""
+    reach = ("Node", "Ingress", "Service")
+    kind = finding.chain[0].kind
+    return (
+        finding.severity != ERROR,
+        finding.reason == WAITING,
+        reach.index(kind) if kind in reach else len(reach),
+        -finding.count - len(finding.also_affects),
+        finding.chain,
+        finding.summary,
+    )

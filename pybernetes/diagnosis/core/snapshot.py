@@ -14,12 +14,14 @@ from pybernetes.api.core_v1 import (
     PersistentVolume,
     PersistentVolumeClaim,
     Pod,
+    PodTemplateSpec,
     ReplicationController,
     Service,
 )
 from pybernetes.api.meta_v1 import OwnerReference
-from pybernetes.api.networking_v1 import Ingress, IngressClass, NetworkPolicy
+from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend, NetworkPolicy
 from pybernetes.api.storage_v1 import StorageClass
+from pybernetes.machinery import volumes
 
 from .findings import Object, Ref, resource_name
 
@@ -88,7 +90,7 @@ class Snapshot:
         self.unreadable: set[str] = set()
         """The resources that the caller may not list."""
         self._read: set[tuple[type[Any], str]] = set()
-        self._indexes: dict[Hashable, dict[Hashable, Any]] = {}
+        self._indexes: dict[object, dict[Hashable, Any]] = {}
 
     def mark_read(self, kind: type[Any], namespace: str = "") -> None:
         """Record that all objects of a kind have been put: of one namespace, or of all.
@@ -138,6 +140,11 @@ class Snapshot:
         """Return whether an object is known not to exist."""
         return self.has_read(kind, namespace) and self.get(kind, namespace, name) is None
 
+    def is_absent(self, ref: Ref) -> bool:
+        """Like `is_missing`, for a reference."""
+        kind = BY_RESOURCE.get(ref.resource)
+        return kind is not None and self.is_missing(kind, ref.namespace, ref.name)
+
     def list(self, kind: type[T], namespace: str = "") -> Collection[T]:
         """Return the objects of a kind in one namespace, or in all, in no particular order."""
         return self._members((kind, namespace) if namespace else kind)
@@ -164,11 +171,22 @@ class Snapshot:
 
     def selected_by(self, namespace: str, selector: Mapping[str, str]) -> Iterator[Pod]:
         """Yield the pods that have all these labels; none if the selector is empty."""
-        groups = (self._members(("label", namespace, *each)) for each in selector.items())
         wanted = selector.items()
-        return (
-            pod for pod in min(groups, key=len, default=()) if wanted <= pod.metadata.labels.items()
-        )
+        pods = self._fewest("label", namespace, selector)
+        return (pod for pod in pods if wanted <= pod.metadata.labels.items())
+
+    def backing(self, service: Service) -> Iterator[Pod]:
+        """Yield the pods that are a Service's endpoints, or will be when they are ready."""
+        for pod in self.selected_by(service.metadata.namespace, service.spec.selector):
+            is_finished = pod.status.phase in ("Succeeded", "Failed")
+            if not is_finished and pod.metadata.deletion_timestamp is None:
+                yield pod
+
+    def workloads_for(self, namespace: str, selector: Mapping[str, str]) -> Iterator[Any]:
+        """Yield the workloads whose pod template has all these labels."""
+        wanted = selector.items()
+        found = self._fewest("template", namespace, selector)
+        return (each for each in found if wanted <= template_of(each).metadata.labels.items())
 
     def services_of(self, namespace: str, labels: Mapping[str, str]) -> Iterator[Service]:
         """Yield the Services that select pods with these labels."""
@@ -176,6 +194,10 @@ class Snapshot:
             for service in self._members(("selector", namespace, *pair)):
                 if service.spec.selector.items() <= labels.items():
                     yield service
+
+    def ingresses_of(self, service: Service) -> Collection[Ingress]:
+        """Return the Ingresses that have a Service as a backend."""
+        return self._members(("backend", service.metadata.namespace, service.metadata.name))
 
     def events_of(self, ref: Ref) -> Collection[Event]:
         """Return the events about the objects that have or had this name."""
@@ -189,7 +211,11 @@ class Snapshot:
         """Return the objects that have a deletion timestamp."""
         return self._members("terminating")
 
-    def _members(self, index: Hashable) -> Collection[Any]:
+    def _fewest(self, index: str, namespace: str, selector: Mapping[str, str]) -> Collection[Any]:
+        groups = (self._members((index, namespace, *each)) for each in selector.items())
+        return min(groups, key=len, default=())
+
+    def _members(self, index: object) -> Collection[Any]:
         return self._indexes.get(index, _NONE).values()
 
 
@@ -221,10 +247,22 @@ def is_plainly_healthy(pod: Pod) -> bool:
 def claims_of(pod: Pod) -> Iterator[str]:
     """Yield the names of the PVCs that a pod mounts."""
     for volume in pod.spec.volumes:
-        if volume.persistent_volume_claim is not None:
-            yield volume.persistent_volume_claim.claim_name
-        elif volume.ephemeral is not None:
-            yield f"{pod.metadata.name}-{volume.name}"
+        if volume.persistent_volume_claim is not None or volume.ephemeral is not None:
+            yield volumes.claim_name(pod, volume)
+
+
+def template_of(workload: Any) -> PodTemplateSpec:
+    """Return the pod template of one of `WORKLOADS`."""
+    spec = workload.spec.job_template.spec if isinstance(workload, CronJob) else workload.spec
+    return spec.template or PodTemplateSpec()
+
+
+def backends_of(ingress: Ingress) -> Iterator[IngressServiceBackend]:
+    """Yield the Service ports that an Ingress routes to."""
+    paths = (path for rule in ingress.spec.rules if rule.http for path in rule.http.paths)
+    for backend in (ingress.spec.default_backend, *(each.backend for each in paths)):
+        if backend is not None and backend.service is not None:
+            yield backend.service
 
 
 def _key(obj: Object) -> tuple[type[Any], str, str]:
@@ -249,4 +287,8 @@ def _indexes_of(obj: Object) -> Iterable[Hashable]:
     elif isinstance(obj, Event):
         about = obj.involved_object
         found.append(("events", about.kind, about.namespace, about.name))
+    elif isinstance(obj, Ingress):
+        found += [("backend", namespace, each.name) for each in backends_of(obj)]
+    elif isinstance(obj, WORKLOADS):
+        found += [("template", namespace, *it) for it in template_of(obj).metadata.labels.items()]
     return found

@@ -1,0 +1,73 @@
+"""Why the API server refuses to create a controller's pods."""
+
+import re
+from datetime import datetime
+from typing import Final
+
+from pybernetes.api.admissionregistration_v1 import ValidatingAdmissionPolicy
+from pybernetes.api.core_v1 import Namespace, ResourceQuota, ServiceAccount
+from pybernetes.api.scheduling_v1 import PriorityClass
+
+from .findings import Ref, command, kubectl
+from .inquiry import APPLY_GRACE, Cause
+
+_QUOTA: Final = re.compile(r"(exceeded|failed) quota: ([^\s,:]+)")
+_DENIAL: Final = re.compile(r'admission webhook "([^"]+)" denied the request')
+_UNREACHABLE: Final = re.compile(r'failed calling webhook "([^"]+)"')
+_POLICY: Final = re.compile(r"ValidatingAdmissionPolicy '([^']+)'")
+_POD_SECURITY: Final = re.compile(r'violates PodSecurity "([^"]+)"')
+_ACCOUNT: Final = re.compile(r"error looking up service account [^/]+/([^\s:]+)")
+_PRIORITY: Final = re.compile(r"no PriorityClass with name (\S+) was found")
+_LIMIT_RANGE: Final = re.compile(r"usage per (?:Container|Pod|PersistentVolumeClaim) is")
+_WEBHOOKS: Final = command(
+    "", ["get", "validatingwebhookconfigurations,mutatingwebhookconfigurations"]
+)
+
+
+def refusal(ref: Ref, top: Ref, message: str, since: datetime) -> Cause:
+    """Return the cause that a FailedCreate message of `ref` names. `top` has the template."""
+    edit, namespace = kubectl("edit", top), ref.namespace
+
+    def cause(reason: str, summary: str, step: str, *root: Ref) -> Cause:
+        return Cause(reason, summary, (ref, *root), [message], step, due=since + APPLY_GRACE)
+
+    if found := _DENIAL.search(message):
+        summary = f'Admission webhook "{found[1]}" denies the pods.'
+        return cause("WebhookDenied", summary, f"Change the pod template as it demands: {edit}")
+    if found := _UNREACHABLE.search(message):
+        summary = f'Admission webhook "{found[1]}" cannot be called, so no pod is created.'
+        step = f"Repair the webhook's server, or remove its configuration: {_WEBHOOKS}"
+        return cause("WebhookUnreachable", summary, step)._replace(is_shared=True)
+    if found := _POLICY.search(message):
+        root = Ref.to(ValidatingAdmissionPolicy.resource, "", found[1])
+        summary = f'ValidatingAdmissionPolicy "{root.name}" denies the pods of {top.name}.'
+        return cause(
+            "PolicyDenied", summary, f"Change the pod template as it demands: {edit}", root
+        )
+    if found := _QUOTA.search(message):
+        root = Ref.to(ResourceQuota.resource, namespace, found[2])
+        if found[1] == "failed":
+            summary = f'ResourceQuota "{root.name}" requires requests or limits that are not set.'
+            return cause("QuotaRequiresResources", summary, f"Set them: {edit}", root)
+        step = f"Raise the quota, or request less: {kubectl('describe', root)}"
+        return cause("QuotaExceeded", f'ResourceQuota "{root.name}" is exceeded.', step, root)
+    if found := _POD_SECURITY.search(message):
+        labels = kubectl("get", Ref.to(Namespace.resource, "", namespace), "--show-labels")
+        step = f"Set the securityContext that it demands, or change the namespace's level: {labels}"
+        return cause("PodSecurityDenied", f'The pods violate PodSecurity "{found[1]}".', step)
+    if found := _ACCOUNT.search(message):
+        root = Ref.to(ServiceAccount.resource, namespace, found[1])
+        create = command(namespace, ["create", "serviceaccount", root.name])
+        summary = f'ServiceAccount "{root.name}" does not exist.'
+        step = f"Correct serviceAccountName, or create it: {create}"
+        return cause("ServiceAccountNotFound", summary, step, root)
+    if found := _PRIORITY.search(message):
+        root = Ref.to(PriorityClass.resource, "", found[1])
+        summary = f'PriorityClass "{root.name}" does not exist.'
+        step = f"Create it, or correct priorityClassName: {edit}"
+        return cause("PriorityClassNotFound", summary, step, root)
+    if _LIMIT_RANGE.search(message):
+        step = f"Keep requests and limits in range: {command(namespace, ['describe', 'limits'])}"
+        return cause("LimitRangeDenied", "A LimitRange denies the pods.", step)
+    summary = f"The API server refuses what the {ref.kind} creates."
+    return cause("FailedCreate", summary, f"Correct the template: {edit}")

@@ -1,0 +1,187 @@
+"""Containers that cannot start, and those that keep exiting."""
+
+import re
+import signal
+from datetime import timedelta
+from typing import Final
+
+from pybernetes.api.core_v1 import (
+    ConfigMap,
+    Container,
+    ContainerStateTerminated,
+    ContainerStatus,
+    Event,
+    Pod,
+    Secret,
+)
+
+from . import probes
+from .findings import LogRequest, Ref, command, kubectl
+from .inquiry import APPLY_GRACE, LONG_AGO, Cause, Inquiry, counted, created, message_of
+from .probes import Run
+
+RECOVERY_MIN: Final = timedelta(seconds=10)
+RECOVERY_MAX: Final = timedelta(minutes=2)
+RECOVERY_FACTOR: Final = 1.5
+"""A container has recovered when it has outlived its last run by this factor and RECOVERY_MIN."""
+LOOP_RESTARTS_MIN: Final = 2
+"""The first restart has no back-off, and makes no loop."""
+SIGNAL_EXIT_CODE: Final = 128
+"""Plus the number of the signal."""
+
+_PULL_REASONS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+_START_REASONS: Final = ("StartError", "ContainerCannotRun")
+_MISSING_OBJECT: Final = re.compile(r'\b(configmap|secret)s? "([^"]+)" not found')
+_MISSING_KEY: Final = re.compile(r"couldn't find key (\S+) in (ConfigMap|Secret) [^/]+/(\S+)")
+_MISSING_ITEM: Final = re.compile(r'volume "([^"]+)" : .*non-existent (config|secret) key: (\S+)')
+_BACK_OFF: Final = re.compile(r'^Back-off pulling image "[^"]*": ErrImagePull: ')
+_EXIT_CODES: Final = {126: "the command is not executable", 127: "a command was not found"}
+_SIGNALS: Final = {SIGNAL_EXIT_CODE + each: f"signal {each.name}" for each in signal.Signals}
+
+
+def check(
+    inquiry: Inquiry, pod: Pod, container: Container, status: ContainerStatus
+) -> Cause | None:
+    """Return what is wrong with one container of a pod that is not finished."""
+    is_init = any(each is container for each in pod.spec.init_containers)
+    run = Run(pod, container, status, is_init)
+    held, end = status.state.waiting, status.state.terminated
+    if held is not None and held.reason != "CrashLoopBackOff" and held.message:
+        return _cannot_start(inquiry, run, held.reason, held.message)
+    if end is not None and end.exit_code == 0 and not _always_restarts(run):
+        return None
+    end = end or status.last_state.terminated
+    if end is not None and not _has_recovered(inquiry, run, end):
+        is_failed = end.reason in ("OOMKilled", *_START_REASONS)
+        if is_failed or _is_looping(inquiry, run) or probes.killed(inquiry, run, end):
+            return ended(inquiry, run, end)
+    return probes.check(inquiry, run)
+
+
+def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
+    """Return why a container ended."""
+    pod, container, status, _ = run
+    if end.reason in _START_REASONS:
+        return _cannot_start(inquiry, run, "RunContainerError", end.message)
+    ref, is_running = Ref.of(pod), status.state.running is not None
+    log = LogRequest(ref.namespace, ref.name, container.name, previous=is_running)
+    restarts = [f"It has restarted {counted(status.restart_count, 'time')}."][
+        : status.restart_count
+    ]
+    if end.reason == "OOMKilled":
+        return _out_of_memory(inquiry, run)._replace(evidence=restarts, log=log)
+    if killed := probes.killed(inquiry, run, end):
+        return killed._replace(evidence=[*killed.evidence, *restarts], log=log)
+    code = end.exit_code
+    meaning = _EXIT_CODES.get(code) or _SIGNALS.get(code)
+    how = f"with code {code}" + (f" ({meaning})" if meaning else "")
+    evidence = [*restarts, *([f"Termination message: {end.message.strip()}"] * bool(end.message))]
+    logs = kubectl("logs", ref, "-c", container.name, *(["--previous"] * is_running))
+    step = f"Fix the error in its log: {logs}"
+    if pod.status.phase == "Failed":
+        return Cause(
+            "ContainerFailed", f"{run.title} exited {how}.", (ref,), evidence, step, log=log
+        )
+    if inquiry.warnings(pod, "FailedPostStartHook") and container.lifecycle:
+        evidence.append("Its postStart hook has failed, which stops the container.")
+    elif code == 0:
+        step = "Keep its command running in the foreground, or run it as a Job."
+    summary = f"{run.title} keeps exiting {how}."
+    return Cause("CrashLoopBackOff", summary, (ref,), evidence, step, log=log)
+
+
+def missing_configuration(pod: Pod, message: str) -> Cause | None:
+    """Return the ConfigMap, Secret or key that the node agent's message says is missing."""
+    if found := _MISSING_OBJECT.search(message):
+        kind, name, key = found[1], found[2], ""
+    elif found := _MISSING_KEY.search(message):
+        key, kind, name = found.groups()
+    elif (found := _MISSING_ITEM.search(message)) and (name := _source(pod, *found.groups())):
+        kind, key = found[2], found[3]
+    else:
+        return None
+    is_secret = kind.lower() == "secret"
+    root = Ref.to((Secret if is_secret else ConfigMap).resource, pod.metadata.namespace, name)
+    if key:
+        reason, summary = f"{root.kind}KeyNotFound", f'{root.kind} "{name}" has no key "{key}".'
+        step = f"Add the key, or correct the reference to it: {kubectl('edit', root)}"
+    else:
+        reason, summary = f"{root.kind}NotFound", f'{root.kind} "{name}" does not exist.'
+        what = ["secret", "generic"] if is_secret else ["configmap"]
+        create = command(root.namespace, ["create", *what, name, "--from-literal=KEY=VALUE"])
+        step = f"Correct the reference, or create it: {create}"
+    chain = (Ref.of(pod), root)
+    return Cause(reason, summary, chain, [message], step, due=created(pod) + APPLY_GRACE)
+
+
+def _source(pod: Pod, volume_name: str, kind: str, key: str) -> str:
+    """Return the name of the ConfigMap or Secret from which a volume takes a key."""
+    for volume in (each for each in pod.spec.volumes if each.name == volume_name):
+        if volume.config_map is not None:
+            return volume.config_map.name
+        if volume.secret is not None:
+            return volume.secret.secret_name
+        parts = volume.projected.sources if volume.projected else ()
+        sources = (each.secret if kind == "secret" else each.config_map for each in parts)
+        names = {it.name for it in sources if it and any(item.key == key for item in it.items)}
+        if len(names) == 1:
+            return names.pop()
+    return ""
+
+
+def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Cause:
+    pod, ref = run.pod, Ref.of(run.pod)
+    due, edit = created(pod) + APPLY_GRACE, kubectl("edit", inquiry.top(pod))
+    if reason in _PULL_REASONS:
+        secrets = inquiry.warnings(pod, "FailedToRetrieveImagePullSecret")[:1]
+        evidence = [_BACK_OFF.sub("", message), *map(message_of, secrets)]
+        summary = f'{run.title} cannot pull image "{run.container.image}".'
+        step = f"Check the image's name and tag, the registry and imagePullSecrets: {edit}"
+        return Cause("ImagePullBackOff", summary, (ref,), evidence, step, due=due)
+    if missing := missing_configuration(pod, message):
+        return missing
+    if reason == "ContainerCreating":
+        step = f"Check the volume and its source: {kubectl('describe', ref)}"
+        return Cause("FailedMount", "A volume cannot be mounted.", (ref,), [message], step, due=due)
+    what = "command" if reason == "RunContainerError" else "settings"
+    step = f"Correct the container's {what}: {edit}"
+    return Cause(reason, f"{run.title} cannot start.", (ref,), [message], step, due=due)
+
+
+def _out_of_memory(inquiry: Inquiry, run: Run) -> Cause:
+    pod, container = run.pod, run.container
+    whole = pod.spec.resources.limits if pod.spec.resources else {}
+    edit = kubectl("edit", inquiry.top(pod))
+    if limit := container.resources.limits.get("memory") or whole.get("memory"):
+        summary = f"{run.title} was OOM-killed; its memory limit is {limit}."
+        step = f"Raise resources.limits.memory, or make it use less: {edit}"
+    else:
+        summary = f"{run.title} was OOM-killed; it has no memory limit."
+        step = f"Set resources.requests.memory to what it needs: {edit}"
+    return Cause("OOMKilled", summary, (Ref.of(pod),), (), step)
+
+
+def _always_restarts(run: Run) -> bool:
+    inherited = "" if run.is_init else run.pod.spec.restart_policy or "Always"
+    return (run.container.restart_policy or inherited) == "Always"
+
+
+def _has_recovered(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> bool:
+    if (running := run.status.state.running) is None:
+        return False
+    lasted = probes.duration(end)
+    needed = min(lasted * RECOVERY_FACTOR + RECOVERY_MIN, RECOVERY_MAX)
+    return inquiry.now >= (running.started_at or LONG_AGO) + needed
+
+
+def _is_looping(inquiry: Inquiry, run: Run) -> bool:
+    state, restarts = run.status.state, run.status.restart_count
+    if state.waiting is not None:
+        return state.waiting.reason == "CrashLoopBackOff"
+    if state.terminated is not None:
+        return restarts > 0
+    if restarts < LOOP_RESTARTS_MIN:
+        return False
+    # Restarts of the node also count as restarts, but cause no back-off.
+    has_events = inquiry.snapshot.has_read(Event, run.pod.metadata.namespace)
+    return not has_events or bool(inquiry.warnings(run.pod, "BackOff"))

@@ -1,0 +1,146 @@
+"""What all rules share: the state of one diagnosis, the grace periods, and their result."""
+
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, NamedTuple, TypeVar
+
+from pybernetes.api.core_v1 import Event
+
+from .findings import ERROR, WARNING, LogRequest, Object, Ref, Severity
+from .snapshot import Snapshot
+
+T = TypeVar("T")
+
+APPLY_GRACE: Final = timedelta(seconds=5)
+"""Objects that are applied together may refer to each other before all of them exist."""
+CONTROLLER_GRACE: Final = timedelta(seconds=10)
+"""How long a provisioner, a finalizer's controller or the like may take."""
+EVENT_LIFETIME: Final = timedelta(minutes=20)
+"""A retry that keeps failing renews its event within this time, despite backoff and rate limits."""
+LONG_AGO: Final = datetime(1970, 1, 1, tzinfo=UTC)
+"""Stands for a time that is not set."""
+NAMES_SHOWN: Final = 3
+WAITING: Final = "Waiting"
+"""The reason of what is no fault. Only `explain` reports it."""
+_COMBINED: Final = "(combined from similar events): "
+
+
+class Cause(NamedTuple):
+    """What a rule says about one object. Equal reason, summary and root make one finding."""
+
+    reason: str
+    summary: str
+    """It has nothing that differs between the pods of one workload."""
+    chain: tuple[Ref, ...]
+    """From the object that was examined to the root."""
+    evidence: Sequence[str] = ()
+    next: str = ""
+    severity: Severity = ERROR
+    due: datetime = LONG_AGO
+    """The end of its grace period. Until then only `explain` reports it, as a warning."""
+    log: LogRequest | None = None
+    unless: Ref | None = None
+    """It is a mere symptom if another cause affects this object."""
+    is_shared: bool = False
+    """The summary names the root, which is the same for all objects and is not in the chain."""
+
+    def through(self, ref: Ref) -> "Cause":
+        """Return the cause as it affects an object that depends on the examined one."""
+        return self._replace(chain=(ref, *self.chain))
+
+
+def waiting(ref: Ref, summary: str, evidence: Iterable[str] = (), next: str = "") -> Cause:
+    """Return what an object waits for, if nothing else can be said of it."""
+    return Cause(WAITING, summary, (ref,), tuple(evidence), next, WARNING, unless=ref)
+
+
+class Inquiry:
+    """One diagnosis. It lasts no longer than the snapshot stays the same."""
+
+    def __init__(self, snapshot: Snapshot, now: datetime, *, is_explaining: bool) -> None:
+        self.snapshot = snapshot
+        self.now = now
+        self.is_explaining = is_explaining
+        """Whether the rules also say what an object waits for."""
+        self._known: dict[Hashable, Any] = {}
+
+    def once(self, key: Hashable, compute: Callable[[], T]) -> T:
+        """Return what `compute` returned when it was first called for `key`."""
+        if key not in self._known:
+            self._known[key] = compute()
+        found: T = self._known[key]
+        return found
+
+    def owners(self, obj: Object) -> tuple[Ref, ...]:
+        """Return the controllers above an object, the outermost first."""
+        if not (references := obj.metadata.owner_references):
+            return ()
+        return self.once((obj.metadata.namespace, references), lambda: self._owners(obj))
+
+    def top(self, obj: Object) -> Ref:
+        """Return the object that a user edits to change `obj`."""
+        owners = self.owners(obj)
+        return owners[0] if owners else Ref.of(obj)
+
+    def warnings(self, obj: Object, *reasons: str) -> list[Event]:
+        """Return the Warning events of this very object, the newest first."""
+        found = [
+            each
+            for each in self.snapshot.events_of(Ref.of(obj))
+            if each.type == "Warning"
+            and each.reason in reasons
+            and each.involved_object.uid in ("", obj.metadata.uid)
+        ]
+        return sorted(found, key=lambda each: (last_seen(each), each.message), reverse=True)
+
+    def _owners(self, obj: Object) -> tuple[Ref, ...]:
+        found: list[Ref] = []
+        while (obj := self.snapshot.controller_of(obj)) and (ref := Ref.of(obj)) not in found:
+            found.append(ref)
+        return tuple(reversed(found))
+
+
+def created(obj: Object) -> datetime:
+    """Return when an object was created."""
+    return obj.metadata.creation_timestamp or LONG_AGO
+
+
+def condition(obj: Any, type_: str) -> Any:
+    """Return one of an object's status conditions, or None."""
+    for each in obj.status.conditions:
+        if each.type == type_:
+            return each
+    return None
+
+
+def changed(found: Any) -> datetime:
+    """Return when a condition, which may be None, last changed."""
+    return (found and found.last_transition_time) or LONG_AGO
+
+
+def first_seen(event: Event) -> datetime:
+    """Return when an event first occurred."""
+    return event.first_timestamp or event.event_time or created(event)
+
+
+def last_seen(event: Event) -> datetime:
+    """Return when an event last occurred."""
+    series = event.series and event.series.last_observed_time
+    return series or event.last_timestamp or first_seen(event)
+
+
+def message_of(event: Event) -> str:
+    """Return an event's message."""
+    return event.message.removeprefix(_COMBINED).strip()
+
+
+def some(names: Iterable[str]) -> str:
+    """Return the first few names in order, and how many more there are."""
+    ordered = sorted(set(names))
+    more = len(ordered) - NAMES_SHOWN
+    return ", ".join(ordered[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+
+
+def counted(number: int, noun: str) -> str:
+    """Return `1 pod` or `2 pods`."""
+    return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -1,0 +1,121 @@
+"""Jobs that have failed, are retrying, or cannot create pods; and their CronJobs."""
+
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import Any, Final
+
+from pybernetes.api.batch_v1 import CronJob, Job
+from pybernetes.api.core_v1 import Pod
+
+from . import pods, workloads
+from .findings import WARNING, Ref, kubectl
+from .inquiry import Cause, Inquiry, changed, condition, counted, created, waiting
+
+RETRY_GRACE: Final = timedelta(seconds=30)
+"""A Job has recovered when its pods have run for this long after one failed."""
+
+
+def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
+    """Yield what is wrong with a Job, unless a later Job of its CronJob has finished."""
+    if _is(job, "Complete") or _is(job, "SuccessCriteriaMet"):
+        return
+    ref, status = Ref.of(job), job.status
+    if _failure(job):
+        if not _is_superseded(inquiry, job):
+            yield from failed(inquiry, job)
+        return
+    if job.spec.suspend:
+        if inquiry.is_explaining:
+            resume = kubectl("patch", ref, "-p", '{"spec":{"suspend":false}}')
+            yield waiting(ref, "The Job is suspended.", (), f"Resume it: {resume}")
+        return
+    if status.active < _wanted(job):
+        yield from workloads.refused(inquiry, job)
+    counts = f"Pods: {status.active} active, {status.succeeded} succeeded, {status.failed} failed."
+    if (
+        status.failed
+        and (pod := _last_failed_pod(inquiry, job))
+        and _is_retrying(inquiry, job, pod)
+    ):
+        cause = pods.failure(inquiry, pod)
+        evidence = [*cause.evidence, f"The Job is retrying. {counts}"]
+        yield cause._replace(evidence=evidence, severity=WARNING)
+    if inquiry.is_explaining:
+        step = f"Follow its log: {kubectl('logs', ref, '-f')}"
+        yield waiting(ref, "The Job has not finished yet.", [counts], step)
+
+
+def check_cron_job(inquiry: Inquiry, cron_job: CronJob) -> Iterator[Cause]:
+    """Yield why a CronJob cannot create its Jobs."""
+    if not cron_job.spec.suspend:
+        last = cron_job.status.last_schedule_time
+        yield from (it for it in workloads.refused(inquiry, cron_job) if not last or it.due > last)
+
+
+def failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
+    """Yield why a Job has failed, if it has."""
+    if (found := _failure(job)) is None:
+        return
+    ref, said = Ref.of(job), f"{found.reason}: {found.message}"
+    pod = _last_failed_pod(inquiry, job)
+    if pod is None or found.reason == "DeadlineExceeded":
+        evidence = [said, f"It has {counted(job.status.failed, 'failed pod')}."]
+        step = f"Fix the cause and create the Job again: {kubectl('describe', ref)}"
+        yield Cause("JobFailed", f"The Job has failed ({found.reason}).", (ref,), evidence, step)
+        return
+    cause = pods.failure(inquiry, pod)
+    summary = f"The Job has failed: {cause.summary[0].lower()}{cause.summary[1:]}"
+    yield Cause(
+        "JobFailed", summary, cause.chain, [said, *cause.evidence], cause.next, log=cause.log
+    )
+
+
+def _is(job: Job, type_: str) -> Any:
+    found = condition(job, type_)
+    return found if found is not None and found.status == "True" else None
+
+
+def _failure(job: Job) -> Any:
+    return _is(job, "Failed") or _is(job, "FailureTarget")
+
+
+def _wanted(job: Job) -> int:
+    spec = job.spec
+    parallelism = 1 if spec.parallelism is None else spec.parallelism
+    if spec.completions is None:
+        return 0 if job.status.succeeded else parallelism
+    return min(parallelism, spec.completions - job.status.succeeded)
+
+
+def _is_superseded(inquiry: Inquiry, job: Job) -> bool:
+    owner = inquiry.snapshot.controller_of(job)
+    if not isinstance(owner, CronJob):
+        return False
+    succeeded = owner.status.last_successful_time
+    others = (each for each in inquiry.snapshot.owned_by(owner) if isinstance(each, Job))
+    return bool(succeeded and succeeded > changed(_failure(job))) or any(
+        created(each) > created(job) and (_is(each, "Complete") or _failure(each))
+        for each in others
+    )
+
+
+def _last_failed_pod(inquiry: Inquiry, job: Job) -> Pod | None:
+    """Return the newest of the pods that failed on their own, and were not deleted."""
+    found = (
+        each
+        for each in inquiry.snapshot.owned_by(job)
+        if isinstance(each, Pod)
+        and each.status.phase == "Failed"
+        and each.metadata.deletion_timestamp is None
+    )
+    return max(found, key=lambda each: (created(each), each.metadata.name), default=None)
+
+
+def _is_retrying(inquiry: Inquiry, job: Job, last_failed: Pod) -> bool:
+    """Return whether no later pod has succeeded, or has run for long."""
+    return not any(
+        isinstance(each, Pod)
+        and created(each) > created(last_failed)
+        and (each.status.phase == "Succeeded" or inquiry.now >= created(each) + RETRY_GRACE)
+        for each in inquiry.snapshot.owned_by(job)
+    )

@@ -1,0 +1,126 @@
+"""NetworkPolicies that cut a Service off from all clients, or from the Ingress controller.
+
+The proxy's own core decides. A policy that admits only some clients is deliberate, and no fault.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from pybernetes.api.core_v1 import Namespace, Node, Pod, Service, ServicePort
+from pybernetes.api.networking_v1 import NetworkPolicy
+from pybernetes.machinery import policy_table
+from pybernetes.services.proxy.core.policy import model, quota, verdicts
+from pybernetes.services.proxy.core.policy.explanation import NAME_LABEL
+from pybernetes.services.proxy.core.policy.model import GATEWAY, INGRESS, Policy, Rule
+from pybernetes.services.proxy.core.table import TCP
+
+from .findings import WARNING, Ref, kubectl
+from .inquiry import APPLY_GRACE, Cause, Inquiry, created, some
+
+
+def of_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
+    """Yield the policy that admits no client to any port of a Service."""
+    if found := _denial(inquiry, service, service.spec.ports, lambda _: True):
+        cause, policy = found
+        summary = (
+            f'NetworkPolicy "{policy.name}" admits no client to Service "{cause.chain[0].name}".'
+        )
+        step = f"Add an ingress rule for its clients and target port: {kubectl('edit', policy)}"
+        yield cause._replace(summary=summary, next=step)
+
+
+def of_backend(inquiry: Inquiry, service: Service, port: ServicePort) -> Iterator[Cause]:
+    """Yield the policy that admits neither the built-in gateway nor clients from outside."""
+    can_tell = inquiry.snapshot.get(Namespace, "", GATEWAY.namespace) is not None
+
+    def may_admit(rule: Rule) -> bool:
+        keys = (each.key for selector in rule.selectors for each in selector.requirements)
+        known = (model.NAMESPACE, model.NAMESPACE + NAME_LABEL)
+        needs_labels = any(key.startswith(model.NAMESPACE) and key not in known for key in keys)
+        return bool(rule.networks) or (needs_labels and not can_tell)
+
+    found = _denial(inquiry, service, [port], may_admit)
+    if found and not any(of_service(inquiry, service)):
+        cause, policy = found
+        name = service.metadata.name
+        summary = (
+            f'NetworkPolicy "{policy.name}" keeps the Ingress controller from Service "{name}".'
+        )
+        peer = f"pods labelled k8s-app={GATEWAY.labels['k8s-app']} in {GATEWAY.namespace}"
+        yield cause._replace(summary=summary, next=f"Admit {peer}: {kubectl('edit', policy)}")
+
+
+def _denial(
+    inquiry: Inquiry, service: Service, ports: Sequence[ServicePort], admits: Callable[[Rule], bool]
+) -> tuple[Cause, Ref] | None:
+    """Return the cause if no pod admits the gateway, or has a rule that `admits`, on any port."""
+    snapshot, namespace = inquiry.snapshot, service.metadata.namespace
+    listed = snapshot.list(NetworkPolicy, namespace)
+    if not (listed and ports and snapshot.has_read(NetworkPolicy, namespace)):
+        return None
+    specs = ((each.metadata.name, each.spec) for each in listed)
+    policies = inquiry.once(
+        (NetworkPolicy, namespace),
+        lambda: [*quota.parse_namespace({(namespace, name): spec for name, spec in specs})],
+    )
+    isolating: dict[str, Policy] = {}
+    last: Pod | None = None
+    for pod in snapshot.backing(service):
+        if pod.spec.host_network:
+            return None
+        if last is not None and pod.metadata.labels == last.metadata.labels:
+            continue
+        if (member := model.member(pod)) is None:
+            continue
+        last, server = pod, member.endpoint(_labels(inquiry, namespace))
+        selecting = [it for it in policies if INGRESS in it.rules and verdicts.selects(it, server)]
+        opened = [_opened(each, admits) for each in selecting]
+        if any(_is_allowed(inquiry, opened, server, port) for port in ports):
+            return None
+        isolating |= {each.name.partition("/")[2]: each for each in selecting}
+    return _cause(inquiry, service, ports, isolating, last) if last else None
+
+
+def _opened(policy: Policy, admits: Callable[[Rule], bool]) -> Policy:
+    rules = (replace(it, is_any_peer=True) if admits(it) else it for it in policy.rules[INGRESS])
+    return replace(policy, rules={INGRESS: tuple(rules)})
+
+
+def _is_allowed(
+    inquiry: Inquiry, policies: list[Policy], server: model.Endpoint, port: ServicePort
+) -> bool:
+    target, protocol = port.target_port or port.port, port.protocol or TCP
+    named = (each.number for each in server.ports if each[:2] == (target, protocol))
+    if not (number := target if isinstance(target, int) else next(named, 0)):
+        return True  # the fault is the port's name
+    gateway = GATEWAY.endpoint(_labels(inquiry, GATEWAY.namespace))
+    connection = verdicts.Connection(gateway, server, protocol, number)
+    return verdicts.ingress(lambda _: policies, connection).is_allowed
+
+
+def _labels(inquiry: Inquiry, namespace: str) -> dict[str, str]:
+    found = inquiry.snapshot.get(Namespace, "", namespace)
+    return found.metadata.labels if found else {NAME_LABEL: namespace}
+
+
+def _cause(
+    inquiry: Inquiry,
+    service: Service,
+    ports: Sequence[ServicePort],
+    isolating: dict[str, Policy],
+    pod: Pod,
+) -> tuple[Cause, Ref]:
+    # A policy that has rules is more likely the one to correct than a default deny.
+    name = min(isolating, key=lambda each: (not isolating[each].rules[INGRESS], each))
+    root = Ref.to(NetworkPolicy.resource, service.metadata.namespace, name)
+    targets = some(str(each.target_port or each.port) for each in ports)
+    evidence = [f"The pods are isolated by {some(isolating)}; their target port is {targets}."]
+    evidence += (f"{each.name}: {each.error}" for each in isolating.values() if each.error)
+    due = max(created(service), created(inquiry.snapshot.find(root))) + APPLY_GRACE
+    cause = Cause("NetworkPolicyDenies", "", (Ref.of(service), root), evidence, due=due)
+    node = inquiry.snapshot.get(Node, "", pod.spec.node_name)
+    state = node and node.metadata.annotations.get(policy_table.ANNOTATION, "it lacks support")
+    if node and state != policy_table.ENFORCED:
+        evidence.append(f"Node {node.metadata.name} does not enforce NetworkPolicies: {state}")
+        cause = cause._replace(severity=WARNING)
+    return cause, root

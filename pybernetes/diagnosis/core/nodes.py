@@ -1,0 +1,70 @@
+"""Nodes that are not ready, or under pressure."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from pybernetes.api.core_v1 import Node
+
+from .findings import WARNING, Ref, kubectl
+from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, condition, counted, created
+
+_PRESSURES: Final = {
+    "MemoryPressure": ("is low on memory", "Free memory, or set the pods' memory requests"),
+    "DiskPressure": ("is low on disk space", "Free disk space on it"),
+    "PIDPressure": ("is low on process IDs", "Find the pod that starts too many processes"),
+    "NetworkUnavailable": ("has no pod network", "Check its network and routes"),
+}
+
+
+def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
+    """Yield what is wrong with a node. A cordoned node is healthy."""
+    if not _is_ready(node):
+        yield _down(inquiry, node)
+        return
+    for each in node.status.conditions:
+        if each.status == "True" and each.type in _PRESSURES:
+            ref, (what, advice) = Ref.of(node), _PRESSURES[each.type]
+            evidence = [f"{each.reason}: {each.message}"]
+            pods = inquiry.snapshot.pods_on(ref.name)
+            if evicted := sum(pod.status.reason == "Evicted" for pod in pods):
+                evidence.append(f"It has evicted {counted(evicted, 'pod')}.")
+            summary, step = f'Node "{ref.name}" {what}.', f"{advice}: {kubectl('describe', ref)}"
+            yield Cause(each.type, summary, (ref,), evidence, step, WARNING)
+
+
+def not_ready(inquiry: Inquiry, name: str) -> Cause | None:
+    """Return why a node is not ready; None if it is, or if that is unknown."""
+
+    def examine() -> Cause | None:
+        node = inquiry.snapshot.get(Node, "", name)
+        return None if node is None or _is_ready(node) else _down(inquiry, node)
+
+    return inquiry.once((Node, name), examine)
+
+
+def all_not_ready(inquiry: Inquiry) -> Cause | None:
+    """Return why the first node is not ready, if none is."""
+
+    def examine() -> Cause | None:
+        nodes = inquiry.snapshot.list(Node)
+        if not nodes or not inquiry.snapshot.has_read(Node) or any(map(_is_ready, nodes)):
+            return None
+        return not_ready(inquiry, min(each.metadata.name for each in nodes))
+
+    return inquiry.once(Node, examine)
+
+
+def _is_ready(node: Node) -> bool:
+    ready = condition(node, "Ready")
+    return ready is not None and ready.status == "True"
+
+
+def _down(inquiry: Inquiry, node: Node) -> Cause:
+    ref, ready = Ref.of(node), condition(node, "Ready")
+    evidence = [f"{ready.reason}: {ready.message}" if ready else "It has reported no status."]
+    pods = inquiry.snapshot.pods_on(ref.name)
+    if count := sum(each.status.phase not in ("Succeeded", "Failed") for each in pods):
+        evidence.append(f"It has {counted(count, 'pod')}.")
+    step = f"Check its machine and its node agent (kubelet): {kubectl('describe', ref)}"
+    summary, due = f'Node "{ref.name}" is not ready.', created(node) + CONTROLLER_GRACE
+    return Cause("NodeNotReady", summary, (ref,), evidence, step, due=due)

@@ -1,0 +1,69 @@
+"""Objects of any other kind, and the controllers' sync errors."""
+
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import Final
+
+import msgspec
+
+from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.machinery.resource import Json
+
+from . import deletion
+from .findings import WARNING, Ref, kubectl
+from .inquiry import NAMES_SHOWN, Cause, Inquiry, last_seen, message_of
+from .snapshot import KINDS
+
+EVENT_RECENCY: Final = timedelta(minutes=5)
+SYNC_ERROR_RECENCY: Final = timedelta(minutes=5)
+_GOOD_CONDITIONS: Final = ("Ready", "Available", "Accepted", "Programmed", "Established")
+_BY_CONTROLLER: Final = {each.resource.kind.lower(): each for each in KINDS}
+
+
+def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
+    """Yield what the metadata, conditions and events of any object show."""
+    meta = msgspec.convert(obj.get("metadata") or {}, ObjectMeta)
+    if meta.deletion_timestamp is not None:
+        yield from deletion.finalizers(inquiry, ref, meta)
+        return
+    events = [
+        each
+        for each in sorted(inquiry.snapshot.events_of(ref), key=last_seen, reverse=True)
+        if each.type == "Warning"
+        and each.involved_object.uid in ("", meta.uid)
+        and last_seen(each) >= inquiry.now - EVENT_RECENCY
+    ][:NAMES_SHOWN]
+    evidence = [f"{each.reason}: {message_of(each)}" for each in events]
+    step, conditions = f"See its status: {kubectl('describe', ref)}", _conditions(obj)
+    for each in (each for each in conditions if each.get("status") != "True"):
+        summary = f"The {ref.kind}'s condition {each['type']} is {each.get('status')}."
+        said = [str(each["message"])] if each.get("message") else []
+        reason = str(each.get("reason") or f"Not{each['type']}")
+        yield Cause(reason, summary, (ref,), [*said, *evidence], step)
+    if events and not conditions:
+        summary = f"The {ref.kind} has recent Warning events."
+        yield Cause(events[0].reason, summary, (ref,), evidence, step, WARNING)
+
+
+def _conditions(obj: Json) -> list[Json]:
+    """Return those that are True when all is well. A custom resource's status can be anything."""
+    status = obj.get("status")
+    listed = status.get("conditions") if isinstance(status, dict) else None
+    if not isinstance(listed, list):
+        return []
+    return [
+        each for each in listed if isinstance(each, dict) and each.get("type") in _GOOD_CONDITIONS
+    ]
+
+
+def sync_errors(inquiry: Inquiry) -> Iterator[Cause]:
+    """Yield the recent errors of controllers about objects that the caller has read."""
+    for error in inquiry.snapshot.sync_errors:
+        kind = _BY_CONTROLLER.get(error.controller.replace("-", ""))
+        namespace, _, name = error.key.rpartition("/")
+        found = inquiry.snapshot.get(kind, namespace, name) if kind else None
+        if found and error.time >= inquiry.now - SYNC_ERROR_RECENCY:
+            ref = Ref.of(found)
+            summary = f"The {error.controller} controller fails to sync the {ref.kind}."
+            step = "Read the controller's log: pybernetes logs controller"
+            yield Cause("SyncError", summary, (ref,), [error.message], step, WARNING, unless=ref)

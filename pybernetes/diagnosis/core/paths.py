@@ -1,0 +1,86 @@
+"""The paths between objects: down to what they depend on, and up to what a fault affects."""
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
+from pybernetes.api.core_v1 import Namespace, Pod, Service
+from pybernetes.api.networking_v1 import Ingress
+
+from . import autoscalers, services
+from .findings import Ref
+from .inquiry import Inquiry
+from .snapshot import WORKLOADS, backends_of, template_of
+
+Path = tuple[Ref, ...]
+
+
+def below(inquiry: Inquiry, obj: Any) -> dict[Ref, Path]:
+    """Return an object and all that it depends on, each with the path that leads to it."""
+    found: dict[Ref, Path] = {Ref.of(obj): ()}
+    stack = [obj]
+    while stack:
+        parent = stack.pop()
+        path = (*found[ref := Ref.of(parent)], ref)
+        for child in _dependencies(inquiry, parent):
+            if Ref.of(child) not in found:
+                # A Service leads to a pod through the pod's owners.
+                between = inquiry.owners(child) if isinstance(parent, Service) else ()
+                found[Ref.of(child)] = (*path, *between)
+                stack.append(child)
+    return found
+
+
+def _dependencies(inquiry: Inquiry, obj: Any) -> Iterable[Any]:
+    snapshot = inquiry.snapshot
+    if isinstance(obj, Ingress):
+        names = (each.name for each in backends_of(obj))
+        return filter(None, (snapshot.get(Service, obj.metadata.namespace, it) for it in names))
+    if isinstance(obj, Service):
+        return [*snapshot.backing(obj)] or services.workloads_of(inquiry, obj)
+    if isinstance(obj, HorizontalPodAutoscaler):
+        target = autoscalers.target_of(obj)
+        return filter(None, [target and snapshot.find(target)])
+    owned = snapshot.owned_by(obj) if isinstance(obj, WORKLOADS) else ()
+    return (each for each in owned if isinstance(each, (Pod, *WORKLOADS)))
+
+
+def above(inquiry: Inquiry, ref: Ref) -> tuple[Path, frozenset[Ref]]:
+    """Return the longest path that leads to an object, and all objects that depend on it."""
+    if (obj := inquiry.snapshot.find(ref)) is None:
+        return (), frozenset()
+    meta = obj.metadata
+    if not isinstance(obj, Pod):
+        return _above(inquiry, obj)
+    is_serving = meta.deletion_timestamp is None and obj.status.phase != "Failed"
+    alike = (meta.namespace, meta.owner_references, is_serving, *meta.labels.items())
+    return inquiry.once(alike, lambda: _above(inquiry, obj))
+
+
+def _above(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
+    snapshot, meta, owners = inquiry.snapshot, obj.metadata, inquiry.owners(obj)
+    if meta.deletion_timestamp is not None:
+        namespace = snapshot.get(Namespace, "", meta.namespace)
+        if namespace is not None and namespace.metadata.deletion_timestamp is not None:
+            owners = (Ref.of(namespace), *owners)
+        return owners, frozenset(owners)
+    fronts = [*_fronts(inquiry, obj)]
+    path = min(fronts, key=lambda each: (-len(each), each), default=())
+    return (*path, *owners), frozenset((*owners, *(ref for each in fronts for ref in each)))
+
+
+def _fronts(inquiry: Inquiry, obj: Any) -> Iterator[Path]:
+    """Yield the paths of Ingresses and Services that lead to an object."""
+    snapshot = inquiry.snapshot
+    if isinstance(obj, Service):
+        yield from ((Ref.of(each),) for each in snapshot.ingresses_of(obj))
+        return
+    if isinstance(obj, WORKLOADS):
+        labels = template_of(obj).metadata.labels
+    elif isinstance(obj, Pod) and obj.status.phase != "Failed":
+        labels = obj.metadata.labels
+    else:
+        return
+    for service in snapshot.services_of(obj.metadata.namespace, labels):
+        yield (Ref.of(service),)
+        yield from ((*each, Ref.of(service)) for each in _fronts(inquiry, service))

@@ -1,0 +1,170 @@
+"""Pods: on a failed node, not scheduled, not starting, or failed."""
+
+import re
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import Final
+
+from pybernetes.api.core_v1 import Node, Pod
+
+from . import containers, nodes, probes, storage
+from .findings import WARNING, LogRequest, Ref, command, kubectl
+from .inquiry import (
+    APPLY_GRACE,
+    CONTROLLER_GRACE,
+    Cause,
+    Inquiry,
+    changed,
+    condition,
+    created,
+    message_of,
+    some,
+    waiting,
+)
+from .probes import Run
+from .snapshot import controller_reference, is_plainly_healthy, is_ready
+
+SCHEDULER_GRACE: Final = timedelta(minutes=1)
+"""For a pod that no scheduler has looked at: thousands may be queued before it."""
+START_GRACE: Final = timedelta(minutes=5)
+"""For a pod that shows no error: pulling an image or running a migration takes long."""
+
+_NO_NODES: Final = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: [a-z]|$)")
+_COUNT: Final = re.compile(r"(?:^|(?<=, ))\d+ ")
+_SCHEDULING_STEPS: Final = (
+    ("Insufficient", "Lower the pod's resource requests, or add nodes"),
+    ("node affinity/selector", "Correct the pod's nodeSelector or affinity, or label a node"),
+    ("taint", "Add a toleration to the pod, or remove the taint"),
+    ("unschedulable", "Uncordon a node"),
+)
+
+
+def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
+    """Yield what is wrong with a pod. A failed pod that has a controller is left to that."""
+    if pod.status.phase == "Succeeded":
+        return
+    if pod.status.phase == "Failed":
+        if controller_reference(pod) is None:
+            yield failure(inquiry, pod)
+    elif down := nodes.not_ready(inquiry, pod.spec.node_name):
+        yield down.through(Ref.of(pod))
+    elif not is_plainly_healthy(pod):
+        yield from _unfinished(inquiry, pod)
+
+
+def failure(inquiry: Inquiry, pod: Pod) -> Cause:
+    """Return why a pod has failed."""
+    ref, status = Ref.of(pod), pod.status
+    if not status.reason:
+        for run in _runs(pod):
+            if (end := run.status.state.terminated) is not None and end.exit_code:
+                return containers.ended(inquiry, run, end)
+    reason = status.reason or "PodFailed"
+    summary = "The pod was evicted." if reason == "Evicted" else f"The pod has failed ({reason})."
+    step = f"A failed pod never restarts. Fix the cause and replace it: {kubectl('delete', ref)}"
+    return Cause(reason, summary, (ref,), [status.message.strip()] * bool(status.message), step)
+
+
+def _unfinished(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
+    if pod.status.phase != "Running" and (causes := [*storage.of_pod(inquiry, pod)]):
+        yield from causes
+    elif not pod.spec.node_name:
+        yield _unscheduled(inquiry, pod)
+    elif causes := [it for run in _runs(pod) if (it := containers.check(inquiry, *run[:3]))]:
+        yield from causes
+    elif not is_ready(pod):
+        yield from _starting(inquiry, pod)
+
+
+def _runs(pod: Pod) -> Iterator[Run]:
+    for is_init, listed, statuses in (
+        (True, pod.spec.init_containers, pod.status.init_container_statuses),
+        (False, pod.spec.containers, pod.status.container_statuses),
+    ):
+        for status in statuses:
+            yield from (Run(pod, it, status, is_init) for it in listed if it.name == status.name)
+
+
+def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
+    ref, scheduled = Ref.of(pod), condition(pod, "PodScheduled")
+    if gates := some(each.name for each in pod.spec.scheduling_gates):
+        remove = kubectl("patch", ref, "--type=merge", "-p", '{"spec":{"schedulingGates":null}}')
+        step = f"Check the controller that should remove the gate, or do so yourself: {remove}"
+        summary, due = f"Scheduling gate {gates} holds the pod.", created(pod) + CONTROLLER_GRACE
+        return Cause("SchedulingGated", summary, (ref,), (), step, WARNING, due)
+    if scheduled is None or scheduled.status != "False":
+        summary = f'Scheduler "{pod.spec.scheduler_name}" has not yet tried to schedule the pod.'
+        step = "Check the pod's schedulerName, and that this scheduler is running."
+        is_default = pod.spec.scheduler_name in ("", "default-scheduler")
+        due = created(pod) + (SCHEDULER_GRACE if is_default else CONTROLLER_GRACE)
+        return Cause("NotScheduled", summary, (ref,), (), step, due=due)
+    if down := nodes.all_not_ready(inquiry):
+        return down.through(ref)
+    message = scheduled.message
+    reasons = inquiry.once(("unschedulable", message), lambda: _reasons(message))
+    advice = next((step for word, step in _SCHEDULING_STEPS if word in reasons), "Compare nodes")
+    # Preempted pods, or the old pods of a rollout, are about to make room.
+    is_making_room = pod.status.nominated_node_name or inquiry.top(pod) in _shrinking(inquiry)
+    due = changed(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
+    summary = f"No node can run the pod: {reasons}."
+    step = f"{advice}: {command('', ['describe', Node.resource.plural])}"
+    return Cause("Unschedulable", summary, (ref,), [message], step, due=due)
+
+
+def _reasons(message: str) -> str:
+    """Return the scheduler's reasons without its counts, which change from pod to pod."""
+    found = _NO_NODES.match(message)
+    return ", ".join(sorted(_COUNT.sub("", found[1]).split(", "))) if found else message.rstrip(".")
+
+
+def _shrinking(inquiry: Inquiry) -> set[Ref]:
+    """Return the workloads that have terminating pods."""
+    pods = (each for each in inquiry.snapshot.terminating() if isinstance(each, Pod))
+    return inquiry.once("shrinking", lambda: set(map(inquiry.top, pods)))
+
+
+def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
+    ref, ready = Ref.of(pod), condition(pod, "Ready")
+    sandbox = condition(pod, "PodReadyToStartContainers")
+    if sandbox is None or sandbox.status != "True":
+        for event in inquiry.warnings(pod, "FailedCreatePodSandBox")[:1]:
+            summary, due = "The pod's sandbox cannot be created.", created(pod) + CONTROLLER_GRACE
+            step = f"Check the node's runtime and network: {kubectl('describe', ref)}"
+            yield Cause(event.reason, summary, (ref,), [message_of(event)], step, due=due)
+            return
+    if ready is not None and ready.reason == "ReadinessGatesNotReady":
+        step = "Check the controller that should set the gate's condition."
+        summary, due = "A readiness gate keeps the pod unready.", changed(ready) + CONTROLLER_GRACE
+        yield Cause(ready.reason, summary, (ref,), [ready.message], step, WARNING, due)
+        return
+    is_late = inquiry.now >= max(created(pod), changed(ready)) + START_GRACE
+    if (is_late or inquiry.is_explaining) and (found := _awaited(pod)):
+        # A startup probe has a deadline of its own.
+        is_stuck = is_late and pod.status.phase != "Running"
+        if is_stuck or inquiry.is_explaining:
+            yield found._replace(reason="StuckStarting", unless=None) if is_stuck else found
+
+
+def _awaited(pod: Pod) -> Cause | None:
+    """Return what a pod that shows no error waits for. None: only finished containers."""
+    ref, runs = Ref.of(pod), [*_runs(pod)]
+    describe = f"See its events: {kubectl('describe', ref)}"
+    if not runs:
+        node = [f"It is on node {pod.spec.node_name}."]
+        return waiting(ref, "The node has not started the pod yet.", node, describe)
+    for run in runs:
+        status, container = run.status, run.container
+        if status.ready or status.state.terminated is not None:
+            continue
+        if status.state.running is None:
+            image = [f"Its image is {container.image}."]
+            return waiting(ref, f"{run.title} is being created.", image, describe)
+        kind, probe = "readiness", container.readiness_probe
+        if status.started is False and container.startup_probe:
+            kind, probe = "startup", container.startup_probe
+        summary = f"has not passed its {kind} probe yet" if probe else "has not finished yet"
+        evidence = [f"The probe: {probes.describe(probe)}"] if probe else []
+        step = f"Follow its log: {kubectl('logs', ref, '-c', container.name, '-f')}"
+        log = LogRequest(ref.namespace, ref.name, container.name, previous=False)
+        return waiting(ref, f"{run.title} {summary}.", evidence, step)._replace(log=log)
+    return None

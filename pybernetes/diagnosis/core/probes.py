@@ -1,0 +1,146 @@
+"""Failing readiness, liveness and startup probes."""
+
+import shlex
+from datetime import timedelta
+from typing import Final, NamedTuple
+
+from pybernetes.api.core_v1 import (
+    Container,
+    ContainerStateTerminated,
+    ContainerStatus,
+    Event,
+    Pod,
+    Probe,
+)
+
+from .findings import LogRequest, Ref, kubectl
+from .inquiry import (
+    LONG_AGO,
+    Cause,
+    Inquiry,
+    changed,
+    condition,
+    first_seen,
+    last_seen,
+    message_of,
+)
+
+READINESS_GRACE_S: Final = 10
+"""After the initial delay. It is longer if the probe's period allows no second attempt in it."""
+SLACK_S: Final = 2
+"""Timestamps have whole seconds, and a status takes a moment to be written."""
+_STOPPED_EXIT_CODES: Final = (0, 137, 143)
+"""Of a program that was told to stop: it obeyed, or died of SIGKILL or SIGTERM."""
+_PERIOD_S, _FAILURES = 10, 3
+"""The API's defaults."""
+
+
+class Run(NamedTuple):
+    """A container of a pod, with its status."""
+
+    pod: Pod
+    container: Container
+    status: ContainerStatus
+    is_init: bool
+
+    @property
+    def title(self) -> str:
+        """The subject of a sentence about it."""
+        return f'{"Init container" if self.is_init else "Container"} "{self.container.name}"'
+
+
+def check(inquiry: Inquiry, run: Run) -> Cause | None:
+    """Return the probe that a running container fails."""
+    running, container = run.status.state.running, run.container
+    if running is None or run.status.started is False:
+        return None
+    started = running.started_at or LONG_AGO
+    if probe := container.liveness_probe:
+        # A container that ignores SIGTERM runs on for its whole termination grace period.
+        stopping_s = run.pod.spec.termination_grace_period_seconds or 0
+        since = max(started, inquiry.now - timedelta(seconds=stopping_s + SLACK_S))
+        event = _failure(inquiry, run, "Liveness")
+        is_current = event and first_seen(event) >= started and last_seen(event) >= since
+        if event and is_current and _is_consecutive(event, probe):
+            return _cause(inquiry, run, "Liveness", probe, event)
+    if run.status.ready or (probe := container.readiness_probe) is None:
+        return None
+    first = started + timedelta(seconds=probe.initial_delay_seconds)
+    if inquiry.now < first:
+        return None
+    event = _failure(inquiry, run, "Readiness")
+    if container.startup_probe and event:  # the status does not say when startup ended
+        first = max(first, first_seen(event))
+    attempts_s = (probe.period_seconds or _PERIOD_S) * max(probe.success_threshold, 1) + SLACK_S
+    due = max(first, changed(condition(run.pod, "Ready")))
+    due += timedelta(seconds=max(READINESS_GRACE_S, attempts_s))
+    if event is None and inquiry.now < due:
+        return None
+    return _cause(inquiry, run, "Readiness", probe, event)._replace(due=due)
+
+
+def killed(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause | None:
+    """Return the probe for which a container was stopped."""
+    container = run.container
+    for kind, probe in ("Liveness", container.liveness_probe), ("Startup", container.startup_probe):
+        if probe is None or (event := _failure(inquiry, run, kind)) is None:
+            continue
+        period_s, failures = probe.period_seconds or _PERIOD_S, probe.failure_threshold or _FAILURES
+        earliest_s = probe.initial_delay_seconds + (failures - 1) * period_s
+        # Events are rate-limited, so those of a later run may be missing.
+        is_of_run = last_seen(event) >= (end.started_at or LONG_AGO)
+        is_stopped = end.exit_code in _STOPPED_EXIT_CODES and run.status.restart_count > 1
+        is_possible = duration(end).total_seconds() >= earliest_s and _count(event) >= failures
+        if is_possible and (is_of_run or is_stopped):
+            return _cause(inquiry, run, kind, probe, event)
+    return None
+
+
+def duration(end: ContainerStateTerminated) -> timedelta:
+    """Return how long a container ran."""
+    return end.finished_at - end.started_at if end.finished_at and end.started_at else timedelta()
+
+
+def describe(probe: Probe) -> str:
+    """Return what a probe does."""
+    if probe.http_get is not None:
+        return f"GET {probe.http_get.path or '/'} on port {probe.http_get.port}"
+    if probe.tcp_socket is not None:
+        return f"TCP port {probe.tcp_socket.port}"
+    if probe.grpc is not None:
+        return f"gRPC on port {probe.grpc.port}"
+    return f"exec {shlex.join(probe.exec.command if probe.exec else ())}"
+
+
+def _failure(inquiry: Inquiry, run: Run, kind: str) -> Event | None:
+    for event in inquiry.warnings(run.pod, "Unhealthy"):
+        is_ours = event.involved_object.field_path.endswith(f"{{{run.container.name}}}")
+        if is_ours and message_of(event).startswith(kind):
+            return event
+    return None
+
+
+def _count(event: Event) -> int:
+    return event.series.count if event.series else event.count
+
+
+def _is_consecutive(event: Event, probe: Probe) -> bool:
+    """Return whether an event counts enough failures, with no success between them."""
+    attempt_s = (probe.period_seconds or _PERIOD_S) + probe.timeout_seconds
+    span_s = (last_seen(event) - first_seen(event)).total_seconds()
+    is_enough = _count(event) >= (probe.failure_threshold or _FAILURES)
+    return is_enough and span_s <= (_count(event) - 1) * attempt_s + 1
+
+
+def _cause(inquiry: Inquiry, run: Run, kind: str, probe: Probe, event: Event | None) -> Cause:
+    ref = Ref.of(run.pod)
+    effect = "is not ready" if kind == "Readiness" else "is killed"
+    return Cause(
+        f"{kind}ProbeFailed",
+        f"{run.title} {effect} because its {kind.lower()} probe fails.",
+        (ref,),
+        [f"The probe: {describe(probe)}", *([message_of(event)] if event else [])],
+        f"Fix the application, or correct its {kind.lower()}Probe:"
+        f" {kubectl('edit', inquiry.top(run.pod))}",
+        log=LogRequest(ref.namespace, ref.name, run.container.name, previous=False),
+    )

@@ -1,0 +1,170 @@
+"""Services whose selector matches nothing, or whose target port is wrong."""
+
+from collections.abc import Iterator, Mapping
+from difflib import SequenceMatcher
+from itertools import islice
+from typing import Any, Final
+
+from pybernetes.api.apps_v1 import Deployment, StatefulSet
+from pybernetes.api.core_v1 import Container, ContainerPort, Pod, Service, ServicePort
+from pybernetes.machinery import labels
+
+from . import network_policies
+from .findings import ERROR, WARNING, Ref, Severity, command, kubectl
+from .inquiry import APPLY_GRACE, Cause, Inquiry, created, some, waiting
+from .snapshot import WORKLOADS, is_ready, template_of
+
+CANDIDATES_MAX: Final = 200
+"""Of each kind, among which the nearest labels are sought."""
+SIMILARITY_MIN: Final = 0.6
+_LABELLED: Final[tuple[type[Any], ...]] = (*WORKLOADS, Pod)
+_POD_LABELS: Final = (
+    "statefulset.kubernetes.io/pod-name",
+    "apps.kubernetes.io/pod-index",
+    "batch.kubernetes.io/job-completion-index",
+)
+"""Controllers add these to the labels of the template."""
+
+
+def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
+    """Yield what is wrong with a Service itself. Its pods are examined on their own."""
+    ref, spec = Ref.of(service), service.spec
+    routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
+    for route in (each for each in routes if each.error):
+        summary = f"The proxy cannot listen on {route.address}."
+        step = f"Free that port, or choose another: {kubectl('edit', ref)}"
+        yield Cause("FailedListen", summary, (ref,), [route.error], step)
+    if not spec.selector or spec.type == "ExternalName":
+        return
+    if next(inquiry.snapshot.backing(service), None) is None:
+        yield from _without_pods(inquiry, service)
+        return
+    causes = [it for port in spec.ports if (it := _target_port(inquiry, service, port))]
+    yield from causes or network_policies.of_service(inquiry, service)
+    if inquiry.is_explaining and not any(map(is_ready, inquiry.snapshot.backing(service))):
+        yield waiting(ref, "None of the Service's pods is ready yet.")
+
+
+def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
+    """Return the outermost workloads whose pods a Service selects, even if they have none."""
+    selector = service.spec.selector
+    wanted = {key: value for key, value in selector.items() if key not in _POD_LABELS}
+    namespace = service.metadata.namespace
+    if not wanted and (pod_name := selector.get(_POD_LABELS[0])):
+        owner = inquiry.snapshot.get(StatefulSet, namespace, pod_name.rpartition("-")[0])
+        return [owner] if owner else []
+    found = inquiry.snapshot.workloads_for(namespace, wanted)
+    return [each for each in found if not inquiry.owners(each)]
+
+
+def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
+    ref, selector = Ref.of(service), service.spec.selector
+    # Without the workloads, one that is scaled to zero cannot be told from a wrong selector.
+    needed = (Pod,) if inquiry.is_explaining else (Pod, Deployment, StatefulSet)
+    is_known = all(inquiry.snapshot.has_read(each, ref.namespace) for each in needed)
+    if not is_known or workloads_of(inquiry, service):
+        return
+    if next(inquiry.snapshot.selected_by(ref.namespace, selector), None) is not None:
+        if inquiry.is_explaining:
+            yield waiting(ref, "All of the Service's pods have finished or are terminating.")
+        return
+    show = command(ref.namespace, ["get", "pods", "--show-labels"])
+    evidence, step = [], f"Correct the selector, or create its pods: {show}"
+    if nearest := _nearest(inquiry, service):
+        owner, near = nearest
+        evidence = [
+            f'The nearest labels are {labels.from_map(near)}, of {owner.kind} "{owner.name}".'
+        ]
+        step = f"If that is meant: {kubectl('set selector', ref, str(labels.from_map(near)))}"
+    summary = f"The Service's selector {labels.from_map(selector)} matches no pod."
+    due = created(service) + APPLY_GRACE
+    yield Cause("SelectorMatchesNothing", summary, (ref,), evidence, step, due=due)
+
+
+def _nearest(inquiry: Inquiry, service: Service) -> tuple[Ref, dict[str, str]] | None:
+    """Return the workload or pod whose labels most resemble the selector, and those labels."""
+    namespace, selector = service.metadata.namespace, service.spec.selector
+
+    def candidates() -> list[tuple[Ref, Mapping[str, str]]]:
+        return sorted(
+            (Ref.of(each), (each if kind is Pod else template_of(each)).metadata.labels)
+            for kind in _LABELLED
+            for each in islice(inquiry.snapshot.list(kind, namespace), CANDIDATES_MAX)
+            if not inquiry.owners(each)
+        )
+
+    best, found = SIMILARITY_MIN * len(selector), None
+    for ref, has in inquiry.once(("labels", namespace), candidates):
+        pairs = [_nearest_label(key, value, has) for key, value in selector.items()]
+        # A label that the candidate lacks altogether counts as half a match.
+        score = sum(pair[0] if pair[1] else 0.5 for pair in pairs)
+        if score > best:
+            best, found = score, (ref, {key: has[key] for _, key in pairs if key})
+    return found
+
+
+def _nearest_label(key: str, value: str, has: Mapping[str, str]) -> tuple[float, str]:
+    """Return a similarity from 0 to 1, and the key of the label; empty if there is none."""
+    if key in has:
+        return (1 + 3 * SequenceMatcher(None, value, has[key]).ratio()) / 4, key
+    return next(((0.75, other) for other in sorted(has) if has[other] == value), (0, ""))
+
+
+def _target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause | None:
+    if service.spec.cluster_ip == "None":  # clients connect to the pods themselves
+        return None
+    ref, target = Ref.of(service), port.target_port or port.port
+    routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
+    routes = [each for each in routes if each.port_name == port.name and each.backend_count]
+    refusing = [each for each in routes if not each.healthy_backend_count]
+    is_declared = any(_serves(pod, port) for pod in inquiry.snapshot.backing(service))
+    if is_declared and not refusing:
+        return None
+    pod = next(inquiry.snapshot.backing(service))
+    declared = [each for each in _ports(pod) if each.protocol == port.protocol]
+    shown = some(
+        f"{it.container_port} ({it.name})" if it.name else str(it.container_port) for it in declared
+    )
+    evidence = [f"The pods declare {f'port {shown}' if shown else 'no such ports'}."]
+    edit, due = kubectl("edit", ref), created(service) + APPLY_GRACE
+    step = f"Set targetPort to the port that the pods listen on: {edit}"
+    if isinstance(target, str) and not is_declared:
+        summary = f'The Service\'s targetPort "{target}" is not the name of a port of its pods.'
+        return Cause("WrongTargetPort", summary, (ref,), evidence, step, due=due)
+    # Declaring ports is optional, so an undeclared one is suspect only if another is left unused.
+    targets = {each.target_port or each.port for each in service.spec.ports}
+    is_suspect = any(not {each.container_port, each.name} & targets for each in declared)
+    severity: Severity = WARNING
+    if refusing:
+        severity = ERROR
+        evidence.append("The proxy's last connection to each of the pods failed.")
+    if is_suspect and not is_declared:
+        summary = f"The Service's targetPort {target} is not a port that its pods declare."
+        return Cause("WrongTargetPort", summary, (ref,), evidence, step, severity, due)
+    if not refusing:
+        return None
+    summary = f"The Service's pods do not accept connections on targetPort {target}."
+    step = f"Make the pods listen on that port at 0.0.0.0, or correct targetPort: {edit}"
+    return Cause("ConnectionRefused", summary, (ref,), evidence, step, WARNING, due, unless=ref)
+
+
+def _containers(pod: Pod) -> Iterator[Container]:
+    yield from pod.spec.containers
+    yield from (each for each in pod.spec.init_containers if each.restart_policy == "Always")
+
+
+def _ports(pod: Pod) -> Iterator[ContainerPort]:
+    return (port for each in _containers(pod) for port in each.ports)
+
+
+def _serves(pod: Pod, port: ServicePort) -> bool:
+    """Return whether a pod declares a Service's target port, or has a probe on it."""
+    target = port.target_port or port.port
+    if any(
+        target in (it.container_port, it.name) and it.protocol == port.protocol
+        for it in _ports(pod)
+    ):
+        return True
+    probes = (it for each in _containers(pod) for it in (each.readiness_probe, each.liveness_probe))
+    actions = (each.http_get or each.tcp_socket or each.grpc for each in probes if each)
+    return isinstance(target, int) and any(each and each.port == target for each in actions)

@@ -1,0 +1,155 @@
+"""Deployments, ReplicaSets, StatefulSets and DaemonSets: refused pods and stuck rollouts."""
+
+from collections.abc import Iterator
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
+from pybernetes.api.core_v1 import Pod
+
+from . import admission, pods
+from .findings import WARNING, Object, Ref, kubectl
+from .inquiry import (
+    EVENT_LIFETIME,
+    Cause,
+    Inquiry,
+    changed,
+    condition,
+    created,
+    first_seen,
+    last_seen,
+    message_of,
+    waiting,
+)
+from .snapshot import is_ready
+
+FAILED_POD_LIFETIME: Final = timedelta(minutes=1)
+"""How long a pod that its node rejected or evicted explains why a replica is missing."""
+
+
+def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause]:
+    """Yield what is wrong with a Deployment itself."""
+    wanted, status = _wanted(deployment), deployment.status
+    is_done = status.replicas == status.updated_replicas == status.available_replicas == wanted
+    if is_done and _is_observed(deployment):
+        return
+    ref = Ref.of(deployment)
+    progress, failure = (
+        condition(deployment, "Progressing"),
+        condition(deployment, "ReplicaFailure"),
+    )
+    counts = _counts(wanted, status.updated_replicas, status.available_replicas)
+    if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
+        yield admission.refusal(ref, ref, failure.message, changed(failure))._replace(unless=ref)
+    elif progress is not None and progress.status == "False" and _is_observed(deployment):
+        if progress.reason == "ReplicaSetCreateError":
+            yield admission.refusal(ref, ref, progress.message, changed(progress))
+            return
+        summary = "The rollout has made no progress within its deadline."
+        step = (
+            f"Find out why its new pods are not ready, or undo it: {kubectl('rollout undo', ref)}"
+        )
+        yield Cause(progress.reason, summary, (ref,), [progress.message, counts], step, unless=ref)
+    elif inquiry.is_explaining and deployment.spec.paused:
+        step = f"Resume it: {kubectl('rollout resume', ref)}"
+        yield waiting(ref, "The rollout is paused.", [counts], step)
+    elif inquiry.is_explaining:
+        yield _rolling(deployment, counts)
+
+
+def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
+    """Yield what is wrong with a ReplicaSet or a ReplicationController."""
+    wanted, status = _wanted(replica_set), replica_set.status
+    if status.available_replicas >= wanted:
+        return
+    ref, failure = Ref.of(replica_set), condition(replica_set, "ReplicaFailure")
+    if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
+        # The condition keeps its first message, though the next obstacle may be another.
+        events = inquiry.warnings(replica_set, "FailedCreate")[:1]
+        newer = [message_of(each) for each in events if last_seen(each) > changed(failure)]
+        message = newer[0].removeprefix("Error creating: ") if newer else failure.message
+        yield admission.refusal(ref, inquiry.top(replica_set), message, changed(failure))
+    yield from _rejected_pods(inquiry, replica_set)
+    if inquiry.is_explaining:
+        yield _rolling(replica_set, f"{status.available_replicas} of {wanted} pods are available.")
+
+
+def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[Cause]:
+    """Yield what is wrong with a StatefulSet itself."""
+    wanted, spec, status = _wanted(stateful_set), stateful_set.spec, stateful_set.status
+    is_its_turn = (
+        spec.pod_management_policy == "Parallel" or status.ready_replicas >= status.replicas
+    )
+    if status.replicas < wanted and is_its_turn:
+        yield from refused(inquiry, stateful_set)
+    if inquiry.is_explaining:
+        rolling = spec.update_strategy.rolling_update
+        kept = wanted if spec.update_strategy.type == "OnDelete" else rolling and rolling.partition
+        is_updated = status.updated_replicas >= wanted - (kept or 0)
+        is_complete = status.replicas == status.available_replicas == wanted
+        if not (is_updated and is_complete and _is_observed(stateful_set)):
+            counts = _counts(wanted, status.updated_replicas, status.available_replicas)
+            yield _rolling(stateful_set, counts)
+
+
+def check_daemon_set(inquiry: Inquiry, daemon_set: DaemonSet) -> Iterator[Cause]:
+    """Yield what is wrong with a DaemonSet itself."""
+    status = daemon_set.status
+    wanted, updated = status.desired_number_scheduled, status.updated_number_scheduled
+    if status.current_number_scheduled < wanted:
+        yield from refused(inquiry, daemon_set)
+    is_updated = updated >= wanted or daemon_set.spec.update_strategy.type == "OnDelete"
+    is_done = is_updated and status.number_available >= wanted and _is_observed(daemon_set)
+    if inquiry.is_explaining and not is_done:
+        yield _rolling(daemon_set, _counts(wanted, updated, status.number_available))
+
+
+def refused(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
+    """Yield why a controller that lacks pods or Jobs cannot create them, from its events."""
+    events = inquiry.warnings(owner, "FailedCreate")
+    if not events or (last := last_seen(events[0])) < inquiry.now - EVENT_LIFETIME:
+        return
+    newest: datetime = max(map(created, inquiry.snapshot.owned_by(owner)), default=created(owner))
+    if newest <= last:
+        since = max(newest, min(map(first_seen, events)))
+        message = message_of(events[0]).removeprefix("Error creating: ")
+        yield admission.refusal(Ref.of(owner), inquiry.top(owner), message, since)
+
+
+def _rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
+    """Yield the pods that their nodes have just rejected or evicted."""
+
+    def by_owner() -> dict[str, list[Pod]]:
+        found: dict[str, list[Pod]] = {}
+        for pod in inquiry.snapshot.suspect_pods():
+            if pod.status.phase == "Failed" and pod.metadata.deletion_timestamp is None:
+                ended = max(created(pod), changed(condition(pod, "Ready")))
+                if not is_ready(pod) and inquiry.now < ended + FAILED_POD_LIFETIME:
+                    for each in pod.metadata.owner_references:
+                        found.setdefault(each.uid, []).append(pod)
+        return found
+
+    for pod in inquiry.once("failed pods", by_owner).get(owner.metadata.uid, ()):
+        step = f"Remove the cause, or its replacement fails too: {kubectl('describe', Ref.of(pod))}"
+        yield pods.failure(inquiry, pod)._replace(severity=WARNING, next=step)
+
+
+def _wanted(workload: Any) -> int:
+    return 1 if workload.spec.replicas is None else int(workload.spec.replicas)
+
+
+def _is_observed(workload: Any) -> bool:
+    return bool(workload.status.observed_generation >= workload.metadata.generation)
+
+
+def _counts(wanted: int, updated: int, available: int) -> str:
+    return f"Pods: {wanted} desired, {updated} up to date, {available} available."
+
+
+def _rolling(workload: Any, counts: str) -> Cause:
+    ref = Ref.of(workload)
+    if not _is_observed(workload):
+        summary = f"The controller has not yet seen the latest change to the {ref.kind}."
+        return waiting(ref, summary, [counts], "If this lasts, check that the controller runs.")
+    step = f"Watch it: {kubectl('get', ref, '--watch')}"
+    return waiting(ref, f"The {ref.kind} is waiting for its pods.", [counts], step)
