@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from pybernetes.api.core_v1 import PersistentVolumeClaim, Service
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.machinery.resource import Json
 
@@ -17,7 +18,12 @@ from .snapshot import KINDS
 EVENT_RECENCY: Final = timedelta(minutes=5)
 SYNC_ERROR_RECENCY: Final = timedelta(minutes=5)
 _GOOD_CONDITIONS: Final = ("Ready", "Available", "Accepted", "Programmed", "Established")
-_BY_CONTROLLER: Final = {each.resource.kind.lower(): each for each in KINDS}
+_BY_CONTROLLER: Final = {
+    **{each.resource.kind.lower(): each for each in KINDS},
+    **dict.fromkeys(("endpoints", "endpointslice"), Service),
+    "persistentvolumebinder": PersistentVolumeClaim,
+}
+"""The kind whose names are a controller's keys, by the controller's name without hyphens."""
 
 
 def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
