@@ -18,12 +18,11 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
 
 from . import terminal
-from .cluster import Cluster
+from .cluster import FIELD_MANAGER, Cluster
 from .core.sessions import LOGIN_LIFETIME_S, Sessions
 from .server import serving
 
 ADDRESS = "127.0.0.1"
-FIELD_MANAGER = "pybernetes-console"
 TOKEN_BYTES = 24
 
 

@@ -10,7 +10,7 @@ from typing import Any
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from . import lists, live_views
+from . import actions, drain, editing, lists, live_views, logs, objects
 from .cluster import Cluster
 from .core import params
 
@@ -40,4 +40,18 @@ CHANNELS: Mapping[str, View | Call] = {
     "map": View(live_views.map_view, params.Searched),
     "relations": View(live_views.relations_view, params.Ref),
     "list": View(lists.table, params.Listing),
+    "object": View(objects.describe, params.Ref),
+    "events": View(objects.events, params.Ref),
+    "usage": View(objects.usage, params.Ref),
+    "logs": View(logs.logs, params.Logs, is_incremental=True),
+    "secret": Call(objects.secret, params.Ref),
+    "scale": Call(actions.scale, params.Scale),
+    "restart": Call(actions.restart, params.Ref),
+    "revisions": Call(actions.revisions, params.Ref),
+    "rollback": Call(actions.rollback, params.Rollback),
+    "cordon": Call(actions.cordon, params.Cordon),
+    "drain": View(drain.drain, params.Drain),
+    "delete": Call(actions.delete, params.Ref),
+    "source": Call(editing.source, params.Ref),
+    "save": Call(editing.save, params.Save),
 }

@@ -1,11 +1,13 @@
 """What every view and call gets: the user's clients, and the state that pages share."""
 
 import asyncio
+from collections.abc import Mapping
 
 from pybernetes.client.connection import Connection
-from pybernetes.client.rest import path_of
+from pybernetes.client.rest import Response, path_of
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery.errors import BadRequest, NotFound
+from pybernetes.machinery.resource import Json
 
 from .connection import ConnectionState
 from .core import kinds
@@ -14,6 +16,8 @@ from .core.params import Ref
 from .live import Live
 from .mirror import Mirrors
 
+FIELD_MANAGER = "pybernetes-console"
+MERGE_PATCH = "application/merge-patch+json"
 DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 DISCOVERY_LIFETIME_S = 30.0
 
@@ -66,3 +70,15 @@ class Cluster:
         if ref.namespace and not kind.resource.namespaced:
             raise BadRequest(f"{ref.resource} are cluster-scoped: the namespace must be empty")
         return kind, path_of(kind.resource, ref.namespace, ref.name, subresource)
+
+    async def patch(
+        self,
+        path: str,
+        body: Json | list[Json],
+        query: Mapping[str, str] | None = None,
+        *,
+        content_type: str = MERGE_PATCH,
+    ) -> Response:
+        """Patch an object as the console's field manager."""
+        query = {"fieldManager": FIELD_MANAGER, **(query or {})}
+        return await self.rest.request("PATCH", path, query, body=body, content_type=content_type)

@@ -86,7 +86,7 @@ class ConnectionState:
             while not self.connected:
                 await self._changes.after(self._changes.version)
             try:
-                async with self._guard():
+                async with self.guard():
                     return await read()
             except ApiError as error:
                 if not is_transient(error):
@@ -98,7 +98,7 @@ class ConnectionState:
                 await asyncio.sleep(doubled_s(failures, initial_s=RETRY_S, max_s=PROBE_INTERVAL_S))
 
     @asynccontextmanager
-    async def _guard(self) -> AsyncIterator[None]:
+    async def guard(self) -> AsyncIterator[None]:
         """Raise Unavailable in a block when an outage begins: a stream could stay silent."""
         try:
             async with asyncio.timeout(None) as timeout:

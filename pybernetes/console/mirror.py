@@ -72,6 +72,14 @@ class Mirror(Generic[S]):
             if self.is_complete or (partial and self.changes.version):
                 yield self.store
 
+    async def current(self) -> S:
+        """Return the store once it is complete. Raises the mirror's error."""
+        while not (self.is_complete or self.error):
+            await self.changes.after(self.changes.version)
+        if self.error:
+            raise self.error
+        return self.store
+
     async def run(self) -> None:
         """Follow the selection until it is cancelled or fails."""
         try:

@@ -88,9 +88,25 @@ def documents(text: bytes) -> list[tuple[int, Any]]:
         return list(_Builder(text).documents())
 
 
-def dump(value: Any, *, sort_keys: bool) -> str:
+class _BlockDumper(_Dumper):
+    """Writes text of several lines as a literal block, where that keeps it unchanged."""
+
+    def represent_text(self, text: str) -> yaml.ScalarNode:
+        is_block = "\n" in text and not _OTHER_BREAKS.search(text)
+        return self.represent_scalar(_STR, text, "|" if is_block else None)
+
+
+_BlockDumper.add_representer(str, _BlockDumper.represent_text)
+_OTHER_BREAKS: Final = re.compile("[\r\x85\u2028\u2029]")
+_UNFOLDED: Final = -1
+
+
+def dump(value: Any, *, sort_keys: bool, for_editing: bool = False) -> str:
     """Return a value as YAML."""
-    return str(yaml.dump(value, Dumper=_Dumper, sort_keys=sort_keys, allow_unicode=True))
+    dumper, width = (_BlockDumper, _UNFOLDED) if for_editing else (_Dumper, None)
+    return str(
+        yaml.dump(value, Dumper=dumper, sort_keys=sort_keys, allow_unicode=True, width=width)
+    )
 
 
 @contextmanager

@@ -63,11 +63,14 @@ def documents(text: bytes) -> list[tuple[int, Any]]:
     return yaml_events.documents(text)
 
 
-def dump(value: Any, *, sort_keys: bool = False) -> str:
-    """Return YAML in which both Kubernetes and PyYAML find the same value."""
+def dump(value: Any, *, sort_keys: bool = False, for_editing: bool = False) -> str:
+    """Return YAML in which both Kubernetes and PyYAML find the same value.
+
+    `for_editing` keeps the lines of strings: it uses literal blocks, and folds no long line.
+    """
     from . import yaml_events
 
-    return yaml_events.dump(value, sort_keys=sort_keys)
+    return yaml_events.dump(value, sort_keys=sort_keys, for_editing=for_editing)
 
 
 def duplicates(text: bytes) -> str:

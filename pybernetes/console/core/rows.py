@@ -30,7 +30,7 @@ _AGO = re.compile(r" \(\w+ ago\)$")
 _DURATION = re.compile(r"([0-9]{1,9}[ydhms]){1,3}")
 _UNIT_S = {"y": 365 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
 _QUANTITY = re.compile(r"-?[0-9]{1,19}(\.[0-9]{1,19})?([KMGTPE]i|[numkMGTPE])?")
-_TIME_COLUMNS = ("Age", "Created At", "Last Seen")
+_TIME_COLUMNS = ("Age", "Created At", "First Seen", "Last Seen")
 
 
 class Row(Struct, frozen=True, gc=False):

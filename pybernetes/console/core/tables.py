@@ -140,3 +140,7 @@ class Objects:
     def keys(self) -> set[Key]:
         """Return the keys of all objects."""
         return set(self.objects)
+
+    def only(self) -> Json | None:
+        """Return the object of a selection by name; None if it does not exist."""
+        return next(iter(self.objects.values()), None)

@@ -1,0 +1,112 @@
+"""The value of the view `object`, and the permissions that each action needs."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+from pybernetes.machinery import yaml_values
+from pybernetes.machinery.resource import Json
+
+from . import secrets, usage
+from .kinds import Kind
+from .params import Ref
+from .revisions import HISTORY
+from .rows import is_shown, shown_cell
+from .tables import Column, cell_text
+
+_CONDITION_FIELDS = ("type", "status", "reason", "message")
+_CONTAINER_LISTS = ("containers", "ephemeralContainers", "initContainers")
+_POD_FACTS = (
+    ("Service Account", "spec", "serviceAccountName"),
+    ("QoS Class", "status", "qosClass"),
+)
+DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
+
+
+class Permission(NamedTuple):
+    """The resourceAttributes of an access review."""
+
+    verb: str
+    group: str
+    resource: str
+    namespace: str = ""
+    name: str = ""
+    subresource: str = ""
+
+
+def needs(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ...]]:
+    """Return the actions that apply to a kind, each with the permissions that it needs."""
+    get = Permission("get", kind.resource.group, kind.resource.plural, ref.namespace, ref.name)
+    patch = get._replace(verb="patch")
+    found: dict[str, tuple[Permission, ...]] = {}
+    if "scale" in kind.subresources:
+        found["scale"] = (patch._replace(subresource="scale"),)
+    if history := HISTORY.get(kind.name):
+        found["restart"] = (get, patch)
+        found["rollback"] = (get, patch, Permission("list", "apps", history.plural, ref.namespace))
+    if kind.name == "nodes":
+        found["cordon"] = found["uncordon"] = (patch,)
+        evict = Permission("create", "", "pods", subresource="eviction")
+        found["drain"] = (patch, Permission("list", "", "pods"), evict)
+    if "patch" in kind.verbs:
+        found["edit"] = (get, patch)
+    if "delete" in kind.verbs:
+        found["delete"] = (get._replace(verb="delete"),)
+    return found
+
+
+def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> Json:
+    """Return `Details` without the table's facts and the replicas."""
+    if obj and kind.name == "secrets":
+        obj = secrets.hidden(obj)
+    tree = obj or {}
+    meta = tree.get("metadata") or {}
+    is_cordoned = kind.name == "nodes" and tree.get("spec", {}).get("unschedulable")
+    pointless = "cordon" if is_cordoned else "uncordon"
+    return {
+        **{"resource": kind.name, "kind": kind.resource.kind},
+        **{"namespace": ref.namespace, "name": ref.name},
+        "exists": obj is not None,
+        "created": meta.get("creationTimestamp") or "",
+        "facts": list(_own_facts(kind, obj)) if obj else [],
+        "labels": meta.get("labels") or {},
+        "annotations": meta.get("annotations") or {},
+        "conditions": list(_conditions(tree.get("status"))),
+        "yaml": yaml_values.dump(obj, sort_keys=True, for_editing=True) if obj else "",
+        "actions": [each for each in allowed if obj and each != pointless],
+        "replicas": None,
+        "containers": containers(obj) if obj and kind.name == "pods" else [],
+        "hasUsage": obj is not None and usage.source(kind, obj) is not None,
+    }
+
+
+def table_facts(columns: Sequence[Column], cells: Sequence[Any]) -> list[tuple[str, str]]:
+    """Return the columns of `kubectl get -o wide` that have a value."""
+    pairs = zip(columns, cells, strict=False)
+    facts = [(column.name, shown_cell(cell, column)) for column, cell in pairs if is_shown(column)]
+    return [(name, text) for name, text in facts if text not in ("", "<none>")]
+
+
+def containers(pod: Json) -> list[str]:
+    """Return a pod's containers: the default one first, init containers last."""
+    names = [it["name"] for each in _CONTAINER_LISTS for it in pod["spec"].get(each) or ()]
+    default = (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
+    return sorted(names, key=lambda name: name != default)
+
+
+def _own_facts(kind: Kind, obj: Json) -> Iterator[tuple[str, str]]:
+    for name, part, field in _POD_FACTS if kind.name == "pods" else ():
+        if value := obj.get(part, {}).get(field):
+            yield name, value
+    if deleted := obj["metadata"].get("deletionTimestamp"):
+        yield "Deletion Timestamp", deleted
+    if finalizers := obj["metadata"].get("finalizers"):
+        yield "Finalizers", ", ".join(finalizers)
+
+
+def _conditions(status: Any) -> Iterator[Json]:
+    """The status of a custom resource can have any shape."""
+    found = status.get("conditions") if isinstance(status, dict) else None
+    for each in found if isinstance(found, list) else ():
+        if isinstance(each, dict):
+            texts = {key: cell_text(each.get(key)) for key in _CONDITION_FIELDS}
+            yield {**texts, "since": cell_text(each.get("lastTransitionTime"))}

@@ -1,0 +1,142 @@
+"""Turns a user's edit into a merge patch for the object as it is now.
+
+Differs: `kubectl edit` overwrites a field that someone else changed meanwhile. Here that is a
+Conflict, while changes to other fields, and to other items of a list, are kept.
+"""
+
+import difflib
+from collections.abc import Iterator
+from typing import Any
+
+import orjson
+
+from pybernetes.machinery import yaml_values
+from pybernetes.machinery.errors import BadRequest, Conflict
+from pybernetes.machinery.resource import Json
+
+_SERVER_METADATA = ("managedFields", "resourceVersion", "generation", "creationTimestamp", "uid")
+_IDENTITY = ("apiVersion", "kind", "metadata.name", "metadata.namespace")
+_ITEM_KEYS = ("name", "mountPath", "containerPort", "port", "key", "type")
+"""The first of these that is unique among a list's items identifies them."""
+_MISSING: Any = object()
+
+
+def source(obj: Json) -> str:
+    """Return the YAML to edit. It keeps the UID, by which a replaced object is noticed."""
+    tree = _editable(obj)
+    tree["metadata"]["uid"] = obj["metadata"].get("uid", "")
+    return _dump(tree)
+
+
+def check(original: Json, edited: Json, current: Json) -> list[str]:
+    """Return warnings about changes that are not sent. Raises BadRequest, Conflict."""
+    for path in _IDENTITY:
+        was, given = _at(current, path), _at(edited, path)
+        if given != was:
+            raise BadRequest(f'{path} cannot be changed: it must be "{was or ""}"')
+    if _at(original, "metadata.uid") not in (None, _at(current, "metadata.uid")):
+        raise Conflict("the object was deleted and created again while you edited it")
+    return [
+        f"{path} is set by the server; your value is ignored"
+        for path in ("status", *(f"metadata.{key}" for key in _SERVER_METADATA))
+        if _at(edited, path) not in (None, _at(original, path), _at(current, path))
+    ]
+
+
+def patch(original: Json, edited: Json, current: Json) -> Json:
+    """Return the merge patch with the user's changes, valid for this version. Raises Conflict."""
+    theirs = _editable(current)
+    changes = _changes(theirs, _merge(_editable(original), _editable(edited), theirs, ""))
+    version = current["metadata"]["resourceVersion"]
+    return {**changes, "metadata": {**changes.get("metadata", {}), "resourceVersion": version}}
+
+
+def diff(before: Json, after: Json) -> list[str]:
+    """Return the lines of a unified diff, without its file names."""
+    old, new = (_dump(_editable(each)).split("\n")[:-1] for each in (before, after))
+    return list(difflib.unified_diff(old, new, lineterm=""))[2:]
+
+
+def _dump(tree: Json) -> str:
+    return yaml_values.dump(tree, sort_keys=True, for_editing=True)
+
+
+def _at(obj: Json, path: str) -> Any:
+    above, _, key = path.rpartition(".")
+    return (obj[above] if above else obj).get(key)
+
+
+def _editable(obj: Json) -> Json:
+    metadata = {key: it for key, it in obj["metadata"].items() if key not in _SERVER_METADATA}
+    return {**{key: it for key, it in obj.items() if key != "status"}, "metadata": metadata}
+
+
+def _same(one: Any, other: Any) -> bool:
+    """Unlike `==`, this tells 1 from true."""
+    if one is _MISSING or other is _MISSING:
+        return one is other
+    option = orjson.OPT_SORT_KEYS
+    return orjson.dumps(one, option=option) == orjson.dumps(other, option=option)
+
+
+def _changes(old: Json, new: Json) -> Json:
+    changes: Json = {key: None for key in old if key not in new}
+    for key, value in new.items():
+        if not _same(before := old.get(key, _MISSING), value):
+            is_nested = isinstance(before, dict) and isinstance(value, dict)
+            changes[key] = _changes(before, value) if is_nested else value
+    return changes
+
+
+def _merge(base: Any, mine: Any, theirs: Any, path: str) -> Any:
+    if _same(base, mine) or _same(mine, theirs):
+        return theirs
+    if _same(base, theirs):
+        return mine
+    if base is _MISSING and isinstance(mine, dict | list):
+        base = type(mine)()
+    sides = (base, mine, theirs)
+    if all(isinstance(each, dict) for each in sides):
+        return dict(_merge_members(base, mine, theirs, path + ".{}"))
+    if all(isinstance(each, list) for each in sides):
+        for key in _ITEM_KEYS:
+            keyed = [_by_key(each, key) for each in sides]
+            if all(len(one) == len(each) for one, each in zip(keyed, sides, strict=True)):
+                return _merge_items(keyed[0], keyed[1], keyed[2], path)
+    raise _conflict(path)
+
+
+def _merge_members(base: Json, mine: Json, theirs: Json, path: str) -> Iterator[tuple[str, Any]]:
+    """`path` has `{}` in place of the key."""
+    before, _, after = path.rpartition("{}")
+    for key in {**mine, **theirs}:
+        was, edited, now = (each.get(key, _MISSING) for each in (base, mine, theirs))
+        if (merged := _merge(was, edited, now, before + key + after)) is not _MISSING:
+            yield key, merged
+
+
+def _by_key(items: list[Any], key: str) -> Json:
+    return {str(each[key]): each for each in items if isinstance(each, dict) and key in each}
+
+
+def _merge_items(base: Json, mine: Json, theirs: Json, path: str) -> list[Any]:
+    """Order matters, as in `env`: the side that did not reorder has its additions woven in."""
+    merged = dict(_merge_members(base, mine, theirs, path + "[{}]"))
+
+    def is_reordered(side: Json) -> bool:
+        return [key for key in side if key in base] != [key for key in base if key in side]
+
+    if is_reordered(mine) and is_reordered(theirs) and list(mine) != list(theirs):
+        raise _conflict(path)
+    first, second = (mine, theirs) if is_reordered(mine) else (theirs, mine)
+    order, at = list(first), 0
+    for key in second:
+        if key not in first:
+            order.insert(at, key)
+        at = order.index(key) + 1
+    return [merged[key] for key in order if key in merged]
+
+
+def _conflict(path: str) -> Conflict:
+    field = path.removeprefix(".")
+    return Conflict(f"{field} was changed by someone else while you edited it; edit it again")

@@ -1,0 +1,67 @@
+"""Chooses the pods that a drain evicts.
+
+Source: Kubernetes staging/src/k8s.io/kubectl/pkg/drain/filters.go, with --ignore-daemonsets.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from pybernetes.machinery import owners
+from pybernetes.machinery.errors import ApiError, Conflict
+from pybernetes.machinery.resource import Json
+
+NAMES_SHOWN_MAX = 20
+_MIRROR = "kubernetes.io/config.mirror"
+
+
+def name_of(pod: Json) -> str:
+    """Return `namespace/name`."""
+    return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+
+
+def choose(pods: Iterable[Json], *, force: bool) -> list[Json]:
+    """Return the pods to evict. Unless `force`, raises Conflict if data or a pod would be lost."""
+    chosen = sorted((pod for pod in pods if not _stays(pod)), key=name_of)
+    refused = [
+        f"{name_of(pod)} ({', '.join(losses)})" for pod in chosen if (losses := list(_losses(pod)))
+    ]
+    if refused and not force:
+        more = len(refused) - NAMES_SHOWN_MAX
+        names = ", ".join(refused[:NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
+        raise Conflict(f"these pods are evicted only with force: {names}")
+    return chosen
+
+
+def eviction(pod: Json) -> Json:
+    """Return the Eviction of this pod, and not of a successor with its name."""
+    meta = pod["metadata"]
+    return {
+        "apiVersion": "policy/v1",
+        "kind": "Eviction",
+        "metadata": {"name": meta["name"], "namespace": meta["namespace"]},
+        "deleteOptions": {"preconditions": {"uid": meta["uid"]}},
+    }
+
+
+def blocked(pod: Json, error: ApiError) -> str:
+    """Return why an eviction was refused; the causes name the PDB."""
+    causes = [each.get("message", "") for each in error.details.get("causes") or ()]
+    return f"{name_of(pod)}: {' '.join((error.message, *causes))}"
+
+
+def _is_finished(pod: Json) -> bool:
+    return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+
+
+def _stays(pod: Json) -> bool:
+    if _MIRROR in (pod["metadata"].get("annotations") or {}):
+        return True
+    return (owners.controller_of(pod) or {}).get("kind") == "DaemonSet" and not _is_finished(pod)
+
+
+def _losses(pod: Json) -> Iterator[str]:
+    if _is_finished(pod):
+        return
+    if owners.controller_of(pod) is None:
+        yield "no controller"
+    if any("emptyDir" in volume for volume in pod["spec"].get("volumes") or ()):
+        yield "emptyDir"

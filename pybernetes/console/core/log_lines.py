@@ -1,0 +1,72 @@
+"""Splits a log into lines of bounded length, and tells one run of a container from the next."""
+
+from dataclasses import field
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+LINE_BYTES_MAX = 16 << 10
+CUT = " [line truncated]"
+_STATUSES = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
+
+
+class Lines:
+    """Holds back an unfinished line. Invalid UTF-8 becomes U+FFFD."""
+
+    def __init__(self) -> None:
+        self._rest = b""
+        self._is_skipping = False
+
+    def feed(self, chunk: bytes) -> list[str]:
+        """Return the lines that a chunk completes; a line that is too long ends at the limit."""
+        if self._is_skipping:
+            _, newline, chunk = chunk.partition(b"\n")
+            self._is_skipping = not newline
+        *lines, self._rest = (self._rest + chunk).split(b"\n")
+        if len(self._rest) > LINE_BYTES_MAX:
+            lines.append(self._rest)
+            self._rest, self._is_skipping = b"", True
+        return [_text(line) for line in lines]
+
+    def end(self) -> list[str]:
+        """Return the last line, if it has no newline."""
+        return [_text(self._rest)] if self._rest else []
+
+
+def _text(line: bytes) -> str:
+    text = line[:LINE_BYTES_MAX].removesuffix(b"\r").decode(errors="replace")
+    return text + CUT if len(line) > LINE_BYTES_MAX else text
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """The latest run of a container."""
+
+    identity: tuple[object, ...]
+    """Changes whenever there may be another log to read."""
+    is_running: bool
+    has_log: bool
+    message: str = field(compare=False)
+    """Why no lines are coming."""
+
+
+def latest_run(pod: Json | None, container: str) -> Run:
+    """Return what a pod's status says about a container."""
+    if pod is None:
+        return Run((), False, False, "The pod does not exist.")
+    statuses = (it for each in _STATUSES for it in pod.get("status", {}).get(each) or ())
+    status: Json = next((each for each in statuses if each["name"] == container), {})
+    state, last = status.get("state") or {}, status.get("lastState") or {}
+    is_running = "running" in state
+    ended = None if is_running else state.get("terminated") or last.get("terminated")
+    message = ""
+    if ended:
+        message = f"The container exited with code {ended.get('exitCode', 0)}"
+        reason = state.get("waiting", ended).get("reason")
+        message += f" ({reason})." if reason else "."
+    elif not is_running:
+        reason = state.get("waiting", {}).get("reason") or "Pending"
+        message = f"The container has not started ({reason})."
+    has_log = is_running or bool(ended)
+    identity = (pod["metadata"]["uid"], status.get("restartCount", 0), has_log)
+    return Run(identity, is_running, has_log, message)

@@ -1,0 +1,110 @@
+"""`kubectl rollout history`, `undo` and `restart`, as patches.
+
+Source: Kubernetes staging/src/k8s.io/kubectl/pkg/polymorphichelpers.
+"""
+
+from collections.abc import Iterable
+
+from pybernetes.machinery import owners
+from pybernetes.machinery.errors import BadRequest, Conflict, NotFound
+from pybernetes.machinery.resource import Json, Resource
+
+_REPLICA_SETS = Resource("apps", "v1", "ReplicaSet", "replicasets", namespaced=True)
+_REVISIONS = Resource("apps", "v1", "ControllerRevision", "controllerrevisions", namespaced=True)
+HISTORY = {
+    "deployments.apps": _REPLICA_SETS,
+    "statefulsets.apps": _REVISIONS,
+    "daemonsets.apps": _REVISIONS,
+}
+"""The workloads that have rollouts, and where their revisions are."""
+
+JSON_PATCH = "application/json-patch+json"
+STRATEGIC_PATCH = "application/strategic-merge-patch+json"
+
+_REVISION = "deployment.kubernetes.io/revision"
+_RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
+_CAUSE = "kubernetes.io/change-cause"
+_NOT_ROLLED_BACK = (
+    *("kubectl.kubernetes.io/last-applied-configuration", "deprecated.deployment.rollback.to"),
+    *(_REVISION, "deployment.kubernetes.io/revision-history"),
+    *("deployment.kubernetes.io/desired-replicas", "deployment.kubernetes.io/max-replicas"),
+)
+
+
+def numbered(workload: Json, candidates: Iterable[Json]) -> dict[int, Json]:
+    """Return a workload's ReplicaSets or ControllerRevisions by revision, newest first."""
+    found = {}
+    for each in candidates:
+        number = str(each.get("revision") or _annotations(each).get(_REVISION, ""))
+        if number.isdecimal() and owners.is_controlled_by(each, workload["metadata"]["uid"]):
+            found[int(number)] = each
+    return dict(sorted(found.items(), reverse=True))
+
+
+def to_json(workload: Json, history: dict[int, Json]) -> list[Json]:
+    """Return the protocol's `Revision`s."""
+    current = next((n for n, each in history.items() if _is_current(workload, each)), None)
+    return [
+        {
+            "revision": number,
+            "created": each["metadata"]["creationTimestamp"],
+            "images": [it.get("image", "") for it in _template(each)["spec"]["containers"]],
+            "cause": _annotations(each).get(_CAUSE, ""),
+            "current": number == current or (current is None and number == max(history)),
+        }
+        for number, each in history.items()
+    ]
+
+
+def rollback(
+    workload: Json, history: dict[int, Json], number: int
+) -> tuple[str, Json | list[Json]]:
+    """Return the type and body of the patch to a revision; 0 is the previous. Raises ApiError."""
+    _require_unpaused(workload, "roll back")
+    if not number and len(history) < 2:
+        raise NotFound("there is no earlier revision")
+    revision = history.get(number or list(history)[1])
+    if revision is None:
+        raise NotFound(f"revision {number} is not in the history")
+    if "data" in revision:
+        return STRATEGIC_PATCH, revision["data"]
+    annotations = {
+        **{k: v for k, v in _annotations(workload).items() if k in _NOT_ROLLED_BACK},
+        **{k: v for k, v in _annotations(revision).items() if k not in _NOT_ROLLED_BACK},
+    }
+    return JSON_PATCH, [
+        {"op": "replace", "path": "/spec/template", "value": _template(revision)},
+        {"op": "add", "path": "/metadata/annotations", "value": annotations},
+    ]
+
+
+def restart(workload: Json, now: str) -> Json:
+    """Return the merge patch that replaces all pods. Raises ApiError."""
+    _require_unpaused(workload, "restart")
+    if _annotations(workload["spec"]["template"]).get(_RESTARTED_AT) == now:
+        raise Conflict("it was already restarted within the past second")
+    return {"spec": {"template": {"metadata": {"annotations": {_RESTARTED_AT: now}}}}}
+
+
+def _require_unpaused(workload: Json, verb: str) -> None:
+    if workload["spec"].get("paused"):
+        raise BadRequest(f"cannot {verb} a paused Deployment; run `kubectl rollout resume` first")
+
+
+def _annotations(obj: Json) -> dict[str, str]:
+    return obj.get("metadata", {}).get("annotations") or {}
+
+
+def _template(revision: Json) -> Json:
+    """Return a revision's pod template as its workload had it."""
+    template: Json = dict(revision.get("data", revision)["spec"]["template"])
+    template.pop("$patch", None)
+    if "data" not in revision:
+        labels = dict(template["metadata"]["labels"])
+        labels.pop("pod-template-hash", None)
+        template["metadata"] = {**template["metadata"], "labels": labels}
+    return template
+
+
+def _is_current(workload: Json, revision: Json) -> bool:
+    return bool(_template(revision) == workload["spec"]["template"])

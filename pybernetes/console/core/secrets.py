@@ -1,0 +1,49 @@
+"""Hides a Secret's values, and decodes them for a user who asks."""
+
+import base64
+import re
+
+from pybernetes.machinery.resource import Json
+
+HIDDEN = "(hidden)"
+REVEALING_CHARS_MIN = 8
+"""A shorter value, such as `admin`, may be part of an annotation by chance."""
+
+_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+_MANIFEST = re.compile(r"""\b(data|stringData)\\?["']?\s*:""")
+"""Other tools also keep a copy of the manifest, which may have earlier values."""
+
+
+def hidden(secret: Json) -> Json:
+    """Return a Secret without its values, in `data` or in annotations."""
+    data: dict[str, str] = secret.get("data") or {}
+    texts = [*data.values(), *(each["value"].strip() for each in values(secret))]
+    revealing = [text for text in texts if len(text) >= REVEALING_CHARS_MIN]
+
+    def shown(key: str, value: str) -> str:
+        is_copy = key == _LAST_APPLIED or _MANIFEST.search(value)
+        return HIDDEN if is_copy or any(text in value for text in revealing) else value
+
+    result = {**secret, **({"data": dict.fromkeys(data, HIDDEN)} if data else {})}
+    if annotations := secret["metadata"].get("annotations"):
+        safe = {key: shown(key, value) for key, value in annotations.items()}
+        result["metadata"] = {**secret["metadata"], "annotations": safe}
+    return result
+
+
+def values(secret: Json) -> list[Json]:
+    """Return each key with its text; binary values stay in base64."""
+    found = []
+    for key, encoded in sorted((secret.get("data") or {}).items()):
+        text = _text(base64.b64decode(encoded or ""))
+        found.append(
+            {"key": key, "value": encoded if text is None else text, "binary": text is None}
+        )
+    return found
+
+
+def _text(raw: bytes) -> str | None:
+    try:
+        return None if b"\0" in raw else raw.decode()
+    except UnicodeDecodeError:
+        return None

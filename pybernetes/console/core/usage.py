@@ -1,0 +1,58 @@
+"""Finds an object's metrics in metrics.k8s.io, and adds them up."""
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from pybernetes.api.core_v1 import PodSpec
+from pybernetes.machinery import labels, pod_resources, quantity
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json, Resource
+
+from .kinds import Kind
+
+_NODES = Resource("metrics.k8s.io", "v1beta1", "NodeMetrics", "nodes", namespaced=False)
+_PODS = Resource("metrics.k8s.io", "v1beta1", "PodMetrics", "pods", namespaced=True)
+_WORKLOADS = (
+    *("deployments.apps", "replicasets.apps", "statefulsets.apps", "daemonsets.apps"),
+    *("jobs.batch", "replicationcontrollers"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """The metrics with a name, or those that a label selector matches."""
+
+    resource: Resource
+    name: str = ""
+    selector: str = ""
+
+
+def source(kind: Kind, obj: Json) -> Source | None:
+    """Return where an object's usage is; None if it has none."""
+    if kind.name in ("pods", "nodes"):
+        return Source(_PODS if kind.name == "pods" else _NODES, obj["metadata"]["name"])
+    if kind.name not in _WORKLOADS or not (given := obj["spec"].get("selector")):
+        return None
+    parse = labels.from_label_selector if kind.resource.group else labels.from_map
+    return Source(_PODS, selector=text) if (text := str(parse(given))) else None
+
+
+def total(metrics: Sequence[Json]) -> tuple[float, int]:
+    """Return the cores and bytes of NodeMetrics or PodMetrics."""
+    used = [part["usage"] for each in metrics for part in each.get("containers", [each]) or ()]
+    return (
+        float(sum(quantity.parse(each.get("cpu", 0)) for each in used)),
+        sum(quantity.value(each.get("memory", 0)) for each in used),
+    )
+
+
+def limits(kind: Kind, obj: Json, pods: int) -> tuple[float, int]:
+    """Return the cores and bytes that a node has, or that so many of an object's pods may use."""
+    amounts: Mapping[str, int]
+    if kind.name == "nodes":
+        amounts, pods = pod_resources.amounts(obj.get("status", {}).get("allocatable") or {}), 1
+    else:
+        pod = obj if kind.name == "pods" else obj["spec"]["template"]
+        amounts = pod_resources.limited(msgspec.convert(pod["spec"], PodSpec))
+    return amounts.get("cpu", 0) * pods / 1000, amounts.get("memory", 0) * pods

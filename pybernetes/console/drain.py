@@ -1,0 +1,65 @@
+"""Drains a node. Closing the channel stops the evictions, and leaves the node cordoned."""
+
+from collections.abc import AsyncGenerator
+from functools import partial
+
+from pybernetes.client.rest import path_of
+from pybernetes.machinery.errors import ApiError, Conflict, NotFound, TooManyRequests
+from pybernetes.machinery.resource import Json, Resource
+
+from .actions import node_path
+from .cluster import Cluster
+from .core import evictions
+from .core.params import Drain
+from .core.tables import Objects
+from .mirror import Selection
+
+RETRY_S = 2.0
+"""Between two evictions of a pod that a PDB protects."""
+
+
+async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:
+    """Cordon a node, evict its pods, and yield the progress until they are gone."""
+    path, kind = await node_path(cluster, params), await cluster.kind("pods")
+    selection = Selection(kind, fields=(("spec.nodeName", params.name),))
+    with cluster.mirrors.private(selection, Objects()) as before:
+        # Differs: kubectl leaves the node cordoned when it refuses to drain it.
+        evictions.choose((await before.current()).objects.values(), force=params.force)
+    await cluster.patch(path, {"spec": {"unschedulable": True}})
+    with cluster.mirrors.private(selection, Objects()) as mirror:
+        pods = evictions.choose((await mirror.current()).objects.values(), force=params.force)
+        remaining = {pod["metadata"]["uid"]: pod for pod in pods}
+        blocked = dict.fromkeys(remaining, "")
+        retry_at_s = 0.0
+        yield {"total": len(pods), "remaining": len(pods), "blocked": []}
+        while remaining:
+            if cluster.clock.monotonic_s() >= retry_at_s:
+                for uid in blocked:
+                    evict = partial(_evict, cluster, kind.resource, remaining[uid])
+                    blocked[uid] = await cluster.connection.retrying(evict)
+                retry_at_s = cluster.clock.monotonic_s() + RETRY_S
+            present = {it["metadata"]["uid"] for it in (await mirror.current()).objects.values()}
+            seen = mirror.changes.version
+            remaining = {uid: pod for uid, pod in remaining.items() if uid in present}
+            blocked = {uid: why for uid, why in blocked.items() if why and uid in remaining}
+            yield {"total": len(pods), "remaining": len(remaining), "blocked": [*blocked.values()]}
+            if remaining:
+                await mirror.changes.after(seen, RETRY_S if blocked else None)
+
+
+async def _evict(cluster: Cluster, pods: Resource, pod: Json) -> str:
+    """Return why the pod cannot be evicted yet; empty if it is evicted or gone."""
+    path = path_of(pods, pod["metadata"]["namespace"], pod["metadata"]["name"], "eviction")
+    try:
+        await cluster.rest.request("POST", path, body=evictions.eviction(pod))
+    except NotFound:
+        return ""
+    except (TooManyRequests, Conflict) as error:
+        return evictions.blocked(pod, error)
+    except ApiError as error:
+        causes = error.details.get("causes") or ()
+        if any(each.get("reason") == "NamespaceTerminating" for each in causes):
+            return evictions.blocked(pod, error)
+        error.message = evictions.blocked(pod, error)
+        raise
+    return ""

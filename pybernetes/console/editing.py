@@ -1,0 +1,52 @@
+"""The calls `source` and `save`. Large YAML takes a while, so it is handled in a thread."""
+
+import asyncio
+
+from pybernetes.component import yaml_text
+from pybernetes.machinery.errors import BadRequest, Conflict
+from pybernetes.machinery.resource import Json
+
+from .cluster import Cluster
+from .core import edits
+from .core.params import Ref, Save
+
+ATTEMPTS_MAX = 10
+"""A patch is for one resourceVersion, so a status update in between makes it necessary again."""
+
+
+async def source(cluster: Cluster, ref: Ref) -> Json:
+    """Return the YAML to edit."""
+    _, path = await cluster.locate(ref)
+    return {"yaml": await asyncio.to_thread(edits.source, await cluster.rest.get(path))}
+
+
+async def save(cluster: Cluster, params: Save) -> Json:
+    """Apply the user's changes, or try them with a dry run; return what they change."""
+    _, path = await cluster.locate(params)
+    edited = await asyncio.to_thread(parse, params.yaml)
+    original = await asyncio.to_thread(parse, params.original)
+    query = {"fieldValidation": "Strict", **({"dryRun": "All"} if params.dry_run else {})}
+    attempts = 0
+    while True:
+        current = await cluster.rest.get(path)
+        warnings = edits.check(original, edited, current)
+        patch = edits.patch(original, edited, current)
+        try:
+            response = await cluster.patch(path, patch, query)
+        except Conflict:
+            if (attempts := attempts + 1) >= ATTEMPTS_MAX:
+                raise
+        else:
+            diff = await asyncio.to_thread(edits.diff, current, response.json())
+            return {"diff": diff, "warnings": [*warnings, *response.warnings]}
+
+
+def parse(text: str) -> Json:
+    """Return the one object in a text. Raises BadRequest, which names the line if there is one."""
+    try:
+        tree = yaml_text.parse(text)
+    except ValueError as error:
+        raise BadRequest(str(error)) from None
+    if not isinstance(tree, dict) or not isinstance(tree.get("metadata"), dict):
+        raise BadRequest("expected an object with apiVersion, kind and metadata")
+    return tree

@@ -1,0 +1,118 @@
+"""The view `logs`: follows one container across its restarts, and across outages."""
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from functools import partial
+
+from pybernetes.machinery.errors import ApiError, BadRequest, Forbidden
+from pybernetes.machinery.resource import Json
+
+from .cluster import Cluster
+from .connection import is_transient
+from .core.details import containers
+from .core.log_lines import Lines, Run, latest_run
+from .core.params import Logs, Ref
+from .core.tables import Objects
+from .mirror import Selection
+
+TAIL_LINES = 1000
+MESSAGE_LINES_MAX = 2000
+FULL_CHUNK_BYTES = 64 << 10
+FULL_CHUNKS_MAX = 12
+"""After so many in a row the view has fallen behind, and starts again at the end of the log."""
+RETRY_S = 2.0
+SKIPPED = "The container logs faster than the console shows; some lines were skipped."
+
+
+async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
+    """Yield new lines. Each run of the container, and each new connection, starts with a reset."""
+    ref = Ref(resource="pods", namespace=params.namespace, name=params.name)
+    kind, path = await cluster.locate(ref, "log")
+    log = _Log(cluster, params, path)
+    read: Run | None = None
+    with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
+        while True:
+            run = log.run_of((await mirror.current()).only())
+            seen, message = mirror.changes.version, "" if params.previous else run.message
+            retries = run.is_running and not params.previous
+            if not run.has_log:
+                message = run.message
+            elif run != read or retries:
+                try:
+                    async with aclosing(log.read(run)) as values:
+                        async for value in values:
+                            yield value
+                    read = run
+                except Forbidden:
+                    raise
+                except ApiError as error:
+                    message, retries = error.message, retries or is_transient(error)
+            if message != log.message:
+                yield log.value([], message)
+            await mirror.changes.after(seen, RETRY_S if retries else None)
+
+
+class _Log:
+    def __init__(self, cluster: Cluster, params: Logs, path: str) -> None:
+        self.message: str | None = None
+        self._cluster = cluster
+        self._params = params
+        self._path = path
+        self._container = params.container
+        self._shown: Run | None = None
+        self._resets = True
+
+    def value(self, lines: list[str], message: str) -> Json:
+        resets, self._resets, self.message = self._resets, False, message
+        return {"lines": lines, "reset": resets, "message": message}
+
+    def run_of(self, pod: Json | None) -> Run:
+        if pod is not None:
+            names = containers(pod)
+            self._container = self._container or names[0]
+            if self._container not in names:
+                raise BadRequest(f'pod {self._params.name} has no container "{self._container}"')
+        return latest_run(pod, self._container)
+
+    async def read(self, run: Run) -> AsyncGenerator[Json, None]:
+        """Yield a log to its end. Reading waits for the page, so nothing piles up."""
+        query = {"container": self._container, "previous": str(self._params.previous).lower()}
+        is_new = self._shown is None or self._shown.identity != run.identity
+        if is_new or self.message:  # a followed log may be silent, so check it separately
+            check = partial(
+                self._cluster.rest.request, "GET", self._path, query | {"tailLines": "0"}
+            )
+            await self._cluster.connection.retrying(check)
+            self._shown, self._resets = run, is_new
+        query |= {"tailLines": str(TAIL_LINES), "follow": str(not self._params.previous).lower()}
+        if self._resets or self.message:
+            yield self.value([], "")
+        while True:
+            async with aclosing(self._lines(query)) as batches:
+                is_first = True
+                async for lines in batches:
+                    if lines is None:
+                        self.message = SKIPPED
+                        break
+                    self._resets, is_first = is_first, False
+                    is_cut = len(lines) > MESSAGE_LINES_MAX
+                    message = SKIPPED if is_cut else self.message or ""
+                    yield self.value(lines[-MESSAGE_LINES_MAX:], message)
+                else:
+                    return
+
+    async def _lines(self, query: dict[str, str]) -> AsyncGenerator[list[str] | None, None]:
+        """Yield the lines of one connection, and None if they come too fast."""
+        splitter, count, full_chunks = Lines(), 0, 0
+        async with aclosing(self._cluster.rest.stream(self._path, query)) as chunks:
+            while True:
+                async with self._cluster.connection.guard():
+                    chunk = await anext(chunks, None)
+                if lines := splitter.end() if chunk is None else splitter.feed(chunk):
+                    yield lines
+                if chunk is None:
+                    return
+                is_full = count > TAIL_LINES and len(chunk) >= FULL_CHUNK_BYTES
+                count, full_chunks = count + len(lines), full_chunks + 1 if is_full else 0
+                if full_chunks >= FULL_CHUNKS_MAX:
+                    yield None

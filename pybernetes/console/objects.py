@@ -1,0 +1,128 @@
+"""The views `object`, `events` and `usage`, and the call `secret`."""
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncGenerator
+from functools import partial
+
+from pybernetes.client.rest import path_of
+from pybernetes.machinery.errors import ApiError, BadRequest, Forbidden, NotFound
+from pybernetes.machinery.resource import Json
+
+from .cluster import Cluster
+from .core import details, secrets
+from .core import usage as metrics
+from .core.events import newest
+from .core.kinds import Kind
+from .core.params import Ref
+from .core.tables import Objects
+from .mirror import Selection
+
+SAMPLE_INTERVAL_S = 2.0
+SAMPLES_MAX = 300
+PODS_PER_SECOND_MAX = 50
+"""A workload with many pods is sampled less often."""
+NO_METRICS = "There are no metrics, because nothing is running or the node does not respond."
+
+_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
+
+
+async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
+    """Yield an object's details."""
+    kind, path = await cluster.locate(ref)
+    retrying = cluster.connection.retrying
+    with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
+        allowed = await retrying(partial(_allowed_actions, cluster, kind, ref))
+        async for found in mirror.updates():
+            obj, cells = found.only(), found.cells.get((ref.namespace, ref.name), ())
+            facts = details.table_facts(found.columns, cells)
+            value = await asyncio.to_thread(details.describe, kind, ref, obj, allowed)
+            value["facts"] = facts + value["facts"]
+            if obj and "scale" in kind.subresources:
+                value["replicas"] = await retrying(partial(_replicas, cluster, kind, obj, path))
+            yield value
+
+
+async def _allowed_actions(cluster: Cluster, kind: Kind, ref: Ref) -> list[str]:
+    needs = details.needs(kind, ref)
+    allowed = {}
+    for each in dict.fromkeys(it for permissions in needs.values() for it in permissions):
+        review = {"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview"}
+        body = {**review, "spec": {"resourceAttributes": each._asdict()}}
+        response = await cluster.rest.request("POST", _REVIEWS, body=body)
+        allowed[each] = response.json()["status"].get("allowed", False)
+    return [action for action, needed in needs.items() if all(allowed[it] for it in needed)]
+
+
+async def _replicas(cluster: Cluster, kind: Kind, obj: Json, path: str) -> int | None:
+    if kind.resource.group not in ("", "apps"):  # a CRD chooses where its replicas are
+        try:
+            obj = await cluster.rest.get(f"{path}/scale")
+        except ApiError as error:
+            if isinstance(error, Forbidden | NotFound) or error.http_code == 500:  # field not set
+                return None
+            raise
+    return int(obj.get("spec", {}).get("replicas", 0))
+
+
+async def events(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
+    """Yield the Events about an object, and about earlier objects of its name."""
+    kind, _ = await cluster.locate(ref)
+    fields = (("involvedObject.kind", kind.resource.kind), ("involvedObject.name", ref.name))
+    selection = Selection(await cluster.kind("events"), ref.namespace, fields=fields)
+
+    def is_of_group(event: Json) -> bool:
+        version = event["involvedObject"].get("apiVersion")
+        return not version or version.rpartition("/")[0] == kind.resource.group
+
+    with cluster.mirrors.private(selection, Objects()) as mirror:
+        async for found in mirror.updates():
+            yield {"events": newest(filter(is_of_group, found.objects.values()))}
+
+
+async def usage(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
+    """Yield the samples of CPU and memory usage since the view was opened."""
+    kind, _ = await cluster.locate(ref)
+    samples: deque[tuple[float, float, int]] = deque(maxlen=SAMPLES_MAX)
+    cpu_limit, memory_limit = 0.0, 0
+    with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
+        while True:
+            found: list[Json] = []
+            message = "The object does not exist."
+            if obj := (await mirror.current()).only():
+                found, message = await _measure(cluster, kind, obj)
+            if obj and found:
+                now_s = round(cluster.clock.now().timestamp(), 1)
+                samples.append((now_s, *metrics.total(found)))
+                cpu_limit, memory_limit = metrics.limits(kind, obj, len(found))
+            limits = {"cpuLimit": cpu_limit, "memoryLimit": memory_limit}
+            yield {"samples": list(samples), **limits, "message": message}
+            await asyncio.sleep(max(SAMPLE_INTERVAL_S, len(found) / PODS_PER_SECOND_MAX))
+
+
+async def _measure(cluster: Cluster, kind: Kind, obj: Json) -> tuple[list[Json], str]:
+    """Return an object's metrics, or why there are none."""
+    source = metrics.source(kind, obj)
+    if source is None:
+        raise BadRequest(f"{kind.name} have no CPU or memory usage")
+    path = path_of(source.resource, obj["metadata"].get("namespace", ""), source.name)
+    try:
+        found = await cluster.rest.get(
+            path, {} if source.name else {"labelSelector": source.selector}
+        )
+    except Forbidden:
+        raise
+    except NotFound:
+        return [], NO_METRICS
+    except ApiError as error:
+        return [], error.message
+    items = [found] if source.name else found.get("items") or []
+    return items, "" if items else NO_METRICS
+
+
+async def secret(cluster: Cluster, ref: Ref) -> Json:
+    """Return a Secret's values."""
+    kind, path = await cluster.locate(ref)
+    if kind.name != "secrets":
+        raise BadRequest(f"{kind.name} are not Secrets")
+    return {"values": secrets.values(await cluster.rest.get(path))}
