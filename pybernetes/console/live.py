@@ -3,11 +3,15 @@
 import asyncio
 import types
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from typing import Any, Final
 
-from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.connection import Connection
+from pybernetes.component.clock import Clock
+from pybernetes.diagnosis.core.findings import Finding
+from pybernetes.diagnosis.evidence import Addresses
+from pybernetes.machinery.dataclass import dataclass
 from pybernetes.diagnosis.core.snapshot import KINDS
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Resource
@@ -18,6 +22,7 @@ from .core.kinds import Kind
 from .core.model import Model
 from .core.routes import GATEWAY_GROUP, GATEWAY_ROUTES, GatewayRoute
 from .feeds import Feed
+from .live_findings import Diagnoses, LogTails, follow_reports
 
 LINGER_S: Final = 60.0
 RECHECK_S: Final = 65.0
@@ -25,33 +30,49 @@ RECHECK_S: Final = 65.0
 RECHECK_MIN_S: Final = 3.0
 """They are also checked when a view opens or the API server returns, but at most this often."""
 
-Discover = Callable[[], Awaitable[Mapping[str, Kind]]]
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """Where the live views get their data."""
+
+    clients: Connection
+    components: Addresses
+    connection: ConnectionState
+    discover: Callable[[], Awaitable[Mapping[str, Kind]]]
+    clock: Clock
 
 
 class Watcher:
     """One model, and the feeds that keep it current."""
 
-    def __init__(self, client: ObjectsClient) -> None:
+    def __init__(self, sources: Sources, tasks: asyncio.TaskGroup) -> None:
         self.model = Model()
         self.changes = Changes()
+        self.logs = LogTails(self.model.snapshot, self.changes, sources.clients.rest, tasks)
         self.users: Counter[str] = Counter()
         """How many views use or have just used each namespace."""
         self.failure: Exception | None = None
-        self._client = client
+        self._sources = sources
+        self._diagnoses = Diagnoses(self.model.snapshot, self.changes, sources.clock)
         self._feeds: dict[Resource, Feed] = {}
         self._is_discovered = False
         self._recheck_wanted = Changes()
 
-    async def run(self, discover: Discover, connection: ConnectionState) -> None:
+    async def run(self) -> None:
         """Run until cancelled. A failure ends the views instead of the console."""
+        access, components = self._sources.clients.access, self._sources.components
         try:
             async with asyncio.TaskGroup() as tasks:
                 for kind in KINDS:
                     self._add(kind, tasks)
-                tasks.create_task(self._follow(connection))
+                tasks.create_task(self._follow(self._sources.connection))
+                if components:
+                    snapshot = self.model.snapshot
+                    tasks.create_task(follow_reports(snapshot, self.changes, access, components))
                 while True:
                     seen = self._recheck_wanted.version
-                    await self._discover(discover, tasks)
+                    await self._discover(tasks)
                     await asyncio.sleep(RECHECK_MIN_S)
                     await self._recheck_wanted.after(seen, RECHECK_S - RECHECK_MIN_S)
                     for feed in self._feeds.values():
@@ -67,6 +88,24 @@ class Watcher:
                 return
             await self.changes.after(self.changes.version)
         raise self.failure
+
+    async def updates(
+        self, selected: str, has_own_findings: Callable[[], object] = bool
+    ) -> AsyncIterator[tuple[str, Sequence[Finding]]]:
+        """Yield the namespace to show and its findings, now and after changes.
+
+        While there are findings, or a grace period runs, it also yields at a slow tick.
+        """
+        while True:
+            await self.settled()
+            namespace = self.model.scope(selected, self._sources.clients.access.namespace)
+            last = self._diagnoses.of(namespace)
+            yield namespace, last.findings
+            tick_s = last.expires_s - self._sources.clock.monotonic_s()
+            await self.changes.after(last.version, tick_s)
+            is_quiet = self.changes.version == last.version and not last.findings
+            if is_quiet and not has_own_findings() and self._diagnoses.stays_healthy(namespace):
+                await self.changes.after(last.version)
 
     def use(self, namespace: str) -> None:
         """Count a view of a namespace."""
@@ -84,7 +123,7 @@ class Watcher:
             feed.want(set(self.users))
 
     def _add(self, kind: type[Any], tasks: asyncio.TaskGroup) -> None:
-        feed = Feed(self._client, kind, self.model, tasks, self.changes.notify)
+        feed = Feed(self._sources.clients.client, kind, self.model, tasks, self.changes.notify)
         feed.want(set(self.users))
         self._feeds[kind.resource] = feed
 
@@ -96,10 +135,10 @@ class Watcher:
                     self._recheck_wanted.notify()
                 was_connected = is_connected
 
-    async def _discover(self, discover: Discover, tasks: asyncio.TaskGroup) -> None:
+    async def _discover(self, tasks: asyncio.TaskGroup) -> None:
         """Start and stop the feeds of the Gateway API, whose CRDs can come and go."""
         try:
-            served = {each.resource for each in (await discover()).values()}
+            served = {each.resource for each in (await self._sources.discover()).values()}
         except ApiError:
             served = set(self._feeds)  # until the next recheck
         has_changed = self.model.add_resources(served) or not self._is_discovered
@@ -116,27 +155,22 @@ class Watcher:
 class Live:
     """Starts a Watcher for the first view, and stops it some time after the last."""
 
-    def __init__(
-        self,
-        client: ObjectsClient,
-        discover: Discover,
-        connection: ConnectionState,
-        tasks: asyncio.TaskGroup,
-        linger_s: float = LINGER_S,
-    ) -> None:
-        self._client = client
-        self._discover = discover
-        self._connection = connection
+    def __init__(self, sources: Sources, tasks: asyncio.TaskGroup, linger_s: float = LINGER_S) -> None:
+        self._sources = sources
         self._tasks = tasks
         self._linger_s = linger_s
         self._running: tuple[Watcher, asyncio.Task[None]] | None = None
 
     @asynccontextmanager
-    async def watch(self, namespace: str) -> AsyncIterator[Watcher]:
-        """Yield the Watcher. It reads `namespace` for kinds that are not readable cluster-wide."""
+    async def watch(self, selected: str) -> AsyncIterator[Watcher]:
+        """Yield the Watcher for a view of one namespace, or of all.
+
+        What is not readable cluster-wide is read in that namespace, or else in the kubeconfig's.
+        """
+        namespace = selected or self._sources.clients.access.namespace
         if self._running is None or self._running[0].failure is not None:
-            new = Watcher(self._client)
-            self._running = new, self._tasks.create_task(new.run(self._discover, self._connection))
+            new = Watcher(self._sources, self._tasks)
+            self._running = new, self._tasks.create_task(new.run())
         watcher, task = self._running
         watcher.use(namespace)
         try:

@@ -25,40 +25,19 @@ from .core.tables import Key, Objects, TableRow
 from .live import Watcher
 from .mirror import Selection
 
-TICK_S: Final = 5.0
-"""Findings have grace periods, so they are computed again this often while one may change."""
-TICK_CPU_SHARE: Final = 0.005
-"""The tick slows down on large clusters, to use at most this share of a core."""
-GRACE_MAX: Final = timedelta(hours=1)
-"""No rule waits longer before it reports a problem."""
-
 
 async def health_view(cluster: Cluster, scope: params.Scope) -> AsyncGenerator[Json, None]:
     """Yield the findings and the counts."""
-    async with aclosing(_scoped(cluster, scope.namespace)) as states:
-        async for watcher, namespace, findings in states:
-            yield health(watcher.model, namespace, findings)
+    async with cluster.live.watch(scope.namespace) as watcher:
+        async for namespace, findings in watcher.updates(scope.namespace):
+            yield health(watcher.model, namespace, watcher.logs.added_to(findings))
 
 
 async def map_view(cluster: Cluster, scope: params.Searched) -> AsyncGenerator[Json, None]:
     """Yield the map."""
-    async with aclosing(_scoped(cluster, scope.namespace)) as states:
-        async for watcher, namespace, findings in states:
+    async with cluster.live.watch(scope.namespace) as watcher:
+        async for namespace, findings in watcher.updates(scope.namespace):
             yield cluster_map(watcher.model, namespace, scope.search, findings)
-
-
-async def _scoped(
-    cluster: Cluster, selected: str
-) -> AsyncGenerator[tuple[Watcher, str, Sequence[Finding]], None]:
-    async with cluster.live.watch(selected or cluster.namespace) as watcher:
-
-        def find(now: datetime) -> Sequence[Finding]:
-            namespace = watcher.model.scope(selected, cluster.namespace)
-            return diagnose.everything(watcher.model.snapshot, now, namespace)
-
-        async with aclosing(_findings(cluster, watcher, find)) as series:
-            async for findings in series:
-                yield watcher, watcher.model.scope(selected, cluster.namespace), findings
 
 
 async def relations_view(cluster: Cluster, given: params.Ref) -> AsyncGenerator[Json, None]:
@@ -67,9 +46,7 @@ async def relations_view(cluster: Cluster, given: params.Ref) -> AsyncGenerator[
     ref = Ref.to(kind.resource, given.namespace, given.name)
     namespace = given.name if ref.resource == "namespaces" else given.namespace
     async with AsyncExitStack() as stack:
-        watcher = await stack.enter_async_context(
-            cluster.live.watch(namespace or cluster.namespace)
-        )
+        watcher = await stack.enter_async_context(cluster.live.watch(namespace))
         await watcher.settled()
         snapshot, typed = watcher.model.snapshot, BY_RESOURCE.get(ref.resource)
         other = _Other(typed, watcher.changes)
@@ -78,31 +55,14 @@ async def relations_view(cluster: Cluster, given: params.Ref) -> AsyncGenerator[
             mirror = stack.enter_context(cluster.mirrors.private(selection, other))
             await anext(mirror.updates())
 
-        def find(now: datetime) -> Sequence[Finding]:
+        def explain() -> list[Finding]:
             if other.tree is None or snapshot.find(ref) is not None:
-                return diagnose.explain(snapshot, ref, now)
-            return diagnose.explain_other(snapshot, ref, other.tree, now)
+                return diagnose.explain(snapshot, ref, cluster.clock.now())
+            return diagnose.explain_other(snapshot, ref, other.tree, cluster.clock.now())
 
-        series = await stack.enter_async_context(aclosing(_findings(cluster, watcher, find)))
-        async for findings in series:
-            obj = snapshot.find(ref) or other.typed()
-            yield relations(Cards(watcher.model, findings), ref, obj, findings)
-
-
-async def _findings(
-    cluster: Cluster, watcher: Watcher, find: Callable[[datetime], Sequence[Finding]]
-) -> AsyncGenerator[Sequence[Finding], None]:
-    """Yield findings after each change, and at a slow tick while there are or may be any."""
-    changes = watcher.changes
-    while True:
-        await watcher.settled()
-        seen, start_s = changes.version, time.thread_time()
-        findings = find(cluster.clock.now())
-        tick_s = max(TICK_S, (time.thread_time() - start_s) / TICK_CPU_SHARE)
-        yield findings
-        await changes.after(seen, tick_s)
-        if changes.version == seen and not findings and not find(cluster.clock.now() + GRACE_MAX):
-            await changes.after(seen)
+        async for _, findings in watcher.updates(namespace, has_own_findings=explain):
+            cards, obj = Cards(watcher.model, findings), snapshot.find(ref) or other.typed()
+            yield relations(cards, ref, obj, watcher.logs.added_to(explain()))
 
 
 class _Metadata(msgspec.Struct, frozen=True):

@@ -1,0 +1,156 @@
+"""Findings for the live views: computed once for all pages, with logs and component reports."""
+
+import asyncio
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import timedelta
+from math import inf
+from typing import Final, NamedTuple
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.client.kubeconfig import Access
+from pybernetes.client.rest import Rest
+from pybernetes.component.clock import Clock
+from pybernetes.diagnosis import evidence
+from pybernetes.diagnosis.core import diagnose
+from pybernetes.diagnosis.core.findings import Finding, LogRequest
+from pybernetes.diagnosis.core.snapshot import Snapshot
+from pybernetes.machinery.errors import ApiError
+
+from .changes import Changes
+
+TICK_S: Final = 5.0
+"""Findings have grace periods, and reports cannot be watched: both are refreshed this often."""
+TICK_MAX_S: Final = 60.0
+IDLE_CPU_SHARE: Final = 0.003
+"""On a large cluster each tick slows down, to use at most this share of a core."""
+BUSY_CPU_SHARE: Final = 0.1
+"""While objects change, findings are reused for long enough to need at most this share."""
+GRACE_MAX: Final = timedelta(hours=1)
+"""No rule waits longer before it reports a problem."""
+LOG_REFRESH_S: Final = 30.0
+"""For the log of a container that still runs, and after a failed read."""
+LOGS_KEPT: Final = 200
+
+
+def _tick_s(cpu_s: float) -> float:
+    return min(max(TICK_S, cpu_s / IDLE_CPU_SHARE), TICK_MAX_S)
+
+
+class Diagnosis(NamedTuple):
+    """The findings of a namespace."""
+
+    findings: Sequence[Finding]
+    version: int
+    """Of the changes that it reflects."""
+    computed_s: float
+    cpu_s: float
+
+    @property
+    def expires_s(self) -> float:
+        """When time alone may have changed the findings."""
+        return self.computed_s + _tick_s(self.cpu_s)
+
+
+class Diagnoses:
+    """A cache of findings by namespace."""
+
+    def __init__(self, snapshot: Snapshot, changes: Changes, clock: Clock) -> None:
+        self._snapshot = snapshot
+        self._changes = changes
+        self._clock = clock
+        self._cached: dict[str, Diagnosis] = {}
+
+    def of(self, namespace: str) -> Diagnosis:
+        """Return the findings of one namespace or of all. They may be of an earlier version."""
+        now_s, version = self._clock.monotonic_s(), self._changes.version
+        self._cached = {key: it for key, it in self._cached.items() if now_s < it.expires_s}
+        old = self._cached.get(namespace)
+        if old and (old.version == version or now_s - old.computed_s < old.cpu_s / BUSY_CPU_SHARE):
+            return old
+        start_s = time.thread_time()
+        findings = diagnose.everything(self._snapshot, self._clock.now(), namespace)
+        new = Diagnosis(findings, version, now_s, time.thread_time() - start_s)
+        self._cached[namespace] = new
+        return new
+
+    def stays_healthy(self, namespace: str) -> bool:
+        """Return whether no grace period is running."""
+        return not diagnose.everything(self._snapshot, self._clock.now() + GRACE_MAX, namespace)
+
+
+async def follow_reports(
+    snapshot: Snapshot, changes: Changes, access: Access, addresses: evidence.Addresses
+) -> None:
+    """Keep the proxy's routes and the controllers' errors current, as far as they are readable."""
+    while True:
+        read, start_s = Snapshot(), time.thread_time()
+        await evidence.read_reports(read, access, addresses)
+        if (read.routes, read.sync_errors) != (snapshot.routes, snapshot.sync_errors):
+            snapshot.routes, snapshot.sync_errors = read.routes, read.sync_errors
+            changes.notify()
+        await asyncio.sleep(_tick_s(time.thread_time() - start_s))
+
+
+class _Tail(NamedTuple):
+    run: tuple[int, bool]
+    """The container's restart count during that run, and whether the run has ended."""
+    lines: tuple[str, ...]
+    expires_s: float
+
+
+class LogTails:
+    """Reads the logs that findings want in the background, once for each run of a container."""
+
+    def __init__(
+        self, snapshot: Snapshot, changes: Changes, rest: Rest, tasks: asyncio.TaskGroup
+    ) -> None:
+        self._snapshot = snapshot
+        self._changes = changes
+        self._rest = rest
+        self._tasks = tasks
+        self._tails: dict[tuple[str, str], _Tail] = {}
+        """By pod UID and container; the oldest first."""
+        self._reading: set[tuple[str, str]] = set()
+
+    def added_to(self, findings: Sequence[Finding]) -> list[Finding]:
+        """Return the findings with the logs read so far. A change is signalled for each new one."""
+        wanted = dict.fromkeys(each.wants_log for each in findings if each.wants_log)
+        logs = {each: self._lines(each) for each in list(wanted)[: evidence.LOGS_MAX]}
+        return [
+            replace(each, log=logs[each.wants_log]) if each.wants_log in logs else each
+            for each in findings
+        ]
+
+    def _lines(self, request: LogRequest) -> tuple[str, ...]:
+        pod = self._snapshot.get(Pod, request.namespace, request.pod)
+        if pod is None:
+            return ()
+        key, run = (pod.metadata.uid, request.container), _run(pod, request)
+        tail = self._tails.get(key)
+        is_due = tail is None or tail.run != run or tail.expires_s <= time.monotonic()
+        if is_due and key not in self._reading and len(self._reading) < evidence.LOGS_MAX:
+            self._reading.add(key)
+            self._tasks.create_task(self._read(key, run, request))
+        return tail.lines if tail else ()
+
+    async def _read(self, key: tuple[str, str], run: tuple[int, bool], request: LogRequest) -> None:
+        try:
+            lines, is_final = await evidence.log_tail(self._rest, request), run[1]
+        except ApiError:  # the finding stands without its log
+            lines, is_final = (), False
+        self._reading.remove(key)
+        self._tails.pop(key, None)
+        self._tails[key] = _Tail(run, lines, inf if is_final else time.monotonic() + LOG_REFRESH_S)
+        if len(self._tails) > LOGS_KEPT:
+            del self._tails[next(iter(self._tails))]
+        self._changes.notify()
+
+
+def _run(pod: Pod, request: LogRequest) -> tuple[int, bool]:
+    for each in pod.status.init_container_statuses + pod.status.container_statuses:
+        if each.name == request.container:
+            has_ended = request.previous or each.state.running is None
+            return each.restart_count - request.previous, has_ended
+    return 0, False
