@@ -33,10 +33,18 @@ def _port(text: str) -> int:
 
 def _console(arguments: argparse.Namespace) -> int:
     ports = (DEFAULT_PORT, 0) if arguments.port is None else (arguments.port,)
-    with _kubeconfig(arguments) as kubeconfig:
+    with _kubeconfig(arguments) as (kubeconfig, spec):
         from pybernetes.console import app
 
-        options = app.Options(kubeconfig, arguments.context, ports, not arguments.no_browser)
+        from .why_report import addresses_of, local_cluster
+
+        options = app.Options(
+            kubeconfig,
+            arguments.context,
+            ports,
+            not arguments.no_browser,
+            lambda access: addresses_of(spec or local_cluster(access)),
+        )
         try:
             app.run(options, partial(print, flush=True))
         except app.ConsoleError as error:
@@ -45,11 +53,11 @@ def _console(arguments: argparse.Namespace) -> int:
 
 
 @contextmanager
-def _kubeconfig(arguments: argparse.Namespace) -> Iterator[Path]:
+def _kubeconfig(arguments: argparse.Namespace) -> Iterator[tuple[Path, ClusterSpec | None]]:
     if arguments.kubeconfig is not None:
         if arguments.name is not None or arguments.data_dir is not None:
             raise ClusterError("--kubeconfig cannot be combined with --name or --data-dir")
-        yield places.expand(Path(arguments.kubeconfig))
+        yield places.expand(Path(arguments.kubeconfig)), None
         return
     if arguments.context:
         raise ClusterError("--context needs --kubeconfig")
@@ -57,7 +65,7 @@ def _kubeconfig(arguments: argparse.Namespace) -> Iterator[Path]:
 
     spec = control_plane(arguments)
     with TemporaryDirectory(prefix="pybernetes-console-") as scratch:
-        yield _admin_kubeconfig(spec, Path(scratch))
+        yield _admin_kubeconfig(spec, Path(scratch)), spec
 
 
 def _admin_kubeconfig(spec: ClusterSpec, scratch: Path) -> Path:

@@ -13,7 +13,8 @@ from pathlib import Path
 import uvloop
 
 from pybernetes.client.connection import Connection, open_connection
-from pybernetes.client.kubeconfig import KubeconfigError
+from pybernetes.client.kubeconfig import Access, KubeconfigError
+from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
 
@@ -39,6 +40,8 @@ class Options:
     ports: tuple[int, ...]
     """The first free one is used."""
     opens_browser: bool
+    components: Callable[[Access], Addresses]
+    """Finds the controller and the proxy, whose reports are evidence."""
 
 
 def run(options: Options, say: Callable[[str], None]) -> None:
@@ -75,7 +78,7 @@ async def _serve(listener: socket.socket, options: Options, say: Callable[[str],
     ) as clients:
         user = await _user(clients)
         async with asyncio.TaskGroup() as tasks:
-            cluster = Cluster(clients, user, tasks)
+            cluster = Cluster(clients, user, options.components(clients.access), tasks)
 
             def new_link() -> str:
                 return f"{origin}/#login={sessions.new_login(cluster.clock.now().timestamp())}"

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pybernetes.client.connection import Connection
 from pybernetes.client.rest import Response, path_of
 from pybernetes.component.clock import SystemClock
+from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.errors import BadRequest, NotFound
 from pybernetes.machinery.resource import Json
 
@@ -13,7 +14,7 @@ from .connection import ConnectionState
 from .core import kinds
 from .core.kinds import Kind
 from .core.params import Ref
-from .live import Live
+from .live import Live, Sources
 from .mirror import Mirrors
 
 FIELD_MANAGER = "pybernetes-console"
@@ -25,7 +26,9 @@ DISCOVERY_LIFETIME_S = 30.0
 class Cluster:
     """One cluster as one user sees it."""
 
-    def __init__(self, clients: Connection, user: str, tasks: asyncio.TaskGroup) -> None:
+    def __init__(
+        self, clients: Connection, user: str, components: Addresses, tasks: asyncio.TaskGroup
+    ) -> None:
         self.rest = clients.rest
         self.client = clients.client
         self.access = clients.access
@@ -37,7 +40,8 @@ class Cluster:
         """For work that outlives a channel. A task that fails ends the console."""
         self.connection = ConnectionState(self.rest)
         self.mirrors = Mirrors(self.rest, self.connection, tasks)
-        self.live = Live(self.client, self.kinds, self.connection, tasks)
+        sources = Sources(clients, components, self.connection, self.kinds, self.clock)
+        self.live = Live(sources, tasks)
         self._kinds: dict[str, Kind] = {}
         self._discovered_s = 0.0
 

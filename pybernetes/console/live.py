@@ -10,9 +10,9 @@ from typing import Any, Final
 from pybernetes.client.connection import Connection
 from pybernetes.component.clock import Clock
 from pybernetes.diagnosis.core.findings import Finding
+from pybernetes.diagnosis.core.snapshot import KINDS
 from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.diagnosis.core.snapshot import KINDS
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Resource
 
@@ -29,7 +29,6 @@ RECHECK_S: Final = 65.0
 """How often RBAC and the CRDs are checked again. A watch gets a bookmark within this time."""
 RECHECK_MIN_S: Final = 3.0
 """They are also checked when a view opens or the API server returns, but at most this often."""
-
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +154,9 @@ class Watcher:
 class Live:
     """Starts a Watcher for the first view, and stops it some time after the last."""
 
-    def __init__(self, sources: Sources, tasks: asyncio.TaskGroup, linger_s: float = LINGER_S) -> None:
+    def __init__(
+        self, sources: Sources, tasks: asyncio.TaskGroup, linger_s: float = LINGER_S
+    ) -> None:
         self._sources = sources
         self._tasks = tasks
         self._linger_s = linger_s

@@ -1,10 +1,8 @@
 """The views health, map and relations. `page.py` paces them and drops repeated values."""
 
-import time
-from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import AsyncExitStack, aclosing
-from datetime import datetime, timedelta
-from typing import Any, Final
+from collections.abc import AsyncGenerator
+from contextlib import AsyncExitStack
+from typing import Any
 
 import msgspec
 
@@ -22,7 +20,6 @@ from .core.cluster_map import cluster_map
 from .core.health import health
 from .core.relations import relations
 from .core.tables import Key, Objects, TableRow
-from .live import Watcher
 from .mirror import Selection
 
 

@@ -136,7 +136,8 @@ async def test_a_crash_loop_is_reported_with_its_log_until_it_is_fixed(
     async with console.page() as page:
         view = await page.open("health", namespace=pyb.namespace)
         for each in (view, await page.open("relations", **ref)):
-            value = await each.until(lambda it: it["findings"])
+            value = await each.until(lambda it: it["findings"] and it["findings"][0]["log"])
+            assert value["findings"][0]["log"] == ["no database"]
             assert value["findings"][0]["chain"][0] == ref | {"kind": "Deployment"}
         await pyb.apply(web())
         healthy = {"total": 2, "healthy": 2}

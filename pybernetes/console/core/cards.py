@@ -67,9 +67,10 @@ class Cards:
             return route.summary
         if (workload := self.model.workloads.get(key)) is not None:
             return workload.summary()
-        obj = self.model.snapshot.find(self.model.ref(key))
+        ref, snapshot = self.model.ref(key), self.model.snapshot
+        obj = snapshot.find(ref)
         if isinstance(obj, Service):
             return Summary(self.of_service(obj, self.backends(obj)), states.of_object(obj).detail)
         if obj is not None:
             return states.of_object(obj)
-        return Summary("warning", "not found") if self.model.is_missing(key) else Summary("ok", "")
+        return Summary("warning", "not found") if snapshot.is_absent(ref) else Summary("ok", "")

@@ -7,7 +7,7 @@ from typing import Any
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.networking_v1 import Ingress
 from pybernetes.diagnosis.core.findings import Ref, resource_name
-from pybernetes.diagnosis.core.snapshot import BY_RESOURCE, KINDS, WORKLOADS, Snapshot
+from pybernetes.diagnosis.core.snapshot import KINDS, WORKLOADS, Snapshot
 from pybernetes.machinery.resource import Resource
 
 from . import pod_states, routes
@@ -88,11 +88,6 @@ class Model:
             return Ref.to(resource, key.namespace, key.name)
         name = f"{key.kind.lower()}.{key.group}".rstrip(".")  # as kubectl accepts it
         return Ref(name, key.kind, key.namespace, key.name)
-
-    def is_missing(self, key: Key) -> bool:
-        """Return whether an object is known not to exist."""
-        kind = BY_RESOURCE.get(self.ref(key).resource)
-        return kind is not None and self.snapshot.is_missing(kind, key.namespace, key.name)
 
     def _apply_pod(self, old: Pod | None, new: Pod | None) -> None:
         changes = [(it, pod_states.state(it), step) for it, step in ((old, -1), (new, 1)) if it]

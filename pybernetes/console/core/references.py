@@ -14,9 +14,9 @@ from pybernetes.api.core_v1 import (
     Volume,
 )
 from pybernetes.api.networking_v1 import Ingress
-from pybernetes.diagnosis.core.snapshot import WORKLOADS, claims_of
+from pybernetes.diagnosis.core.snapshot import WORKLOADS, claims_of, template_of
 
-from .workloads import Key, template_of
+from .workloads import Key
 
 ROOT_CA: Final = "kube-root-ca.crt"
 """Admission projects this ConfigMap into every pod, so it says nothing about one."""
@@ -35,8 +35,7 @@ def of(obj: Any) -> Iterator[Key]:
         yield from (Key(each, namespace, "PersistentVolumeClaim", "") for each in claims_of(obj))
         yield from _of_pod_spec(namespace, obj.spec)
     elif isinstance(obj, WORKLOADS):
-        if (template := template_of(obj)) is not None:
-            yield from _of_pod_spec(namespace, template.spec)
+        yield from _of_pod_spec(namespace, template_of(obj).spec)
     elif isinstance(obj, Ingress):
         yield Key(obj.spec.ingress_class_name or "", "", "IngressClass", "networking.k8s.io")
         yield from (Key(each.secret_name, namespace, "Secret", "") for each in obj.spec.tls)

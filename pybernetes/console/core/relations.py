@@ -1,14 +1,14 @@
 """The value of the relations view: an object's findings, and the objects related to it."""
 
 import heapq
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Service
 from pybernetes.api.networking_v1 import Ingress, NetworkPolicy
 from pybernetes.diagnosis.core.findings import Finding, Ref, to_json
-from pybernetes.diagnosis.core.snapshot import WORKLOADS
+from pybernetes.diagnosis.core.snapshot import WORKLOADS, template_of
 from pybernetes.machinery import labels
 from pybernetes.machinery.resource import Json
 
@@ -19,7 +19,7 @@ from .model import Model
 from .nodes import natural
 from .pod_states import RANK
 from .routes import GATEWAY_GROUP
-from .workloads import Key, Workload, labels_of_template
+from .workloads import Key, Workload
 
 RELATED_MAX: Final = 100
 
@@ -77,7 +77,7 @@ def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
     snapshot, own, pair = model.snapshot, key_of(ref), (ref.namespace, ref.name)
     found: list[Key] = []
     if isinstance(obj, (Pod, *WORKLOADS)):
-        pod_labels = obj.metadata.labels if isinstance(obj, Pod) else labels_of_template(obj)
+        pod_labels = _pod_labels(obj)
         found += map(Key.of, snapshot.services_of(ref.namespace, pod_labels))
         policies = snapshot.list(NetworkPolicy, ref.namespace)
         found += (Key.of(it) for it in policies if _selector(it).matches(pod_labels))
@@ -111,7 +111,7 @@ def _used(model: Model, own: Key, obj: Any) -> Iterator[Key]:
     elif isinstance(obj, NetworkPolicy):
         selector = _selector(obj)
         roots = model.workloads.roots(own.namespace)
-        workloads = (each for each in roots if selector.matches(_pod_labels(each)))
+        workloads = (each for each in roots if selector.matches(_pod_labels(_example(each))))
     elif (own.kind, own.group) == ("Namespace", ""):
         workloads = model.workloads.roots(own.name)
     yield from sorted(each.key for each in workloads)
@@ -151,6 +151,5 @@ def _example(workload: Workload) -> Any:
     return workload.obj or workload.any_pod() or next(iter(workload.children.values())).obj
 
 
-def _pod_labels(workload: Workload) -> Any:
-    obj = _example(workload)
-    return obj.metadata.labels if isinstance(obj, Pod) else labels_of_template(obj)
+def _pod_labels(obj: Any) -> Mapping[str, str]:
+    return (obj if isinstance(obj, Pod) else template_of(obj)).metadata.labels

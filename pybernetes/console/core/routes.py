@@ -7,6 +7,7 @@ import msgspec
 
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.api.networking_v1 import Ingress
+from pybernetes.diagnosis.core.snapshot import backends_of
 from pybernetes.machinery.resource import Json, Resource
 
 from . import states
@@ -40,9 +41,7 @@ def of(obj: Ingress | GatewayRoute) -> Route:
     """Return the route that an object describes."""
     namespace = obj.metadata.namespace
     if isinstance(obj, Ingress):
-        paths = [path for rule in obj.spec.rules if rule.http for path in rule.http.paths]
-        backends = [obj.spec.default_backend, *(path.backend for path in paths)]
-        services = {(namespace, each.service.name) for each in backends if each and each.service}
+        services = {(namespace, each.name) for each in backends_of(obj)}
         hosts = [rule.host for rule in obj.spec.rules if rule.host]
         return Route(obj, Summary("ok", _hosts(hosts)), frozenset(services))
     is_refused = any(

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
 from pybernetes.api.batch_v1 import CronJob
 from pybernetes.api.core_v1 import Pod
-from pybernetes.diagnosis.core.snapshot import controller_reference
+from pybernetes.diagnosis.core.snapshot import controller_reference, template_of
 
 from . import states
 from .pod_states import State
@@ -230,18 +230,7 @@ def _parent_of(obj: Any) -> Key | None:
 def _template_labels(workload: Workload) -> Mapping[str, str]:
     if workload.obj is None or workload.parent is not None:
         return {}
-    return labels_of_template(workload.obj)
-
-
-def template_of(obj: Any) -> Any:
-    """Return the pod template of a workload; a ReplicationController may have none."""
-    return (obj.spec.job_template.spec if isinstance(obj, CronJob) else obj.spec).template
-
-
-def labels_of_template(obj: Any) -> Mapping[str, str]:
-    """Return the labels that a workload gives to its pods."""
-    template = template_of(obj)
-    return {} if template is None else template.metadata.labels
+    return template_of(workload.obj).metadata.labels
 
 
 def _revision(pod: Pod) -> str:

@@ -1,0 +1,136 @@
+"""What the console's health, map and relations views cost, on generated objects.
+
+Run: .venv/bin/python tests/benchmarks/bench_console_model.py    (about 30 seconds)
+An in-memory API server in another process serves Deployments of 100 pods, each with a Service.
+All times are CPU time.
+"""
+
+import asyncio
+import multiprocessing
+import os
+import time
+from collections.abc import Callable
+from datetime import UTC, datetime
+from multiprocessing.connection import Connection
+
+import msgspec
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.rpc_channel import dial
+from pybernetes.console.core.cards import Cards
+from pybernetes.console.core.cluster_map import cluster_map
+from pybernetes.console.core.health import health
+from pybernetes.console.core.model import Model
+from pybernetes.console.core.relations import relations
+from pybernetes.console.feeds import Feed
+from pybernetes.diagnosis.core import diagnose
+from pybernetes.diagnosis.core.findings import Ref
+from pybernetes.diagnosis.core.snapshot import BY_KIND, KINDS
+from pybernetes.testing import console_objects as objects
+from pybernetes.testing import interpreter
+from pybernetes.testing.local_cluster import memory_mib
+from pybernetes.testing.objects import FakeObjects
+
+NODES, DEPLOYMENTS, REPLICAS = 5_000, 500, 100
+REPEATS = 5
+IDLE_TURN_S = 0.001
+"""Shorter loop iterations only wait for the server."""
+SPAWN = multiprocessing.get_context("spawn")
+
+
+async def serve_objects(parent: Connection) -> None:
+    """Serve generated objects until the process is ended."""
+    async with FakeObjects() as fake:
+        trees = [objects.node(f"node-{number}") for number in range(NODES)]
+        for number in range(DEPLOYMENTS):
+            first = number * REPLICAS % NODES
+            trees += objects.application(f"app-{number}", REPLICAS, range(first, first + REPLICAS))
+        for tree in trees:
+            fake.put(BY_KIND[tree["apiVersion"], tree["kind"]], tree)
+        parent.send(fake.target)
+        await asyncio.Event().wait()
+
+
+def api_server(parent: Connection) -> None:
+    """Be the API server's process."""
+    asyncio.run(serve_objects(parent))
+
+
+async def first_list(target: str) -> Model:
+    """Fill a model, and print what that costs."""
+    model, longest_s, before_mib = Model(), 0.0, memory_mib(os.getpid())
+    async with dial(target, None) as channel, asyncio.TaskGroup() as tasks:
+        client, others = ObjectsClient(channel, field_manager="bench"), asyncio.all_tasks()
+        feeds = [Feed(client, kind, model, tasks, lambda: None) for kind in KINDS]
+        total_s = 0.0
+        while not all(each.is_settled for each in feeds):
+            before_s = time.thread_time()
+            await asyncio.sleep(0)
+            turn_s = time.thread_time() - before_s
+            total_s += turn_s if turn_s >= IDLE_TURN_S else 0
+            longest_s = max(longest_s, turn_s)
+        for task in asyncio.all_tasks() - others:
+            task.cancel()
+    print(
+        f"first list: {total_s:.1f} s, longest loop iteration {longest_s * 1e3:.0f} ms,"
+        f" {memory_mib(os.getpid()) - before_mib:.0f} MiB"
+    )
+    return model
+
+
+def cost_ms(work: Callable[[], object]) -> float:
+    """Return the mean cost of a call, after a first one."""
+    work()
+    start_s = time.thread_time()
+    for _ in range(REPEATS):
+        work()
+    return (time.thread_time() - start_s) / REPEATS * 1e3
+
+
+def pushes(model: Model) -> None:
+    """Print the cost of the findings, and of each view's value with its JSON."""
+    now, snapshot = datetime.now(UTC), model.snapshot
+    findings = diagnose.everything(snapshot, now)
+    print(
+        f"  findings ({len(findings)}): {cost_ms(lambda: diagnose.everything(snapshot, now)):.0f} ms"
+    )
+    ref = Ref("deployments.apps", "Deployment", "default", "app-1")
+    views: dict[str, Callable[[], object]] = {
+        "health": lambda: health(model, "", findings),
+        "map": lambda: cluster_map(model, "", "", findings),
+        "relations": lambda: relations(
+            Cards(model, findings), ref, snapshot.find(ref), diagnose.explain(snapshot, ref, now)
+        ),
+    }
+    for name, view in views.items():
+        ms = cost_ms(lambda view=view: msgspec.json.encode(view()))
+        print(f"  {name}: {ms:.1f} ms, {len(msgspec.json.encode(view())) / 1e3:.0f} KB")
+
+
+def main() -> None:
+    """Print the costs on a healthy cluster, and with a tenth of the nodes down."""
+    print(f"# {interpreter.machine()}\n{NODES:,} nodes, {DEPLOYMENTS * REPLICAS:,} pods")
+    ours, theirs = SPAWN.Pipe()
+    server = SPAWN.Process(target=api_server, args=(theirs,))
+    server.start()
+    try:
+        model = asyncio.run(first_list(ours.recv()))
+    finally:
+        server.terminate()
+        server.join()
+    pods = list(model.snapshot.list(Pod))[:1000]
+    print(f"pod event: {cost_ms(lambda: [model.apply(each, each) for each in pods]):.0f} us")
+    print("healthy:")
+    pushes(model)
+    for name in (f"node-{number}" for number in range(0, NODES, 10)):
+        objects.put(model, objects.node(name, ready="Unknown"))
+        for pod in list(model.snapshot.pods_on(name)):
+            status = msgspec.structs.replace(pod.status, conditions=())
+            model.apply(pod, msgspec.structs.replace(pod, status=status))
+    print("a tenth of the nodes down:")
+    pushes(model)
+
+
+if __name__ == "__main__":
+    main()
