@@ -92,9 +92,8 @@ def pushes(model: Model) -> None:
     """Print the cost of the findings, and of each view's value with its JSON."""
     now, snapshot = datetime.now(UTC), model.snapshot
     findings = diagnose.everything(snapshot, now)
-    print(
-        f"  findings ({len(findings)}): {cost_ms(lambda: diagnose.everything(snapshot, now)):.0f} ms"
-    )
+    ms = cost_ms(lambda: diagnose.everything(snapshot, now))
+    print(f"  {len(findings)} findings: {ms:.0f} ms")
     ref = Ref("deployments.apps", "Deployment", "default", "app-1")
     views: dict[str, Callable[[], object]] = {
         "health": lambda: health(model, "", findings),
