@@ -46,7 +46,7 @@ async def relations_view(cluster: Cluster, given: params.Ref) -> AsyncGenerator[
         watcher = await stack.enter_async_context(cluster.live.watch(namespace))
         await watcher.settled()
         snapshot, typed = watcher.model.snapshot, BY_RESOURCE.get(ref.resource)
-        other = _Other(typed, watcher.changes)
+        other, mirror = _Other(typed, watcher.changes), None
         if typed is None or typed in FIELD_SELECTORS or not snapshot.has_read(typed, ref.namespace):
             selection = Selection(kind, ref.namespace, ref.name)
             mirror = stack.enter_context(cluster.mirrors.private(selection, other))
@@ -58,6 +58,8 @@ async def relations_view(cluster: Cluster, given: params.Ref) -> AsyncGenerator[
             return diagnose.explain_other(snapshot, ref, other.tree, cluster.clock.now())
 
         async for _, findings in watcher.updates(namespace, has_own_findings=explain):
+            if mirror is not None and mirror.error:
+                raise mirror.error
             cards, obj = Cards(watcher.model, findings), snapshot.find(ref) or other.typed()
             yield relations(cards, ref, obj, watcher.logs.added_to(explain()))
 

@@ -55,7 +55,9 @@ def pod(
         ],
         "containerStatuses": [{"name": "main", "ready": not waiting, "state": state}],
     }
-    spec = builders.pod_tree(node=node, requests={"cpu": "1", "memory": "1Gi"})["spec"] | spec
+    resources = {"requests": {"cpu": "1", "memory": "1Gi"}}
+    container = {"name": "main", "ports": [{"containerPort": 80}], "resources": resources}
+    spec = {"nodeName": node, "containers": [container]} | spec
     return tree("Pod", name, owner, metadata={"labels": labels or {}}, spec=spec, status=status)
 
 

@@ -1,11 +1,15 @@
 """The console's health, map and relations views, through its WebSocket, on simulated nodes."""
 
+import asyncio
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from pybernetes.api.apps_v1 import Deployment
+from pybernetes.client.connection import open_connection
+from pybernetes.console.cluster import Cluster as ConsoleCluster
+from pybernetes.console.live import Live, Sources
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import AsyncPyb, Cluster, Clusters
@@ -142,6 +146,35 @@ async def test_a_crash_loop_is_reported_with_its_log_until_it_is_fixed(
         await pyb.apply(web())
         healthy = {"total": 2, "healthy": 2}
         await view.until(lambda it: not it["findings"] and it["counts"]["pods"] == healthy)
+
+
+async def test_the_log_of_an_ended_container_is_read_once(console: Console, pyb: AsyncPyb) -> None:
+    template = web(lasts="0s", exits="1", logs="first")["spec"]["template"]
+    template["metadata"]["name"] = "web"
+    template["spec"]["restartPolicy"] = "Never"
+    await pyb.apply(made("v1", "Pod") | template)
+    async with console.page() as page:
+        view = await page.open("relations", resource="pods", namespace=pyb.namespace, name="web")
+        await view.until(lambda it: [each["log"] for each in it["findings"]] == [["first"]])
+        await pyb.kubectl("annotate", "--overwrite", "pod", "web", f"{SIMULATED}/logs=second")
+        assert (await pyb.logs("web")).strip() == "second"
+        await pyb.apply(service())
+        await view.until(lambda it: "Service" in dict(states(it["related"])))
+        await pyb.delete("service", "web")
+        value = await view.until(lambda it: "Service" not in dict(states(it["related"])))
+        assert value["findings"][0]["log"] == ["first"]
+
+
+async def test_views_share_one_model_which_stops_after_the_last(cluster: Cluster) -> None:
+    async with open_connection(cluster.kubeconfig) as clients, asyncio.TaskGroup() as tasks:
+        of = ConsoleCluster(clients, "admin", {}, tasks)
+        live = Live(Sources(clients, {}, of.connection, of.kinds, of.clock), tasks, linger_s=0)
+        async with live.watch("") as first, live.watch("kube-system") as second:
+            await first.settled()
+            assert second is first
+            assert len(first.model.nodes.rows()) == NODES
+    # The task group has ended, so the informers have.
+    assert not first.users
 
 
 async def test_custom_resources_appear_when_their_crds_do(console: Console, pyb: AsyncPyb) -> None:

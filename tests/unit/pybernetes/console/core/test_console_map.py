@@ -1,0 +1,224 @@
+"""The value of the map view."""
+
+from typing import Any
+
+import msgspec
+import pytest
+
+from pybernetes.api.apps_v1 import Deployment, ReplicaSet
+from pybernetes.api.core_v1 import Event, Pod
+from pybernetes.console.core.cluster_map import CARDS_MAX, PODS_MAX, cluster_map
+from pybernetes.console.core.model import Model
+from pybernetes.console.core.routes import GATEWAY_GROUP, GatewayRoute
+from pybernetes.diagnosis.core.findings import Finding, Ref
+from pybernetes.machinery.resource import Json, Resource
+from pybernetes.testing.console_objects import (
+    application,
+    ingress,
+    model_of,
+    node,
+    pod,
+    put,
+    replica_set,
+    service,
+    tree,
+    typed,
+    workload,
+)
+
+
+class HttpRoute(GatewayRoute, frozen=True):
+    resource = Resource(GATEWAY_GROUP, "v1", "HTTPRoute", "httproutes", True)
+
+
+def drawn(model: Model, search: str = "", namespace: str = "") -> Json:
+    return cluster_map(model, namespace, search, [])
+
+
+def fields(cards: list[Json], *names: str) -> list[Any]:
+    found = [tuple(each[name] for name in names) for each in cards]
+    return found if names[1:] else [each[0] for each in found]
+
+
+def test_an_ingress_leads_through_its_service_to_pods_and_nodes() -> None:
+    model = model_of(node("node-1"), ingress("shop", "web"), *application("web"))
+
+    def card(resource: str, kind: str, name: str, detail: str) -> Json:
+        return Ref(resource, kind, "default", name)._asdict() | {"state": "ok", "detail": detail}
+
+    one = {"name": "web-1-0", "node": "node-1", "state": "ok", "status": "Running"}
+    pods = {"pods": [one | {"outdated": False}], "morePods": 0}
+    assert drawn(model) == {
+        "routes": [
+            card("ingresses.networking.k8s.io", "Ingress", "shop", "shop.test") | {"to": [0]}
+        ],
+        "services": [card("services", "Service", "web", "80/TCP") | {"to": [0]}],
+        "workloads": [card("deployments.apps", "Deployment", "web", "1/1 ready") | pods],
+        "moreRoutes": 0,
+        "moreServices": 0,
+        "moreWorkloads": 0,
+        "nodes": [("node-1", "ok", 1, 0, 25, 12)],
+        "unreadable": [],
+    }
+    elsewhere = drawn(model, namespace="other")
+    assert [len(elsewhere[it]) for it in ("routes", "services", "workloads", "nodes")] == [
+        0,
+        0,
+        0,
+        1,
+    ]
+
+
+def test_a_rollout_shows_both_revisions_in_proportion() -> None:
+    deployment = workload("Deployment", "web", 200, updatedReplicas=51)
+    old, new = replica_set(deployment, 9), replica_set(deployment, 10)
+    pods = [pod(f"web-{number:03}", old if number < 150 else new) for number in range(200)]
+    starting = pod("web-new", new, waiting="ContainerCreating")
+    (found,) = drawn(model_of(deployment, old, new, *pods, starting))["workloads"]
+    shown = fields(found["pods"], "state", "outdated")
+    assert shown == [("ok", True)] * 44 + [("ok", False)] * 15 + [("busy", False)]
+    assert (found["state"], found["morePods"]) == ("busy", 201 - PODS_MAX)
+
+
+def test_an_update_of_a_pod_does_not_change_which_pods_are_shown() -> None:
+    objects = list(application("web", 2 * PODS_MAX))
+    model = model_of(*objects)
+    before = drawn(model)
+    put(model, objects[3])
+    assert drawn(model) == before
+
+
+def test_stateful_sets_and_daemon_sets_mark_pods_of_other_revisions() -> None:
+    database = workload("StatefulSet", "db", 2, updateRevision="db-2", updatedReplicas=1)
+    agent = workload("DaemonSet", "agent", desiredNumberScheduled=2, updatedNumberScheduled=1)
+    agent["metadata"]["annotations"] = {"deprecated.daemonset.template.generation": "2"}
+    model = model_of(database, agent)
+    for each in "12":
+        put(model, pod(f"db-{each}", database, labels={"controller-revision-hash": f"db-{each}"}))
+        put(model, pod(f"agent-{each}", agent, labels={"pod-template-generation": each}))
+    found = [(it["state"], fields(it["pods"], "outdated")) for it in drawn(model)["workloads"]]
+    assert found == [("busy", [True, False])] * 2
+
+
+def test_every_pod_belongs_to_one_workload() -> None:
+    cron = tree("CronJob", "a", spec={"schedule": "@daily"})
+    complete = [{"type": "Complete", "status": "True"}]
+    job, rollout = workload("Job", "a-1", owner=cron, conditions=complete), tree("Rollout", "d")
+    bare, of_rollout = workload("ReplicaSet", "b"), workload("ReplicaSet", "d-1", owner=rollout)
+    owners = [job, bare, tree("Shop", "c"), of_rollout, None, node("node-1")]
+    pods = [pod(f"pod-{index}", owner) for index, owner in enumerate(owners)]
+    model = model_of(*pods, cron, job, bare, of_rollout)
+    model.add_resources([Resource("example.com", "v1", "Shop", "shops", True)])
+    found = drawn(model)["workloads"]
+    assert fields(found, "resource", "name", "state", "detail") == [
+        ("cronjobs.batch", "a", "idle", "@daily"),
+        ("replicasets.apps", "b", "ok", "1/1 ready"),
+        ("shops.example.com", "c", "ok", "1/1 ready"),
+        ("rollout.example.com", "d", "ok", "1/1 ready"),
+        ("pods", "pod-4", "ok", "Running"),
+        ("pods", "pod-5", "ok", "Running"),
+    ]
+    assert [fields(each["pods"], "name") for each in found] == [[f"pod-{it}"] for it in range(6)]
+
+
+def test_workloads_that_own_each_other_are_drawn_separately() -> None:
+    first = workload("ReplicaSet", "a", owner=workload("ReplicaSet", "b"))
+    second = workload("ReplicaSet", "b", owner=first)
+    assert fields(drawn(model_of(first, second))["workloads"], "name") == ["a", "b"]
+
+
+def test_a_service_takes_the_state_of_its_workloads_while_no_pod_is_ready() -> None:
+    failing = pod("c", waiting="CrashLoopBackOff", labels={"app": "c"})
+    model = model_of(*map(service, "abcd"), workload("Deployment", "a", 0), failing)
+    put(model, workload("Deployment", "b", readyReplicas=0))
+    assert fields(drawn(model)["services"], "state", "to") == [
+        ("idle", [0]),
+        ("busy", [1]),
+        ("error", [2]),
+        ("warning", []),
+    ]
+
+
+def test_nodes_are_in_natural_order_with_the_totals_of_their_running_pods() -> None:
+    done = pod("done", node="node-2") | {"status": {"phase": "Succeeded"}}
+    model = model_of(pod("a", node="node-2"), pod("b", node="node-2", waiting="ErrImagePull"), done)
+    put(model, node("node-10", "Unknown"), node("node-2"), node("node-9", unschedulable=True))
+    assert drawn(model)["nodes"] == [
+        ("node-2", "ok", 2, 1, 50, 25),
+        ("node-9", "idle", 0, 0, 0, 0),
+        ("node-10", "error", 0, 0, 0, 0),
+    ]
+
+
+def test_findings_override_states_and_mark_the_pods_that_are_stuck_alike() -> None:
+    deployment = workload("Deployment", "web", 3, readyReplicas=1)
+    owner = replica_set(deployment, 1)
+    pods = [pod(name, owner, waiting="ContainerCreating") for name in "ab"]
+    model = model_of(deployment, owner, *pods, pod("c", owner))
+    chain = tuple(Ref.of(typed(each)) for each in (deployment, owner, pods[0]))
+    (found,) = cluster_map(model, "", "", [Finding("error", "FailedMount", "", chain)])["workloads"]
+    assert (found["state"], fields(found["pods"], "state")) == ("error", ["error", "error", "ok"])
+
+
+def test_beyond_the_limits_unhealthy_and_linked_cards_are_kept() -> None:
+    model = model_of(pod("z", waiting="CrashLoopBackOff"), service("z", "nothing"))
+    for number in range(2 * CARDS_MAX):
+        name = f"app-{number:02}"
+        owner = workload("Deployment", name)
+        put(model, owner, pod(name, owner, labels={"app": name}))
+        put(model, service(f"to-{99 - number:02}", name), ingress(name, f"to-{99 - number:02}"))
+    value = drawn(model)
+    assert fields(value["workloads"], "name")[-2:] == ["app-48", "z"]
+    assert fields(value["services"], "to") == [[48 - it] for it in range(49)] + [[]]
+    assert fields(value["routes"], "to") == [[48 - it] for it in range(49)] + [[]]
+    assert [value[f"more{it}"] for it in ("Routes", "Services", "Workloads")] == [50, 51, 51]
+
+
+@pytest.mark.parametrize(
+    ("search", "expected"),
+    [
+        ("SHOP", [["shop"], ["front"], ["web"]]),
+        ("web fro", [["shop"], ["front"], ["web"]]),
+        ("web", [["shop"], ["front", "web"], ["web"]]),
+        ("db", [[], ["db"], ["db"]]),
+        ("dangling", [["dangling"], [], []]),
+        ("web db", [[], [], []]),
+    ],
+)
+def test_a_search_keeps_the_paths_that_have_all_words(search: str, expected: Any) -> None:
+    model = model_of(*application("web"), *application("db"), service("front", "web"))
+    put(model, ingress("shop", "front"), ingress("dangling", "missing"))
+    value = drawn(model, search)
+    assert [fields(value[each], "name") for each in ("routes", "services", "workloads")] == expected
+
+
+def test_gateway_routes_of_any_shape_are_drawn() -> None:
+    model = model_of(service("web"))
+    refs = [
+        {"name": "web"},
+        {"name": "web", "kind": "Bucket"},
+        {"name": "web", "namespace": "x"},
+        1,
+    ]
+    refused = {"parents": [{"conditions": [{"type": "Accepted", "status": "False"}]}]}
+    for route in (
+        tree("HTTPRoute", "a", spec={"hostnames": list("xyz"), "rules": [{"backendRefs": refs}]}),
+        tree("HTTPRoute", "b", spec={"hostnames": 1, "rules": "no"}, status=refused),
+        tree("HTTPRoute", "c", spec=[], status="no"),
+    ):
+        model.apply(None, msgspec.convert(route, HttpRoute))
+    assert fields(drawn(model)["routes"], "state", "detail", "to") == [
+        ("ok", "x, y +1", [0]),
+        ("error", "*", []),
+        ("ok", "*", []),
+    ]
+
+
+def test_a_user_who_may_list_only_pods_sees_them_by_owner() -> None:
+    model = model_of(*(each for each in application("web", 2) if each["kind"] == "Pod"))
+    for kind in (Deployment, ReplicaSet, Event):
+        model.set_readable(kind, [])
+    model.set_readable(Pod, ["default"])
+    value = drawn(model, namespace=model.scope("", "default"))
+    assert fields(value["workloads"], "kind", "detail") == [("ReplicaSet", "2/2 ready")]
+    assert value["unreadable"] == ["deployments.apps", "replicasets.apps"]
