@@ -49,7 +49,7 @@ async def connection_to(
     try:
         channel = dial(access.target, access.tls, server_name=access.server_name or None)
     except (OSError, ValueError) as error:
-        problem = f"cannot load the certificates for {access.url}: {error}"
+        problem = f"cannot set up a client for {access.url}: {error}"
         raise kubeconfigs.KubeconfigError(problem) from None
     async with channel, aclosing(Rest(access, timeout_s=timeout_s)) as rest:
         client = ObjectsClient(

@@ -1,7 +1,9 @@
 """The command line of `pybernetes why`."""
 
 import argparse
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 from .commands import Commands
 from .spec import ClusterError
@@ -43,6 +45,15 @@ def add_commands(commands: Commands) -> None:
         help="namespace of TARGET (default: the pod's)",
     )
     add("--port", default="", help="port of TARGET, such as 80, 53/UDP or http (default: all)")
+    why.parse_known_args = partial(_parse, why)  # type: ignore[method-assign, assignment]
+
+
+def _parse(why: argparse.ArgumentParser, *given: Any) -> tuple[argparse.Namespace, list[str]]:
+    """Accept `KIND -n NAMESPACE NAME` as kubectl does; argparse alone may not."""
+    found, rest = argparse.ArgumentParser.parse_known_args(why, *given)
+    if found.object and found.object_name is None and rest and not rest[0].startswith("-"):
+        found.object_name = rest.pop(0)
+    return found, rest
 
 
 def _why(arguments: argparse.Namespace) -> int:

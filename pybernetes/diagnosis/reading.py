@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Collection, Coroutine, Iterable
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pybernetes.api.core_v1 import (
     Event,
@@ -22,8 +22,6 @@ from .core.findings import Ref, resource_name
 from .core.snapshot import FIELD_SELECTORS, KINDS, Snapshot
 from .evidence import FORBIDDEN, Gap
 
-T = TypeVar("T")
-
 NAMESPACED: Final = tuple(each for each in KINDS if each.resource.namespaced)
 GETS_MAX: Final = 50
 """With more objects to get by name, one list is cheaper."""
@@ -32,14 +30,21 @@ _FATAL: Final = (errors.Unauthorized, errors.Unavailable, errors.Timeout)
 """Other errors concern one resource, and leave a gap."""
 
 
-async def together(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
-    """Run coroutines concurrently. Raises the first ApiError, after cancelling the others."""
-    try:
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(each) for each in work]
-    except* errors.ApiError as failed:
-        raise failed.exceptions[0] from None
-    return [each.result() for each in tasks]
+async def together(work: Iterable[Coroutine[Any, Any, None]]) -> None:
+    """Run calls concurrently, each until its deadline. Raises the first ApiError."""
+    failures = []
+
+    async def run(call: Coroutine[Any, Any, None]) -> None:
+        try:
+            await call
+        except errors.ApiError as error:
+            failures.append(error)
+
+    async with asyncio.TaskGroup() as tasks:
+        for each in work:
+            tasks.create_task(run(each))
+    if failures:
+        raise failures[0]
 
 
 class Reader:

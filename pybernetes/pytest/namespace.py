@@ -126,13 +126,16 @@ class Namespace:
         return _view(kind, found)
 
     async def _diagnose(self, resource: Resource, name: str) -> str:
-        """Return the findings of `pybernetes why` for an object; empty if there are none."""
+        """Return the findings of `pybernetes why` for an object, or "" if there are none."""
         from pybernetes.cluster.why_report import addresses_of  # only a failed wait loads the rules
         from pybernetes.diagnosis import report
 
         connection = (await self.cluster.access()).connection
         addresses = addresses_of(self.cluster.spec)
-        found = await report.of_object(connection, addresses, resource, name, self.name)
+        try:
+            found = await report.of_object(connection, addresses, resource, name, self.name)
+        except errors.NotFound:  # something else in the test's namespace may have to create it
+            found = await report.of_cluster(connection, addresses, self.name)
         return "\n\n".join(report.blocks(found)) if found.findings else ""
 
     async def settle(self, timeout_s: float = SETTLE_S) -> None:

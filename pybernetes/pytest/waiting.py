@@ -85,7 +85,7 @@ async def wait(
         pass
     async with asyncio.TaskGroup() as tasks:
         events_read = tasks.create_task(_bounded(events_of(client, namespace), "  Not read"))
-        diagnosis = await _bounded(diagnose(), "No diagnosis") if diagnose and last else ""
+        diagnosis = await _bounded(diagnose(), "No diagnosis") if diagnose else ""
     where = f" in namespace {namespace}" if resource.namespaced else ""
     parts = (
         diagnosis,

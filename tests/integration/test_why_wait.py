@@ -1,0 +1,74 @@
+"""A failed `pyb.wait` starts with the diagnosis."""
+
+import asyncio
+
+import pytest
+
+from pybernetes.api.core_v1 import ConfigMap
+from pybernetes.pytest import Clusters, waiting
+
+CRASHING = """
+apiVersion: v1
+kind: Pod
+metadata: {name: web}
+spec:
+  containers: [{name: web, image: none, command: [sh, -c, "echo no database; exit 3"]}]
+"""
+
+
+@pytest.fixture(scope="module")
+def pyb(tmp_path_factory):
+    clusters = Clusters(tmp_path_factory.mktemp("wait"))
+    try:
+        with clusters().namespace() as made:
+            yield made
+    finally:
+        clusters.close()
+
+
+def is_backing_off(pod: dict) -> bool:
+    statuses = pod["status"].get("containerStatuses", ())
+    return any(it["restartCount"] and "waiting" in it["state"] for it in statuses)
+
+
+def test_the_message_starts_with_the_cause_and_the_log(pyb):
+    pyb.apply(CRASHING)
+    pyb.wait("pod", "web", is_backing_off)
+    with pytest.raises(AssertionError) as failed:
+        pyb.wait("pod", "web", "delete", timeout_s=1)
+    diagnosis, timeout, *_ = str(failed.value).split("\n\n")
+    assert diagnosis.startswith("ERROR CrashLoopBackOff: ")
+    assert "| no database" in diagnosis
+    assert timeout == f"Pod web in namespace {pyb.namespace}: not delete after 1 s"
+
+
+@pytest.mark.parametrize("name", ["kube-root-ca.crt", "absent"])
+def test_without_findings_the_message_starts_with_the_timeout(pyb, name):
+    timeout = pytest.raises(AssertionError, match=f"^ConfigMap {name} in namespace")
+    with pyb.cluster.namespace() as healthy, timeout:
+        healthy.wait(ConfigMap, name, "Ready", timeout_s=0.2)
+
+
+async def fails() -> str:
+    raise KeyError("rule")
+
+
+async def hangs() -> str:
+    return await asyncio.Future()
+
+
+@pytest.mark.parametrize(
+    ("diagnose", "problem"), [(fails, "KeyError: 'rule'"), (hangs, "no response within 0.1 s")]
+)
+def test_a_failed_diagnosis_does_not_hide_the_timeout(pyb, monkeypatch, diagnose, problem):
+    monkeypatch.setattr(waiting, "EXPLAIN_S", 0.1)
+
+    async def wait() -> None:
+        client, never = (await pyb.cluster.access()).client, waiting.test_of("Ready")
+        name = "kube-root-ca.crt"
+        await waiting.wait(
+            client, ConfigMap.resource, name, pyb.namespace, never, "Ready", 0.2, diagnose
+        )
+
+    with pytest.raises(AssertionError, match=f"^No diagnosis: {problem}\n\n.*not Ready after"):
+        pyb.cluster.run(wait())
