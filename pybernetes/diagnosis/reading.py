@@ -1,8 +1,8 @@
 """Reads a snapshot once: of all that the caller may list, or of what concerns one object."""
 
 import asyncio
-from collections.abc import Collection, Coroutine, Iterable
-from contextlib import suppress
+from collections.abc import Collection, Coroutine, Iterable, Iterator
+from contextlib import aclosing, contextmanager, suppress
 from typing import Any, Final
 
 from pybernetes.api.core_v1 import (
@@ -13,10 +13,11 @@ from pybernetes.api.core_v1 import (
     PersistentVolumeClaim,
     Pod,
 )
-from pybernetes.api.networking_v1 import IngressClass
+from pybernetes.api.networking_v1 import IngressClass, NetworkPolicy
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
+from pybernetes.services.proxy.core.policy.model import GATEWAY
 
 from .core.findings import Ref, resource_name
 from .core.snapshot import FIELD_SELECTORS, KINDS, Snapshot
@@ -76,8 +77,12 @@ class Reader:
         lists = [self._list(each, name) for each in (*NAMESPACED, StorageClass, IngressClass)]
         await together([*lists, self._get(Namespace, [name])])
         snapshot = self.snapshot
-        pods = (*snapshot.suspect_pods(), *snapshot.terminating())
-        work = [self._get(Node, {it.spec.node_name for it in pods if isinstance(it, Pod)} - {""})]
+        pods = [*snapshot.suspect_pods(), *(it for it in snapshot.terminating() if type(it) is Pod)]
+        work = []
+        if snapshot.list(NetworkPolicy):  # which a node may not enforce, or which block the gateway
+            pods += snapshot.list(Pod)
+            work.append(self._get(Namespace, [GATEWAY.namespace]))
+        work.append(self._nodes({each.spec.node_name for each in pods}))
         if any(each.status.phase != "Bound" for each in snapshot.list(PersistentVolumeClaim)):
             work.append(self._list(PersistentVolume))
         await together(work)
@@ -114,18 +119,28 @@ class Reader:
 
     async def _list(self, kind: type[Any], namespace: str = "", selector: str = "") -> None:
         fields = ",".join(filter(None, (FIELD_SELECTORS.get(kind), selector)))
-        try:
+        with self._reading(kind):
             listed = await self._client.list(kind, namespace, field_selector=fields)
-        except _FATAL:
-            raise
-        except errors.ApiError as error:
-            self._failures[kind] = error
-            return
-        for each in listed.items:
-            self.snapshot.put(each)
-        if not selector:
-            self.snapshot.mark_read(kind, namespace)
-            self._read_in.setdefault(kind, set()).add(namespace)
+            for each in listed.items:
+                self.snapshot.put(each)
+            if not selector:
+                self.snapshot.mark_read(kind, namespace)
+                self._read_in.setdefault(kind, set()).add(namespace)
+
+    async def _nodes(self, names: set[str]) -> None:
+        """Read the nodes of some pods. A pod without one concerns all nodes, if they are few."""
+        if "" in names:
+            with self._reading(Node):
+                async with aclosing(self._client.pages(Node, limit=GETS_MAX + 1)) as pages:
+                    async for page in pages:
+                        for each in page.items:
+                            self.snapshot.put(each)
+                        if len(self.snapshot.list(Node)) > GETS_MAX:
+                            break
+                    else:
+                        self.snapshot.mark_read(Node)
+                        return
+        await self._get(Node, names - {""})
 
     async def _get(self, kind: type[Any], names: Collection[str]) -> None:
         """Read some cluster-scoped objects, if they exist."""
@@ -134,8 +149,13 @@ class Reader:
             with suppress(errors.NotFound):
                 self.snapshot.put(await self._client.get(kind, name))
 
-        try:
+        with self._reading(kind):
             await (self._list(kind) if len(names) > GETS_MAX else together(map(get, names)))
+
+    @contextmanager
+    def _reading(self, kind: type[Any]) -> Iterator[None]:
+        try:
+            yield
         except _FATAL:
             raise
         except errors.ApiError as error:

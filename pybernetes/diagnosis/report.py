@@ -1,6 +1,7 @@
 """One diagnosis from start to end, for `pybernetes why` and a failed `pyb.wait`."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
@@ -8,6 +9,7 @@ import msgspec
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.connection import Connection
 from pybernetes.component.clock import SystemClock
+from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 
 from . import evidence
@@ -31,8 +33,9 @@ async def of_cluster(connection: Connection, addresses: Addresses, namespace: st
     await (reader.namespace(namespace) if namespace else reader.cluster(access.namespace))
     reader.require_any()
     snapshot = reader.snapshot
-    if namespace and "namespaces" not in snapshot.unreadable and not snapshot.list(Namespace):
-        await connection.client.get(Namespace, namespace)  # raises NotFound
+    if namespace and snapshot.get(Namespace, "", namespace) is None:
+        with suppress(errors.Forbidden):
+            await connection.client.get(Namespace, namespace)  # raises NotFound
     gaps = reader.gaps() + await evidence.read_reports(snapshot, access, addresses, namespace)
     found = diagnose.everything(snapshot, SystemClock().now(), namespace)
     found, unread_logs = await evidence.with_logs(connection.rest, found)

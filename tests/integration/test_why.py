@@ -6,6 +6,7 @@ import json
 import shlex
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 
@@ -23,7 +24,7 @@ from pybernetes.testing.planted_faults import FAULTS, deploy_storefront, planted
 pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.timeout(400)]
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
-WAIT_S = 120
+WAIT_S, POLL_S = 120, 0.5
 NOTHING = {"findings": [], "unchecked": []}
 CAUSES = {
     "crash-loop": ("CrashLoopBackOff", "checkout"),
@@ -95,18 +96,22 @@ def cluster(tmp_path_factory):
             yield made
 
 
-class TestHealthy:
-    def test_there_are_no_findings_at_any_time_of_a_rollout(self, cluster):
-        async def watch_rollout() -> list[dict]:
-            rollout = asyncio.create_task(asyncio.to_thread(deploy_storefront, cluster))
-            seen = []
-            while not rollout.done():
-                seen.append(await asyncio.to_thread(report))
-                await asyncio.wait([rollout], timeout=0.3)
-            await rollout
-            return seen
+@pytest.fixture(scope="module")
+def rollout(cluster) -> list[dict]:
+    """Deploys the healthy application and updates it; the reports from that time."""
+    seen = []
+    with ThreadPoolExecutor() as threads:
+        deploying = threads.submit(deploy_storefront, cluster)
+        while not wait([deploying], timeout=POLL_S).done:
+            seen.append(report())
+        deploying.result()
+    return seen
 
-        assert [each for each in asyncio.run(watch_rollout()) if each != NOTHING] == []
+
+@pytest.mark.usefixtures("rollout")
+class TestHealthy:
+    def test_there_are_no_findings_at_any_time_of_a_rollout(self, rollout):
+        assert [each for each in rollout if each != NOTHING] == []
         assert run(PYBERNETES, "why") == "No problems found in the cluster.\n"
 
     @pytest.mark.parametrize(
@@ -157,7 +162,7 @@ def broken(cluster):
     with planted(cluster):
         deadline = time.monotonic() + WAIT_S
         while not all(causes(report()).values()) and time.monotonic() < deadline:
-            time.sleep(1)
+            time.sleep(POLL_S)
         yield cluster
 
 
@@ -259,7 +264,7 @@ class TestBroken:
         hidden = 'mount -t tmpfs none "$PYBERNETES_DATA_DIR" && exec "$@"'
         elsewhere = ("unshare", "--mount", "sh", "-c", hidden, "-", PYBERNETES, "why", flag)
         assert "controller, proxy (only available on a control-plane" in run(*elsewhere)
-        verdict = run(*elsewhere, pod_of(broken, "storefront"), "--to=svc/sessions")
+        verdict = run(*elsewhere, pod_of(broken, "reviews"), "--to=svc/sessions")
         assert "denied: isolated by NetworkPolicy shop/sessions-ingress" in verdict
 
     def test_a_kubeconfig_is_used_as_it_is_or_refused(self, broken, tmp_path):
