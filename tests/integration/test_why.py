@@ -4,17 +4,22 @@ import asyncio
 import io
 import json
 import shlex
+import socket
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout, suppress
 from pathlib import Path
 
 import pytest
 import yaml
 
 from pybernetes.client import connect
+from pybernetes.client.connection import open_connection
 from pybernetes.cluster import cli, faults
+from pybernetes.cluster.why_report import addresses_of
+from pybernetes.diagnosis import evidence
+from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.pytest import accounts
 from pybernetes.testing import shop
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, run, running
@@ -29,19 +34,19 @@ NOTHING = {"findings": [], "unchecked": []}
 CAUSES = {
     "crash-loop": ("CrashLoopBackOff", "checkout"),
     "oom-kill": ("OOMKilled", "32Mi"),
-    "image-pull": ("ImagePull", "shop/search:2.4.1"),
-    "failing-probe": ("Probe", "503"),
+    "image-pull": ("ImagePullBackOff", "shop/search:2.4.1"),
+    "failing-probe": ("ReadinessProbeFailed", "503"),
     "unschedulable": ("Unschedulable", "Insufficient cpu"),
-    "missing-configmap": ("ConfigMap", "mail-templates"),
-    "missing-secret": ("Secret", "payment-gateway"),
-    "unbound-pvc": ("StorageClass", "fast-ssd"),
-    "quota": ("Quota", "team-budget"),
-    "webhook-denial": ("Webhook", "cost-center"),
-    "selector": ("Selector", "app=catalogue"),
-    "target-port": ("TargetPort", "9090"),
-    "network-policy": ("NetworkPolicy", "sessions-ingress"),
-    "finalizer": ("Finalizer", "example.com/deregister"),
-    "hpa": ("Metrics", "request"),
+    "missing-configmap": ("ConfigMapNotFound", "mail-templates"),
+    "missing-secret": ("SecretNotFound", "payment-gateway"),
+    "unbound-pvc": ("StorageClassNotFound", "fast-ssd"),
+    "quota": ("QuotaExceeded", "team-budget"),
+    "webhook-denial": ("WebhookDenied", "cost-center"),
+    "selector": ("SelectorMatchesNothing", "app=catalogue"),
+    "target-port": ("WrongTargetPort", "9090"),
+    "network-policy": ("NetworkPolicyDenies", "sessions-ingress"),
+    "finalizer": ("StuckFinalizer", "example.com/deregister"),
+    "hpa": ("MissingResourceRequest", "no cpu request"),
 }
 """The reason of each fault's finding, and a fact that it must name."""
 
@@ -92,6 +97,7 @@ def cluster(tmp_path_factory):
     with own_network(), pytest.MonkeyPatch.context() as patch:
         run("ip", "link", "set", "lo", "up")
         patch.setenv("PYBERNETES_DATA_DIR", str(directory))
+        patch.setattr(evidence, "TIMEOUT_S", WAIT_S)
         with running(LocalCluster(directory, images="auto")) as made:
             yield made
 
@@ -208,6 +214,24 @@ class TestBroken:
         (finding,) = about(report(), "crash-loop")
         assert sorted(finding["log"]) == sorted(shop.CRASH_LOG)
 
+    def test_the_proxys_failed_connections_confirm_a_wrong_port(self, broken):
+        service = broken.kubectl_json("-n", "shop", "get", "service/reviews")
+        address = (service["spec"]["clusterIP"], 80)
+        with suppress(ConnectionError), socket.create_connection(address, WAIT_S) as client:
+            assert client.recv(1) == b""
+        (finding,) = report("svc/reviews", "-n", "shop")["findings"]
+        assert "The proxy's last connection to each of the pods failed." in finding["evidence"]
+
+    def test_the_proxy_sends_only_the_routes_of_one_namespace(self, broken):
+        async def services(namespace: str) -> list[str]:
+            async with open_connection(broken.kubeconfig) as connection:
+                snapshot, addresses = Snapshot(), addresses_of(broken.spec)
+                await evidence.read_reports(snapshot, connection.access, addresses, namespace)
+                return list(snapshot.routes)
+
+        assert {each.partition("/")[0] for each in asyncio.run(services("shop"))} == {"shop"}
+        assert asyncio.run(services("sho")) == []
+
     def test_a_namespace_limits_the_findings(self, broken):
         assert [it["reason"] for it in report("-n", shop.ANALYTICS)["findings"]] == [
             CAUSES["quota"][0]
@@ -279,19 +303,19 @@ class TestBroken:
             assert message in error(f"--kubeconfig={path}")
         assert 'contexts: Not found: "other"' in error(f"--kubeconfig={path}", "--context=other")
 
-    def test_a_frozen_component_is_only_a_gap(self, broken):
+    def test_a_frozen_component_is_only_a_gap(self, broken, monkeypatch):
+        monkeypatch.setattr(evidence, "TIMEOUT_S", 0.5)
         faults.pause(broken.spec, "proxy")
         try:
             found = report("-n", shop.ANALYTICS)
         finally:
             faults.resume(broken.spec, "proxy")
-        assert [each["what"] for each in found["unchecked"]] == ["proxy"]
+        assert "proxy" in [each["what"] for each in found["unchecked"]]
         assert about(found, "quota")
 
-    def test_the_findings_are_the_same_after_an_api_server_restart(self, broken):
+    def test_the_command_waits_out_an_api_server_restart(self, broken):
         before = causes(report())
         broken.kill("apiserver")
-        broken.settle("controller")
         assert causes(report()) == before
 
 

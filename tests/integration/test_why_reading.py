@@ -1,0 +1,97 @@
+"""What a diagnosis reads, and what it leaves alone."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.client.connection import open_connection
+from pybernetes.diagnosis import evidence
+from pybernetes.diagnosis.core.findings import ERROR, Finding, LogRequest, Ref
+from pybernetes.diagnosis.evidence import Gap
+from pybernetes.diagnosis.reading import GETS_MAX, Reader
+from pybernetes.pytest import Cluster, Clusters
+
+NODES = [f"spare-{number:03}" for number in range(2 * GETS_MAX)]
+RBAC = "rbac.authorization.k8s.io"
+
+
+def pod(name: str, node: str = "", script: str = "true") -> dict:
+    container = {"name": "main", "image": "none", "command": ["sh", "-c", script]}
+    spec = {"nodeName": node, "schedulerName": "none", "restartPolicy": "Never"}
+    spec["containers"] = [container]
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory) -> Iterator[Cluster]:
+    clusters = Clusters(tmp_path_factory.mktemp("reading"))
+    try:
+        made = clusters(controllers=())
+        nodes = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": it}} for it in NODES]
+        made.namespace().apply([*nodes, pod("elsewhere", NODES[-2])])
+        yield made
+    finally:
+        clusters.close()
+
+
+def names(reader: Reader, kind: type) -> list[str]:
+    return sorted(each.metadata.name for each in reader.snapshot.list(kind))
+
+
+async def test_an_object_is_read_with_its_namespace_and_the_nodes_concerned(cluster):
+    pyb = cluster.namespace()
+    pyb.apply(pod("web", NODES[-1]))
+    ref = Ref.to(Pod.resource, pyb.namespace, "web")
+    async with open_connection(cluster.kubeconfig) as connection:
+        await (reader := Reader(connection.client)).around(ref)
+        assert (names(reader, Pod), names(reader, Node)) == (["web"], [NODES[-1]])
+
+        pyb.apply(pod("pending"))
+        await (reader := Reader(connection.client)).around(ref)
+        assert len(names(reader, Node)) == GETS_MAX + 2
+        assert not reader.snapshot.has_read(Node)
+
+        await (reader := Reader(connection.client)).around(Ref.to(Node.resource, "", NODES[-2]))
+        assert names(reader, Pod) == ["elsewhere"]
+
+
+async def test_a_user_who_may_list_namespaces_reads_each_that_is_allowed(cluster):
+    def grant(scope: str, name: str, resource: str) -> list[dict]:
+        head = {"apiVersion": f"{RBAC}/v1", "metadata": {"name": name}}
+        rules = [{"apiGroups": [""], "resources": [resource], "verbs": ["list"]}]
+        binding = {
+            "roleRef": {"apiGroup": RBAC, "kind": f"{scope}Role", "name": name},
+            "subjects": [{"apiGroup": RBAC, "kind": "User", "name": "eve"}],
+        }
+        return [
+            head | {"kind": f"{scope}Role", "rules": rules},
+            head | {"kind": f"{scope}RoleBinding", **binding},
+        ]
+
+    first, second = cluster.namespace("a"), cluster.namespace("b")
+    first.apply([*grant("Cluster", "eve", "namespaces"), *grant("", "eve", "pods"), pod("one")])
+    second.apply([*grant("", "eve", "pods"), pod("two")])
+    async with open_connection(cluster.kubeconfig) as connection:
+        await (reader := Reader(connection.client.with_options(user="eve"))).cluster("default")
+    assert names(reader, Pod) == ["one", "two"]
+    allowed = f"only read in namespace {first.namespace}, {second.namespace}"
+    assert {Gap("pods", allowed), Gap("services", "forbidden")} < set(reader.gaps())
+
+
+async def test_logs_are_bounded_in_number_and_length(cluster):
+    pyb = cluster.namespace()
+    pyb.apply(pod("noisy", "node-1", r"seq 100; printf '\377\n'; printf '%0100000d\n' 0"))
+    pyb.wait(Pod, "noisy", lambda found: found.status.phase == "Succeeded")
+    pods = ["noisy", *["absent"] * evidence.LOGS_MAX]
+    requests = [LogRequest(pyb.namespace, it, f"c{at}", False) for at, it in enumerate(pods)]
+    requests[0] = requests[0]._replace(container="main")
+    chain = (Ref.to(Pod.resource, pyb.namespace, "noisy"),)
+    findings = [Finding(ERROR, "Test", "", chain, wants_log=each) for each in requests]
+    async with open_connection(cluster.kubeconfig) as connection:
+        found, gaps = await evidence.with_logs(connection.rest, findings)
+    assert found[0].log == (*map(str, range(93, 101)), "\ufffd", "0" * 500 + "...")
+    assert [each.reason for each in gaps] == [
+        "only the first 20 logs are read",
+        'pods "absent" not found',
+    ]
