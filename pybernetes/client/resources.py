@@ -36,6 +36,7 @@ class Resources:
 
     async def _discover(self) -> None:
         served = [each for each in await self._client.api_resources() if "get" in each.verbs]
+        names: list[tuple[Resource, tuple[str, ...]]]
         names = [(it.resource, (it.resource.kind, it.resource.plural)) for it in served]
         names += [(it.resource, it.short_names) for it in served]  # which never hide a full name
         self._known = {}

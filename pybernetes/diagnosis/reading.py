@@ -24,6 +24,7 @@ from .core.snapshot import FIELD_SELECTORS, KINDS, Snapshot
 from .evidence import FORBIDDEN, Gap
 
 NAMESPACED: Final = tuple(each for each in KINDS if each.resource.namespaced)
+CLASSES: Final[tuple[type[Any], ...]] = (StorageClass, IngressClass)
 GETS_MAX: Final = 50
 """With more objects to get by name, one list is cheaper."""
 NAMESPACES_SHOWN: Final = 5
@@ -74,7 +75,7 @@ class Reader:
 
     async def namespace(self, name: str) -> None:
         """Read a namespace, and the cluster-scoped objects that can explain its problems."""
-        lists = [self._list(each, name) for each in (*NAMESPACED, StorageClass, IngressClass)]
+        lists = [self._list(each, name) for each in (*NAMESPACED, *CLASSES)]
         await together([*lists, self._get(Namespace, [name])])
         snapshot = self.snapshot
         pods = [*snapshot.suspect_pods(), *(it for it in snapshot.terminating() if type(it) is Pod)]

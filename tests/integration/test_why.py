@@ -134,6 +134,7 @@ class TestHealthy:
     def test_an_object_is_named_as_for_kubectl(self, cluster, arguments, subject):
         assert why(*arguments.split()) == f"No problems found in {subject}.\n"
 
+    @pytest.mark.long
     def test_the_guestbook_has_no_findings(self, cluster):
         run(sys.executable, EXAMPLES / "demo.py", cluster.kubeconfig)
         assert report() == NOTHING

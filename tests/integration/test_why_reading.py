@@ -19,8 +19,12 @@ RBAC = "rbac.authorization.k8s.io"
 def pod(name: str, node: str = "", script: str = "true") -> dict:
     container = {"name": "main", "image": "none", "command": ["sh", "-c", script]}
     spec = {"nodeName": node, "schedulerName": "none", "restartPolicy": "Never"}
-    spec["containers"] = [container]
+    spec |= {"containers": [container], "automountServiceAccountToken": False}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+
+def listed(*items: dict) -> dict:
+    return {"apiVersion": "v1", "kind": "List", "items": list(items)}
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +33,7 @@ def cluster(tmp_path_factory) -> Iterator[Cluster]:
     try:
         made = clusters(controllers=())
         nodes = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": it}} for it in NODES]
-        made.namespace().apply([*nodes, pod("elsewhere", NODES[-2])])
+        made.namespace().apply(listed(*nodes, pod("elsewhere", NODES[-2])))
         yield made
     finally:
         clusters.close()
@@ -70,8 +74,10 @@ async def test_a_user_who_may_list_namespaces_reads_each_that_is_allowed(cluster
         ]
 
     first, second = cluster.namespace("a"), cluster.namespace("b")
-    first.apply([*grant("Cluster", "eve", "namespaces"), *grant("", "eve", "pods"), pod("one")])
-    second.apply([*grant("", "eve", "pods"), pod("two")])
+    first.apply(
+        listed(*grant("Cluster", "eve", "namespaces"), *grant("", "eve", "pods"), pod("one"))
+    )
+    second.apply(listed(*grant("", "eve", "pods"), pod("two")))
     async with open_connection(cluster.kubeconfig) as connection:
         await (reader := Reader(connection.client.with_options(user="eve"))).cluster("default")
     assert names(reader, Pod) == ["one", "two"]
