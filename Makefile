@@ -108,6 +108,11 @@ integration: setup  ## run the integration tests, which start real processes
 browser: clients  ## open the guestbook through its Ingress in headless Chromium
 	$(BIN)/pytest -q tests/integration/guestbook_in_chromium.py
 
+.PHONY: screenshots
+screenshots: clients console-tools  ## save a picture of each view of the console in dist/screenshots (as root)
+	mkdir -p dist/screenshots
+	SCREENSHOTS=dist/screenshots $(BIN)/pytest -q tests/integration/test_console_page.py tests/integration/test_console_tasks.py
+
 chaos: RUNTIME = process
 chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio), or its machines, as root (MACHINES=3 STORE=ours|etcd)
 	$(BIN)/python -m pybernetes.testing$(if $(MACHINES),.machines).chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %) \
@@ -157,6 +162,10 @@ bench-network: setup  ## compare Services, DNS and Ingress with HAProxy, CoreDNS
 .PHONY: bench-machines
 bench-machines: clients  ## measure joining, failover beside etcd, upgrades, memory and VXLAN on several machines (as root)
 	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tests/benchmarks/bench_machines.py
+
+.PHONY: bench-console
+bench-console: clients  ## measure the console in Chromium, with up to 5,000 nodes and 50,000 pods (15 minutes)
+	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tests/benchmarks/bench_console.py
 
 bench-store: setup  ## compare the store with etcd
 	$(BIN)/python tests/benchmarks/bench_store.py

@@ -5,7 +5,7 @@ import itertools
 import re
 import subprocess
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Any
@@ -44,9 +44,11 @@ class Console:
 
 
 @contextmanager
-def running_console(*arguments: str | Path) -> Iterator[Console]:
+def running_console(
+    *arguments: str | Path, program: Sequence[str | Path] = (PYBERNETES,)
+) -> Iterator[Console]:
     """Run the command on a free port for a block; it must then exit cleanly on SIGTERM."""
-    command = [PYBERNETES, "console", "--no-browser", "--port=0", *arguments]
+    command = [*program, "console", "--no-browser", "--port=0", *arguments]
     with subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True
     ) as process:

@@ -22,6 +22,7 @@ SKIP_PREFIX = "missing: "
 PROBE_S = 60.0
 DEBIAN_GOPATH = Path("/usr/share/gocode")
 GRPC_JS = Path(__file__).parents[2] / "examples/grpc/node/node_modules/@grpc/grpc-js"
+AXE = Path(__file__).parents[2] / "tools/console/node_modules/axe-core/axe.min.js"
 ELF_HEADERS_BYTES = 4096
 """A dynamically linked program names its loader within these first bytes."""
 
@@ -116,6 +117,7 @@ REQUIREMENTS = {
     ),
     "victoria-metrics": Requirement("victoria-metrics"),
     "chromium": Requirement("chromium"),
+    "axe": Requirement(advice="run `make console-tools`", check=AXE.exists),
     # Debian does not package these, so a CI machine may have no way to get them.
     "cgroup-v1": Requirement(
         advice="boot with cgroup v1",

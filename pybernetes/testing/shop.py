@@ -21,6 +21,7 @@ while True:
         except OSError as error:
             print(error, flush=True)
 """
+_GREEDY = "import signal; print('loading the model'); model = b'x' * (128 << 20); signal.pause()"
 
 
 def namespace(name: str) -> Json:
@@ -44,7 +45,7 @@ def faulty(registry: str) -> dict[str, list[Json]]:
     """Return the objects of each fault. `registry` is the address of one without images."""
     crash = f"echo '{CRASH_LOG[0]}'; echo '{CRASH_LOG[1]}' >&2; exit 1"
     greedy = {
-        "command": ["python3", "-uIS", "-c", "print('loading the model'); b'x' * (128 << 20)"],
+        "command": ["python3", "-uIS", "-c", _GREEDY],
         "resources": {"requests": {"cpu": "10m"}, "limits": {"memory": "32Mi"}},
     }
     absent = {"image": f"{registry}/shop/search:2.4.1", "imagePullPolicy": "IfNotPresent"}

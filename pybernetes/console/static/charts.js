@@ -8,7 +8,6 @@ import { note, panel, showFailureIn } from "./parts.js";
 /** @import { Ref, Usage } from "./protocol.js" */
 
 const [WIDTH, HEIGHT] = [300, 100];
-const SPAN_MIN_S = 60;
 const HEADROOM = 1.25;
 
 /**
@@ -19,12 +18,12 @@ const HEADROOM = 1.25;
  */
 function chart(title, points, limit, format) {
   const [now, latest] = points[points.length - 1];
-  const span = Math.max(SPAN_MIN_S, now - points[0][0]);
+  const span = now - points[0][0];
   const peak = Math.max(...points.map(([, value]) => value));
   // A limit far above the usage would flatten the line.
   const showsLimit = limit > 0 && limit < peak * 10;
   const top = Math.max(peak, showsLimit ? limit : 0) * HEADROOM;
-  const x = (/** @type {number} */ time) => (WIDTH * (1 - (now - time) / span)).toFixed(1);
+  const x = (/** @type {number} */ time) => (WIDTH * (1 - (now - time) / (span || 1))).toFixed(1);
   const y = (/** @type {number} */ value) => (HEIGHT * (1 - value / (top || 1))).toFixed(1);
   const line = `M${points.map(([time, value]) => `${x(time)},${y(value)}`).join(" L")}`;
   const since = span < 120 ? `${Math.round(span)} s` : `${Math.round(span / 60)} min`;
@@ -48,7 +47,7 @@ function chart(title, points, limit, format) {
     h(
       "div",
       { class: "axis note" },
-      h("span", {}, `${since} ago`),
+      h("span", {}, span ? `${since} ago` : "collecting samples…"),
       h("span", {}, `peak ${format(peak)}`),
       h("span", {}, "now"),
     ),

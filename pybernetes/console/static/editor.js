@@ -59,7 +59,7 @@ export async function edit(ref, label) {
     render(result);
   };
   const keepChanges = (/** @type {Event} */ event) => text.value !== original && event.preventDefault();
-  dialog.addEventListener("cancel", keepChanges);
+  addEventListener("keydown", (event) => event.key === "Escape" && keepChanges(event), { signal });
   addEventListener("beforeunload", keepChanges, { signal });
   dialog.classList.add("wide");
 }

@@ -25,7 +25,6 @@ const COMMON = [
   ["events", "Events"],
 ];
 const STATUS_COLUMNS = new Set(["Status", "Type"]);
-const GOOD = /^(Running|Ready|Bound|Active|Complete|Completed|Available)$/;
 const BAD = /Err|BackOff|Failed|OOM|NotReady|Evicted|Lost|Warning/;
 
 /** @returns {ListParams} */
@@ -62,7 +61,7 @@ function header(column, { sort, descending }, change) {
  * @param {string} text
  */
 function cell(column, text) {
-  const tone = STATUS_COLUMNS.has(column) && ((BAD.test(text) && "bad") || (GOOD.test(text) && "good"));
+  const tone = STATUS_COLUMNS.has(column) && BAD.test(text) && "bad";
   return h("td", { class: column === "Message" ? "wrap" : tone }, text);
 }
 

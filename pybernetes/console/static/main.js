@@ -153,5 +153,6 @@ setInterval(() => {
 }, AGE_REFRESH_MS);
 
 setTheme(localStorage.getItem(THEME_KEY));
-const problem = (/** @type {string} */ text) => render(find("#connection"), text && `${text} Reconnecting…`);
+const problem = (/** @type {string} */ text) =>
+  render(find("#connection"), text && `${text.replace(/\.$/, "")}. Reconnecting…`);
 connect({ signedIn, signedOut, problem }, takeLogin());

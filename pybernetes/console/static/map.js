@@ -8,7 +8,7 @@ import { note, STATE_NAMES, searchBox, showFailureIn, stateIcon, unreadableNote 
 import { namespace, objectUrl, remember } from "./urls.js";
 
 /** @import { Child } from "./dom.js" */
-/** @import { Card, ClusterMap, MapNode, MapPod, Ref, State } from "./protocol.js" */
+/** @import { Card, ClusterMap, MapNode, MapPod, MapWorkload, Ref, State } from "./protocol.js" */
 /** @typedef {{ from: string, to: string, state: State }} Edge */
 
 /** With more nodes than this, the heat map replaces their cards. */
@@ -120,7 +120,7 @@ function nodeBox([name, state, total, , cpu, memory], pods) {
     h(
       "label",
       { class: "meter note", title: `${label} requested` },
-      label,
+      h("span", {}, label),
       h("progress", { value, max: 100 }),
       `${value}%`,
     );
@@ -128,43 +128,64 @@ function nodeBox([name, state, total, , cpu, memory], pods) {
   return box(card, meter("CPU", cpu), meter("Memory", memory), squares(pods, total - pods.length));
 }
 
+/** @param {MapWorkload} workload */
+function podsOf({ pods, namespace }) {
+  return pods.map((pod) => ({ ...pod, namespace }));
+}
+
+/** @param {MapWorkload} workload */
+function workloadBox(workload) {
+  return box(workload, squares(podsOf(workload), workload.morePods));
+}
+
+/**
+ * A group of boxes that are connected to nothing else.
+ * @param {string} title
+ * @param {Element[]} boxes
+ */
+function group(title, boxes) {
+  return boxes.length > 0 && h("div", { class: "group", "data-key": title }, h("h2", {}, title), boxes);
+}
+
 /** @param {ClusterMap} map */
 function columns(map) {
-  const podsOf = (/** @type {ClusterMap["workloads"][number]} */ { pods, namespace }) =>
-    pods.map((pod) => ({ ...pod, namespace }));
-  const onNodes = Map.groupBy(map.workloads.flatMap(podsOf), (pod) => pod.node);
-  const lanes = lanesOf(map).map(({ root, routes, services, workloads }) =>
-    h(
-      "div",
-      { class: "lane", "data-key": keyOf(root) },
+  const isAlone = (/** @type {ReturnType<typeof lanesOf>[number]} */ it) =>
+    it.routes.length + it.services.length + it.workloads.length === 1;
+  const all = lanesOf(map);
+  const alone = all.filter(isAlone);
+  const lanes = all
+    .filter((lane) => !isAlone(lane))
+    .map(({ root, routes, services, workloads }) =>
       h(
         "div",
-        {},
-        routes.map((each) => box(each)),
+        { class: "lane", "data-key": keyOf(root) },
+        [routes, services].map((cards) =>
+          h(
+            "div",
+            {},
+            cards.map((each) => box(each)),
+          ),
+        ),
+        h("div", {}, workloads.map(workloadBox)),
       ),
-      h(
-        "div",
-        {},
-        services.map((each) => box(each)),
-      ),
-      h(
-        "div",
-        {},
-        workloads.map((each) => box(each, squares(podsOf(each), each.morePods))),
-      ),
-    ),
-  );
+    );
   const titles = ["Ingresses and routes", "Services", "Workloads and pods"].map((title) =>
     h("h2", {}, title),
   );
   const nodes = map.nodes.length <= NODE_CARDS_MAX ? map.nodes : [];
+  const onNodes = Map.groupBy(map.workloads.flatMap(podsOf), (pod) => pod.node);
   return [
     h(
       "div",
       { class: "lanes" },
-      h("div", { class: "lane titles" }, titles),
+      lanes.length > 0 && h("div", { class: "lane titles" }, titles),
       lanes,
-      !lanes.length && h("p", { class: "empty" }, "No workloads or Services found."),
+      group("Workloads without a Service", alone.flatMap((it) => it.workloads).map(workloadBox)),
+      group(
+        "Other Services and routes",
+        alone.flatMap((it) => [...it.routes, ...it.services]).map((each) => box(each)),
+      ),
+      !all.length && h("p", { class: "empty" }, "No workloads or Services found."),
     ),
     nodes.length > 0 &&
       h(
@@ -195,16 +216,13 @@ function pathsThrough(edges, key) {
  */
 function lines(graph, edges, focus) {
   const origin = graph.getBoundingClientRect();
-  const boxes = new Map(
-    [...graph.querySelectorAll(".box")].map((it) => [
-      it.getAttribute("data-key"),
-      it.getBoundingClientRect(),
-    ]),
-  );
+  const boxes = new Map([...graph.querySelectorAll(".box")].map((it) => [it.getAttribute("data-key"), it]));
   const highlighted = pathsThrough(edges, focus);
   return edges.map((edge) => {
-    const [from, to] = [boxes.get(edge.from), boxes.get(edge.to)];
-    if (!from || !to) return false;
+    const ends = [boxes.get(edge.from), boxes.get(edge.to)];
+    const [from, to] = ends.map((it) => it?.getBoundingClientRect());
+    // Lines from a group would cross its other boxes.
+    if (!from || !to || (ends[0]?.closest(".group") && !highlighted.has(edge))) return false;
     const [x1, y1] = [from.right - origin.left, from.top + from.height / 2 - origin.top];
     const [x2, y2] = [to.left - origin.left, to.top + to.height / 2 - origin.top];
     const middle = (x1 + x2) / 2;

@@ -12,6 +12,7 @@ import { objectUrl } from "./urls.js";
 
 /** Longer annotations are cut; the YAML tab has them whole. */
 const VALUE_LENGTH_MAX = 300;
+const LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration";
 
 /** @param {[string, Child][]} pairs */
 function definitions(pairs) {
@@ -29,7 +30,7 @@ function definitions(pairs) {
 function metadataPanel(title, values) {
   const cut = (/** @type {string} */ text) =>
     text.length > VALUE_LENGTH_MAX ? `${text.slice(0, VALUE_LENGTH_MAX)}…` : text;
-  const entries = Object.entries(values);
+  const entries = Object.entries(values).filter(([name]) => name !== LAST_APPLIED);
   return entries.length > 0 && panel(title, definitions(entries.map(([name, value]) => [name, cut(value)])));
 }
 

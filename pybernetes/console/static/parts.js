@@ -155,9 +155,10 @@ export function findingCard({ severity, reason, summary, chain, count: affected,
 }
 
 /**
- * Marks up the commands in a text, which stand between backticks.
+ * Marks up the command with which a next step may end.
  * @param {string} text
  */
 function withCode(text) {
-  return text.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
+  const start = text.search(/(?<=^|: )(kubectl|pybernetes) /);
+  return start < 0 ? [text] : [text.slice(0, start), h("code", {}, text.slice(start))];
 }
