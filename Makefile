@@ -149,6 +149,11 @@ status: setup  ## show the local cluster's processes
 
 demo: up  ## start a local cluster and deploy the guestbook example
 	$(BIN)/python examples/demo.py $(PYBERNETES_DATA_DIR)/kubeconfig
+	@echo 'See what runs where with `pybernetes console`; for this cluster, run `make console`.'
+
+.PHONY: console
+console: setup  ## open the web console of the local cluster
+	$(BIN)/pybernetes console
 
 bench: setup  ## run the benchmarks of docs/performance.md, except images and CEL (25 minutes)
 	for it in cluster node process controllers scheduler kube_scheduler scale store apiserver custom restart rbac state_metrics http transport proxy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
