@@ -7,6 +7,7 @@ import base64
 import binascii
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
@@ -206,10 +207,11 @@ def _chosen(path: Path, context: str) -> tuple[Mapping[str, Any], ...]:
 
 
 def _server(path: Path, found: Mapping[str, Any], cluster: Mapping[str, Any]) -> SplitResult:
-    server = urlsplit(str(cluster.get("server") or ""))
-    if server.scheme not in ("http", "https") or not server.hostname:
-        raise KubeconfigError(f"{path}: clusters[{found.get('cluster')}].cluster.server: not a URL")
-    return server
+    with suppress(ValueError):  # a malformed IPv6 address or port
+        server = urlsplit(str(cluster.get("server") or ""))
+        if server.scheme in ("http", "https") and server.hostname and server.port != 0:
+            return server
+    raise KubeconfigError(f"{path}: clusters[{found.get('cluster')}].cluster.server: not a URL")
 
 
 def _default_path() -> Path:

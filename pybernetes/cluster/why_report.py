@@ -82,8 +82,18 @@ async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
                 return await inquiry.pod_on(arguments.node)
             return await (inquiry.pod() if kind == "pods" else inquiry.other(kind))
         except _UNREACHABLE as error:
-            problem = f"the API server at {connection.access.url} is not available: {error}"
-            raise ClusterError(printable(problem)) from error
+            raise ClusterError(printable(await _unreachable(connection, error))) from error
+
+
+async def _unreachable(connection: Connection, error: errors.ApiError) -> str:
+    """Say why calls fail. gRPC waits for a connection, and so reports only its deadline."""
+    try:
+        await connection.rest.request("GET", "/livez", timeout_s=evidence.TIMEOUT_S)
+    except _UNREACHABLE as cause:
+        return f"cannot reach the API server: {cause}"
+    except errors.ApiError as cause:
+        error = error if isinstance(cause, errors.Forbidden) else cause
+    return f"the API server at {connection.access.url} is not available: {error}"
 
 
 async def _connect(

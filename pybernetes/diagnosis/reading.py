@@ -33,7 +33,7 @@ _FATAL: Final = (errors.Unauthorized, errors.Unavailable, errors.Timeout)
 
 
 async def together(work: Iterable[Coroutine[Any, Any, None]]) -> None:
-    """Run calls concurrently, each until its deadline. Raises the first ApiError."""
+    """Run calls concurrently. The first ApiError cancels the others, and is raised on its own."""
     failures = []
 
     async def run(call: Coroutine[Any, Any, None]) -> None:
@@ -41,10 +41,12 @@ async def together(work: Iterable[Coroutine[Any, Any, None]]) -> None:
             await call
         except errors.ApiError as error:
             failures.append(error)
+            for each in tasks:
+                if each is not asyncio.current_task():
+                    each.cancel()
 
-    async with asyncio.TaskGroup() as tasks:
-        for each in work:
-            tasks.create_task(run(each))
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(run(each)) for each in work]
     if failures:
         raise failures[0]
 

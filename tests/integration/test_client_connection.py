@@ -81,6 +81,13 @@ async def test_credentials_that_cannot_be_used_are_refused(admin, tmp_path, user
             pass
 
 
+@pytest.mark.parametrize("server", ["https://host:port", "https://[::1", "host:443"])
+async def test_a_server_that_is_no_url_is_refused(admin, tmp_path, server) -> None:
+    with pytest.raises(KubeconfigError, match="server: not a URL"):
+        async with connect(changed(admin, tmp_path, server=server)):
+            pass
+
+
 async def test_only_connect_ignores_impersonation_beside_a_certificate(admin, tmp_path) -> None:
     user = yaml.safe_load(admin.read_text())["users"][0]["user"] | {"as": "eve"}
     path = changed(admin, tmp_path, user)

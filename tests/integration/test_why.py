@@ -323,3 +323,10 @@ class TestBroken:
 def test_a_cluster_that_is_down_is_an_error(cluster):
     cluster.down()
     assert "this cluster is down" in error()
+
+
+@pytest.mark.long
+def test_an_api_server_that_cannot_be_reached_is_an_error(cluster):
+    cluster.down()
+    message = error(f"--kubeconfig={cluster.kubeconfig}")
+    assert f"cannot reach the API server: https://127.0.0.1:{cluster.api_port}" in message

@@ -87,7 +87,7 @@ async def test_a_user_who_may_list_namespaces_reads_each_that_is_allowed(cluster
 
 async def test_logs_are_bounded_in_number_and_length(cluster):
     pyb = cluster.namespace()
-    pyb.apply(pod("noisy", "node-1", r"seq 100; printf '\377\n'; printf '%0100000d\n' 0"))
+    pyb.apply(pod("noisy", "node-1", r"seq 100; printf '\377\n'; printf '%010000d\n' 0"))
     pyb.wait(Pod, "noisy", lambda found: found.status.phase == "Succeeded")
     pods = ["noisy", *["absent"] * evidence.LOGS_MAX]
     requests = [LogRequest(pyb.namespace, it, f"c{at}", False) for at, it in enumerate(pods)]
