@@ -2,11 +2,13 @@
 
 import asyncio
 import itertools
+import json
 import re
 import subprocess
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +17,7 @@ import aiohttp
 from pybernetes.machinery.errors import from_status
 from pybernetes.machinery.resource import Json
 
-from .local_cluster import PYBERNETES
+from .local_cluster import PYBERNETES, LocalCluster
 
 WAIT_S = 45.0
 
@@ -61,6 +63,24 @@ def running_console(
         finally:
             process.terminate()
     assert process.returncode == 0, f"the console exited with {process.returncode}"
+
+
+def token_kubeconfig(
+    cluster: LocalCluster, directory: Path, namespace: str, verbs: Mapping[str, str]
+) -> Path:
+    """Create the ServiceAccount `limited` with verbs by resource; return its kubeconfig."""
+    create = partial(cluster.kubectl, f"--namespace={namespace}", "create")
+    create("serviceaccount", "limited")
+    for number, (resource, allowed) in enumerate(verbs.items()):
+        role = f"limited-{number}"
+        create("role", role, f"--resource={resource}", f"--verb={allowed}")
+        create("rolebinding", role, f"--role={role}", f"--serviceaccount={namespace}:limited")
+    tree = cluster.kubectl_json("config", "view", "--raw", "--minify")
+    tree["users"][0]["user"] = {"token": create("token", "limited").strip()}
+    tree["contexts"][0]["context"]["namespace"] = namespace
+    path = directory / "limited.kubeconfig"
+    path.write_text(json.dumps(tree))
+    return path
 
 
 class Page:

@@ -1,0 +1,274 @@
+"""The console's views, through its WebSocket, on a real cluster."""
+
+import base64
+import json
+import os
+import signal
+import sys
+import time
+from collections.abc import AsyncIterator, Iterator
+
+import pytest
+import yaml
+
+from pybernetes.console.core.log_lines import CUT, LINE_BYTES_MAX
+from pybernetes.machinery import errors
+from pybernetes.testing import custom_resources
+from pybernetes.testing.console_client import Console, Page, running_console, token_kubeconfig
+from pybernetes.testing.local_cluster import LocalCluster, running
+
+pytestmark = [pytest.mark.needs("kubectl"), pytest.mark.timeout(120)]
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory, kubectl: None) -> Iterator[LocalCluster]:
+    with running(LocalCluster(tmp_path_factory.mktemp("console") / "c")) as up:
+        yield up
+
+
+@pytest.fixture(scope="module")
+def console(cluster: LocalCluster) -> Iterator[Console]:
+    with running_console("--data-dir", cluster.data_dir) as started:
+        yield started
+
+
+@pytest.fixture
+async def page(console: Console) -> AsyncIterator[Page]:
+    async with console.page() as opened:
+        yield opened
+
+
+def apply(cluster: LocalCluster, *objects: dict, verb: str = "apply") -> None:
+    listed = {"apiVersion": "v1", "kind": "List", "items": objects}
+    cluster.kubectl(verb, "-f", "-", stdin=json.dumps(listed))
+
+
+def core(kind: str, name: str, namespace: str = "default", **more: object) -> dict:
+    metadata = {"name": name, "namespace": namespace, **more.pop("metadata", {})}
+    return {"apiVersion": "v1", "kind": kind, "metadata": metadata, **more}
+
+
+def python_pod(name: str, program: str, restart: str = "Always", **container: object) -> dict:
+    command = [sys.executable, "-uc", f"import os, sys, time\n{program}"]
+    containers = [{"name": "main", "image": "none", "command": command, **container}]
+    return core("Pod", name, spec={"containers": containers, "restartPolicy": restart})
+
+
+def ref(resource: str, name: str, namespace: str = "default") -> dict[str, str]:
+    return {"resource": resource, "namespace": namespace, "name": name}
+
+
+def names(table: dict) -> list[str]:
+    return [row["name"] for row in table["rows"]]
+
+
+def shown(values: list[dict]) -> list[str]:
+    """Return the lines that a page would show."""
+    start = max(at for at, value in enumerate(values) if value["reset"])
+    return [line for value in values[start:] for line in value["lines"]]
+
+
+async def test_every_kind_can_be_listed(page: Page) -> None:
+    kinds = {each["resource"]: each for each in (await page.call("kinds"))["kinds"]}
+    assert kinds["deployments.apps"] == {
+        **{"resource": "deployments.apps", "kind": "Deployment", "group": "apps"},
+        **{"namespaced": True, "shortNames": ["deploy"]},
+    }
+    tables = {name: await page.view("list", resource=name) for name in kinds}
+    assert tables["pods"]["columns"] == ["Ready", "Status", "Restarts"]
+    assert tables["events"]["columns"] == ["Type", "Reason", "Object", "Message"]
+    assert names(tables["nodes"]) == names(tables["nodes.metrics.k8s.io"]) == ["node-1"]
+    with pytest.raises(errors.NotFound, match='resource type "nothings"'):
+        await page.view("list", resource="nothings")
+
+
+async def test_a_list_of_several_chunks_is_searched_sorted_paged_and_followed(cluster, page):
+    namespaces = await page.open("namespaces")
+    cluster.kubectl("create", "namespace", "many")
+    assert (await namespaces.until(lambda it: "many" in it["names"]))["all"]
+    maps = [
+        core("ConfigMap", f"m-{n}", "many", data=dict.fromkeys(map(str, range(n % 12)), ""))
+        for n in range(520)
+    ]
+    maps[7]["metadata"]["labels"] = {"tier": "Gold"}
+    apply(cluster, *maps, verb="create")
+
+    async def listed(**params: object) -> dict:
+        params = {"resource": "configmaps", "namespace": "many", "search": "m-", **params}
+        return await page.view("list", lambda it: it["total"] == 521 and it["complete"], **params)
+
+    first = await listed()
+    assert (first["matched"], names(first)) == (520, [f"m-{n}" for n in range(100)])
+    assert names(await listed(offset=500)) == [f"m-{n}" for n in range(500, 520)]
+    assert names(await listed(search="TIER=gold many")) == ["m-7"]
+    assert (await listed(sort="Data", descending=True))["rows"][0]["cells"] == ["11"]
+    with pytest.raises(errors.BadRequest, match='cannot sort by "Colour"'):
+        await listed(sort="Colour")
+
+    view = await page.open("list", resource="configmaps", namespace="many", search="m-519")
+    await view.until(lambda it: names(it) == ["m-519"])
+    cluster.kubectl("annotate", "-n", "many", "configmap/m-519", "not=shown")
+    cluster.kubectl("delete", "-n", "many", "configmap/m-519")
+    await view.until(lambda it: it["total"] == 520)
+    assert [each["matched"] for each in view.values] == [1, 0]
+
+
+async def test_custom_resources_have_their_columns_and_any_status(cluster, page) -> None:
+    column = {"name": "Size", "type": "string", "jsonPath": ".spec.size"}
+    version = custom_resources.version(additionalPrinterColumns=[column])
+    apply(cluster, custom_resources.definition("disks", version))
+    cluster.kubectl("wait", "crd", "--all", "--for=condition=Established")
+    sizes = {"a": "2Gi", "b": "500Mi", "c": "10Gi"}
+    status = {"conditions": ["odd", {"type": "Ready", "status": True}]}
+    apply(
+        cluster,
+        *(
+            custom_resources.resource("Disk", n, size=s) | {"status": status}
+            for n, s in sizes.items()
+        ),
+    )
+    resource = f"disks.{custom_resources.GROUP}"
+    view = await page.open("list", resource=resource, sort="Size")
+    assert names(await view.until()) == ["b", "a", "c"]
+    details = await page.view("object", **ref(resource, "a"))
+    assert details["facts"] == [["Size", "2Gi"]]
+    assert [(it["type"], it["status"]) for it in details["conditions"]] == [("Ready", "true")]
+    cluster.kubectl("delete", "crd", resource)
+    with pytest.raises(errors.NotFound):
+        await view.rest()
+
+
+async def test_a_pod_has_details_events_and_usage_from_before_it_exists(cluster, page) -> None:
+    view = await page.open("object", **ref("pods", "busy"))
+    assert not (await view.until())["exists"]
+    limits = {"limits": {"cpu": "500m", "memory": "256Mi"}}
+    apply(cluster, python_pod("busy", "time.sleep(900)", resources=limits))
+    details = await view.until(lambda it: ["Status", "Running"] in it["facts"])
+    assert dict(details["facts"])["Node"] == "node-1"
+    assert (details["containers"], details["actions"]) == (["main"], ["edit", "delete"])
+    assert (details["hasUsage"], details["replicas"]) == (True, None)
+    assert "managedFields" not in yaml.safe_load(details["yaml"])["metadata"]
+    events = await page.open("events", **ref("pods", "busy"))
+    await events.until(lambda it: {"Scheduled", "Started"} <= {e["reason"] for e in it["events"]})
+
+    usage = await page.view("usage", lambda it: it["samples"], **ref("pods", "busy"))
+    assert (usage["cpuLimit"], usage["memoryLimit"], usage["message"]) == (0.5, 256 << 20, "")
+    assert 1 << 20 < usage["samples"][0][2] < 256 << 20
+    node = await page.view("usage", lambda it: it["samples"], **ref("nodes", "node-1", ""))
+    assert 0 < node["samples"][0][2] < node["memoryLimit"]
+    await page.call("delete", **ref("pods", "busy"))
+    await view.until(lambda it: not it["exists"])
+
+
+async def test_a_secret_is_revealed_only_on_request(cluster, page) -> None:
+    encoded = base64.b64encode(b"correct horse").decode()
+    metadata = {"annotations": {"note": "it is correct horse", "owner": "me"}}
+    apply(cluster, core("Secret", "key", data={"a": encoded, "b": "/w=="}, metadata=metadata))
+    details = await page.view("object", **ref("secrets", "key"))
+    text = json.dumps([details, await page.view("list", resource="secrets")])
+    assert [each for each in ("horse", encoded, "/w==") if each in text] == []
+    assert details["annotations"]["owner"] == "me"
+    assert (await page.view("list", resource="secrets", search="horse"))["matched"] == 0
+    assert (await page.call("secret", **ref("secrets", "key")))["values"] == [
+        {"key": "a", "value": "correct horse", "binary": False},
+        {"key": "b", "value": "/w==", "binary": True},
+    ]
+
+
+async def test_logs_are_bounded_text_and_follow_restarts(cluster, page) -> None:
+    program = """
+import signal
+signal.signal(signal.SIGUSR1, lambda *_: sys.exit(3))
+again = os.path.exists("/dev/shm/ran") or open("/dev/shm/ran", "w").close()
+os.write(1, b"second\\n" if again else b"caf\\xe9\\r\\n" + b"x" * 40000 + b"\\n<b>first\\n")
+time.sleep(900)
+"""
+    view = await page.open("logs", namespace="default", name="talker")
+    assert await view.until() == {"lines": [], "reset": True, "message": "The pod does not exist."}
+    apply(cluster, python_pod("talker", program))
+    await view.until(lambda it: "<b>first" in it["lines"])
+    first = shown(view.values)
+    assert (first[0], first[-1]) == ("caf\ufffd", "<b>first")
+    assert first[1] == "x" * LINE_BYTES_MAX + CUT
+    previous = await page.open("logs", namespace="default", name="talker", previous=True)
+    assert "previous terminated container" in (await previous.until())["message"]
+    cluster.kubectl("exec", "talker", "--", "kill", "-USR1", "1")
+    await view.until(lambda it: "second" in it["lines"])
+    assert shown(view.values) == ["second"]
+    await previous.until(lambda it: "<b>first" in it["lines"])
+    with pytest.raises(errors.BadRequest, match='no container "other"'):
+        await page.view("logs", namespace="default", name="talker", container="other")
+
+
+async def test_a_flood_of_lines_is_skipped_to_its_end(cluster, page) -> None:
+    program = """
+import signal
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+print("ready")
+signal.sigwait([signal.SIGUSR1])
+print("\\n".join(map(str, range(50000))), end="")
+sys.exit(2)
+"""
+    apply(cluster, python_pod("flood", program, "Never"))
+    view = await page.open("logs", namespace="default", name="flood")
+    await view.until(lambda it: it["lines"] == ["ready"])
+    cluster.kubectl("exec", "flood", "--", "sh", "-c", "(sleep 0.2; kill -USR1 1) >&- 2>&- &")
+    await view.until(lambda it: it["message"] == "The container exited with code 2 (Error).")
+    assert shown(view.values)[-2:] == ["49998", "49999"]
+    assert max(len(each["lines"]) for each in view.values) <= 2000
+
+
+async def test_a_limited_user_sees_and_does_only_what_rbac_allows(cluster, tmp_path) -> None:
+    cluster.kubectl("create", "namespace", "team")
+    apply(cluster, core("ConfigMap", "mine", "team"), core("Secret", "key", "team"))
+    rules = {"pods": "get,list,watch,delete", "configmaps": "get", "serviceaccounts": "list"}
+    kubeconfig = token_kubeconfig(cluster, tmp_path, "team", rules)
+    with running_console("--kubeconfig", kubeconfig) as console:
+        async with console.page() as page:
+            assert page.welcome["user"] == "system:serviceaccount:team:limited"
+            assert await page.view("namespaces") == {"names": ["team"], "all": False}
+            assert (await page.view("list", resource="pods", namespace="team"))["complete"]
+            accounts = await page.view("list", resource="serviceaccounts", namespace="team")
+            assert "limited" in names(accounts)
+            view = await page.open("object", **ref("configmaps", "mine", "team"))
+            assert (await view.until())["actions"] == []
+            cluster.kubectl("label", "-n", "team", "configmap/mine", "seen=yes")
+            await view.until(lambda it: it["labels"] == {"seen": "yes"})
+            for channel, params in [
+                ("list", {"resource": "pods"}),
+                ("events", ref("configmaps", "mine", "team")),
+                ("delete", ref("configmaps", "mine", "team")),
+                *((it, ref("secrets", "key", "team")) for it in ("object", "secret", "source")),
+                ("drain", ref("nodes", "node-1", "")),
+            ]:
+                with pytest.raises(errors.Forbidden, match="team:limited"):
+                    await page.call(channel, **params)
+
+
+async def test_views_outlast_a_restart_of_the_api_server(cluster, page) -> None:
+    apply(
+        cluster,
+        core("ConfigMap", "before"),
+        python_pod("clock", "while not time.sleep(0.2): print(time.time())"),
+    )
+    table = await page.open("list", resource="configmaps", namespace="default")
+    details = await page.open("object", **ref("configmaps", "before"))
+    logs = await page.open("logs", namespace="default", name="clock")
+    await table.until(lambda it: "before" in names(it))
+    await logs.until(lambda it: it["lines"])
+
+    pid = cluster.kill("apiserver", signal.SIGSTOP)
+    try:
+        assert "does not respond" in await page.until_connected(False)
+        opened_meanwhile = await page.open("list", resource="nodes", search="node")
+    finally:
+        os.kill(pid, signal.SIGKILL)
+    await page.until_connected(True)
+    apply(cluster, core("ConfigMap", "after"))
+    cluster.kubectl("delete", "configmap/before")
+    await table.until(lambda it: "after" in names(it) and "before" not in names(it))
+    await details.until(lambda it: not it["exists"])
+    assert names(await opened_meanwhile.until()) == ["node-1"]
+    now_s = time.time()
+    await logs.until(lambda it: it["lines"] and float(it["lines"][-1]) > now_s)
+    assert sorted(set(shown(logs.values)), key=float) == shown(logs.values)
