@@ -1,14 +1,17 @@
 """The command `pybernetes console`."""
 
 import argparse
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from . import places
 from .commands import Commands, control_plane
 from .spec import ClusterError, ClusterSpec
+
+if TYPE_CHECKING:
+    from pybernetes.client.kubeconfig import Access
 
 DEFAULT_PORT = 7780
 PORT_MAX = 65535
@@ -32,59 +35,44 @@ def _port(text: str) -> int:
 
 
 def _console(arguments: argparse.Namespace) -> int:
+    credentials: Path | Access
+    spec = None
+    if arguments.kubeconfig is None:
+        if arguments.context:
+            raise ClusterError("--context needs --kubeconfig")
+        credentials = _admin(spec := control_plane(arguments))
+    elif arguments.name is not None or arguments.data_dir is not None:
+        raise ClusterError("--kubeconfig cannot be combined with --name or --data-dir")
+    else:
+        credentials = places.expand(arguments.kubeconfig)
+    from pybernetes.console import app
+
+    from .why_report import addresses_of, local_cluster
+
     ports = (DEFAULT_PORT, 0) if arguments.port is None else (arguments.port,)
-    with _kubeconfig(arguments) as (kubeconfig, spec):
-        from pybernetes.console import app
-
-        from .why_report import addresses_of, local_cluster
-
-        options = app.Options(
-            kubeconfig,
-            arguments.context,
-            ports,
-            not arguments.no_browser,
-            lambda access: addresses_of(spec or local_cluster(access)),
-        )
-        try:
-            app.run(options, partial(print, flush=True))
-        except app.ConsoleError as error:
-            raise ClusterError(str(error)) from None
+    options = app.Options(
+        credentials,
+        arguments.context,
+        ports,
+        not arguments.no_browser,
+        lambda access: addresses_of(spec or local_cluster(access)),
+    )
+    try:
+        app.run(options, partial(print, flush=True))
+    except app.ConsoleError as error:
+        raise ClusterError(str(error)) from None
     return 0
 
 
-@contextmanager
-def _kubeconfig(arguments: argparse.Namespace) -> Iterator[tuple[Path, ClusterSpec | None]]:
-    if arguments.kubeconfig is not None:
-        if arguments.name is not None or arguments.data_dir is not None:
-            raise ClusterError("--kubeconfig cannot be combined with --name or --data-dir")
-        yield places.expand(Path(arguments.kubeconfig)), None
-        return
-    if arguments.context:
-        raise ClusterError("--context needs --kubeconfig")
+def _admin(spec: ClusterSpec) -> "Access":
+    """Use the files in pki/, not the kubeconfig's copies: clients reload them after a renewal."""
     from tempfile import TemporaryDirectory
 
-    spec = control_plane(arguments)
-    with TemporaryDirectory(prefix="pybernetes-console-") as scratch:
-        yield _admin_kubeconfig(spec, Path(scratch)), spec
+    from pybernetes.client.kubeconfig import Access, KubeconfigError, load
 
+    from .why import admin_files
 
-def _admin_kubeconfig(spec: ClusterSpec, scratch: Path) -> Path:
-    """Write one that names the files in pki/: clients reload those when they are renewed."""
-    import orjson
-
-    from pybernetes.client.kubeconfig import KubeconfigError, load
-
-    from .kubeconfig import admin_tree
-
-    tree = admin_tree(spec)
-    cluster, files = tree["clusters"][0]["cluster"], spec.pki.absolute()
-    del cluster["certificate-authority-data"]
-    cluster["certificate-authority"] = str(files / "ca.crt")
-    user = {"client-certificate": str(files / "admin.crt"), "client-key": str(files / "admin.key")}
-    tree["users"][0]["user"] = user
-    with suppress(KubeconfigError):  # the user may have deleted or rewritten it
-        namespace = load(scratch, spec.kubeconfig, spec.context).namespace
-        tree["contexts"][0]["context"]["namespace"] = namespace
-    path = scratch / "kubeconfig"
-    path.write_bytes(orjson.dumps(tree))
-    return path
+    namespace = "default"
+    with TemporaryDirectory() as scratch, suppress(KubeconfigError):  # the user may have edited it
+        namespace = load(Path(scratch), spec.kubeconfig, spec.context).namespace
+    return Access(f"{spec.api_address}:{spec.api_port}", admin_files(spec), namespace)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import uvloop
 
-from pybernetes.client.connection import Connection, open_connection
+from pybernetes.client.connection import Connection, connection_to, open_connection
 from pybernetes.client.kubeconfig import Access, KubeconfigError
 from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.dataclass import dataclass
@@ -35,7 +35,8 @@ class ConsoleError(Exception):
 class Options:
     """The command's flags."""
 
-    kubeconfig: Path
+    credentials: Path | Access
+    """A kubeconfig, or what would be read from one."""
     context: str
     ports: tuple[int, ...]
     """The first free one is used."""
@@ -73,8 +74,11 @@ async def _serve(listener: socket.socket, options: Options, say: Callable[[str],
             loop.add_signal_handler(number, main.cancel)
     origin = f"http://{ADDRESS}:{listener.getsockname()[1]}"
     sessions = Sessions(lambda: secrets.token_urlsafe(TOKEN_BYTES))
-    async with open_connection(
-        options.kubeconfig, context=options.context, field_manager=FIELD_MANAGER
+    given = options.credentials
+    async with (
+        connection_to(given, FIELD_MANAGER)
+        if isinstance(given, Access)
+        else open_connection(given, context=options.context, field_manager=FIELD_MANAGER)
     ) as clients:
         user = await _user(clients)
         async with asyncio.TaskGroup() as tasks:

@@ -12,7 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Forbidden, Gone, MethodNotAllowed, NotFound
 
 from .changes import Changes
-from .connection import ConnectionState, is_transient
+from .connection import ConnectionState
 from .core import tables
 from .core.kinds import Kind
 from .core.tables import Store, Table
@@ -95,11 +95,10 @@ class Mirror(Generic[S]):
         retrying = self._connection.retrying
         with suppress(Forbidden, MethodNotAllowed):
             while "watch" in self._of.kind.verbs:
-                try:
-                    await retrying(self._watch if self._version else self._list)
-                except Gone:
-                    self._version = ""
-                    await asyncio.sleep(REWATCH_PAUSE_S)
+                with suppress(Gone):
+                    await retrying(self._list)
+                    await self._watch_until_stale()
+                await asyncio.sleep(REWATCH_PAUSE_S)
         while True:
             with suppress(Gone):
                 await retrying(self._get if self._of.name else self._list)
@@ -142,23 +141,29 @@ class Mirror(Generic[S]):
         self.is_complete = True
         self.changes.notify()
 
+    async def _watch_until_stale(self) -> None:
+        """Return when only a new list can tell what has happened, as after 410 Gone."""
+        try:
+            while True:
+                await self._connection.retrying(self._watch)
+                await asyncio.sleep(REWATCH_PAUSE_S)
+        except (Forbidden, MethodNotAllowed):
+            raise
+        except ApiError:
+            return
+
     async def _watch(self) -> None:
         query = {
             **self._of.query(),
             **{"watch": "true", "allowWatchBookmarks": "true", "timeoutSeconds": str(WATCH_S)},
             **{"resourceVersion": self._version, "includeObject": self.store.include},
         }
-        start, rest = self._version, b""
-        try:
-            async with aclosing(self._rest.stream(self._path, query, accept=tables.ACCEPT)) as body:
-                async for chunk in body:
-                    *lines, rest = (rest + chunk).split(b"\n")
-                    for line in filter(None, lines):
-                        self._apply(*tables.parse_event(line))
-        except ApiError as error:
-            if self._version == start or not is_transient(error):
-                raise  # a watch that made progress does not count as a failure
-        await asyncio.sleep(REWATCH_PAUSE_S)
+        rest = b""
+        async with aclosing(self._rest.stream(self._path, query, accept=tables.ACCEPT)) as chunks:
+            async for chunk in chunks:
+                *lines, rest = (rest + chunk).split(b"\n")
+                for line in filter(None, lines):
+                    self._apply(*tables.parse_event(line))
 
     def _apply(self, type: str, table: Table) -> None:
         if type != "BOOKMARK":

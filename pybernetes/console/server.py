@@ -19,8 +19,9 @@ HELLO_TIMEOUT_S = 5.0
 HELLO_BYTES_MAX = 1024
 MESSAGE_BYTES_MAX = 8 << 20
 """An edit has two copies of an object of up to 1.5 MiB, as YAML in JSON."""
-SOCKETS_MAX = 64
-"""Of pages that are logged in, and as many again that are not yet."""
+PAGES_MAX = 64
+ANONYMOUS_CONNECTIONS_MAX = 128
+"""Beyond this the oldest is closed, so that silent connections cannot lock the user out."""
 CLOSE_TIMEOUT_S = 1.0
 NOT_LOGGED_IN = 4401
 
@@ -45,31 +46,43 @@ async def serving(
     listener: socket.socket, cluster: Cluster, sessions: Sessions
 ) -> AsyncIterator[None]:
     """Serve the console on a socket for the duration of a block."""
-    handler = _Handler(cluster, sessions)
-    server = web.Server(handler.respond, access_log=None, handler_cancellation=True)
+    server = _Server(cluster, sessions)
     runner = web.ServerRunner(server, shutdown_timeout=CLOSE_TIMEOUT_S)
     await runner.setup()
     try:
         await web.SockSite(runner, listener).start()
         yield
     finally:
-        handler.disconnect()
+        server.disconnect()
         await runner.cleanup()
 
 
-class _Handler:
+class _Server(web.Server):
     def __init__(self, cluster: Cluster, sessions: Sessions) -> None:
+        super().__init__(self._respond, access_log=None, handler_cancellation=True)
         self._cluster = cluster
         self._sessions = sessions
         self._files = StaticFiles()
-        self._anonymous: list[asyncio.Transport] = []
+        self._anonymous: dict[object, asyncio.Transport] = {}
         self._admitted: list[asyncio.Transport] = []
 
+    def connection_made(self, handler: web.RequestHandler, transport: asyncio.Transport) -> None:
+        super().connection_made(handler, transport)
+        if len(self._anonymous) >= ANONYMOUS_CONNECTIONS_MAX:
+            self._anonymous.pop(next(iter(self._anonymous))).abort()
+        self._anonymous[handler] = transport
+
+    def connection_lost(
+        self, handler: web.RequestHandler, exc: BaseException | None = None
+    ) -> None:
+        super().connection_lost(handler, exc)
+        self._anonymous.pop(handler, None)
+
     def disconnect(self) -> None:
-        for transport in (*self._anonymous, *self._admitted):
+        for transport in (*self._anonymous.values(), *self._admitted):
             transport.abort()
 
-    async def respond(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def _respond(self, request: web.BaseRequest) -> web.StreamResponse:
         host = request.headers.get("Host", "")
         if not _HOST.fullmatch(host):
             response = web.Response(status=403, text="The host must be 127.0.0.1 or localhost.\n")
@@ -94,9 +107,10 @@ class _Handler:
         session = await self._log_in(ws, transport)
         if session is None:
             await ws.close(code=NOT_LOGGED_IN, message=b"not logged in")
-        elif len(self._admitted) >= SOCKETS_MAX:
+        elif len(self._admitted) >= PAGES_MAX:
             await ws.close(code=WSCloseCode.TRY_AGAIN_LATER, message=b"too many open pages")
         else:
+            self._anonymous.pop(request.protocol, None)
             self._admitted.append(transport)
             try:
                 await Page(ws, self._cluster).run(session)
@@ -105,19 +119,13 @@ class _Handler:
         return ws
 
     async def _log_in(self, ws: web.WebSocketResponse, transport: asyncio.Transport) -> str | None:
-        if len(self._anonymous) >= SOCKETS_MAX:  # silent sockets must not lock the user out
-            self._anonymous[-SOCKETS_MAX].abort()
-        self._anonymous.append(transport)
-        try:
-            with _BytesLimit(transport), suppress(TimeoutError, msgspec.DecodeError):
-                async with asyncio.timeout(HELLO_TIMEOUT_S):
-                    message = await ws.receive()
-                if message.type is WSMsgType.TEXT:
-                    hello = msgspec.json.decode(message.data, type=Hello)
-                    return self._sessions.admit(hello, self._cluster.clock.now().timestamp())
-            return None
-        finally:
-            self._anonymous.remove(transport)
+        with _BytesLimit(transport), suppress(TimeoutError, msgspec.DecodeError, RecursionError):
+            async with asyncio.timeout(HELLO_TIMEOUT_S):
+                message = await ws.receive()
+            if message.type is WSMsgType.TEXT:
+                hello = msgspec.json.decode(message.data, type=Hello)
+                return self._sessions.admit(hello, self._cluster.clock.now().timestamp())
+        return None
 
 
 class _BytesLimit(asyncio.Protocol):

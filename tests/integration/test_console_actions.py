@@ -195,7 +195,10 @@ async def test_a_drain_respects_pdbs_and_names_what_would_be_lost(cluster, page)
     volumes = [{"name": "cache", "emptyDir": {}}]
     rolled_out(cluster, workload(cluster, "DaemonSet", "agent"))
     rolled_out(cluster, workload(cluster, "StatefulSet", "db", volumes=volumes))
-    cluster.kubectl("run", "bare", "--image=none", "--command", "--", "sleep", "900")
+    quick = json.dumps({"spec": {"terminationGracePeriodSeconds": 1}})
+    cluster.kubectl(
+        "run", "bare", "--image=none", f"--overrides={quick}", "--command", "--", "sleep", "900"
+    )
     cluster.kubectl("create", "pdb", "keep-db", "--selector=app=db", "--min-available=1")
     cluster.kubectl("wait", "pod/bare", "--for=condition=Ready")
     node = await page.open("object", **NODE)

@@ -51,7 +51,8 @@ def core(kind: str, name: str, namespace: str = "default", **more: object) -> di
 def python_pod(name: str, program: str, restart: str = "Always", **container: object) -> dict:
     command = [sys.executable, "-uc", f"import os, sys, time\n{program}"]
     containers = [{"name": "main", "image": "none", "command": command, **container}]
-    return core("Pod", name, spec={"containers": containers, "restartPolicy": restart})
+    spec = {"containers": containers, "restartPolicy": restart, "terminationGracePeriodSeconds": 1}
+    return core("Pod", name, spec=spec)
 
 
 def ref(resource: str, name: str, namespace: str = "default") -> dict[str, str]:

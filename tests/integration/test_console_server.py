@@ -1,0 +1,246 @@
+"""The command `pybernetes console`, its HTTP server, and the guards of its WebSocket."""
+
+import asyncio
+import os
+import pty
+import re
+import signal
+import socket
+import subprocess
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, ExitStack
+from pathlib import Path
+
+import aiohttp
+import pytest
+from yarl import URL
+
+from pybernetes.console import page as pages
+from pybernetes.console import server
+from pybernetes.machinery import errors
+from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
+from pybernetes.testing.console_client import Console, running_console
+from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run
+from pybernetes.testing.ports import free_port
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
+    with running_apiserver(tmp_path_factory.mktemp("api"), "pybernetes") as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def kubeconfig(api: ApiServerProcess) -> Path:
+    return Path(api.environment()["KUBECONFIG"])
+
+
+@pytest.fixture(scope="module")
+def console(kubeconfig: Path) -> Iterator[Console]:
+    with running_console("--kubeconfig", kubeconfig) as started:
+        yield started
+
+
+@pytest.fixture
+async def http(console: Console) -> AsyncIterator[aiohttp.ClientSession]:
+    async with console.page(), aiohttp.ClientSession(console.origin) as session:
+        yield session
+
+
+async def close_code(http: aiohttp.ClientSession, origin: str, *messages: object) -> int | None:
+    """Send messages on a new socket, and wait until the server closes it."""
+    async with http.ws_connect("/ws", origin=origin) as ws:
+        for each in messages:
+            await (ws.send_str(each) if isinstance(each, str) else ws.send_json(each))
+        async for _ in ws:
+            pass
+        return ws.close_code
+
+
+async def test_only_the_static_files_are_served(http) -> None:
+    async with http.get("/") as index:
+        assert (index.status, index.content_type) == (200, "text/html")
+        assert (index.headers["Content-Encoding"], index.headers["Cache-Control"]) == (
+            "gzip",
+            "no-cache",
+        )
+        assert {name: index.headers[name] for name in server.HEADERS} == server.HEADERS
+        body = await index.read()
+    async with http.get("/", headers={"If-None-Match": index.headers["ETag"]}) as unchanged:
+        assert unchanged.status == 304
+    async with http.get("/", headers={"Accept-Encoding": "identity"}) as plain:
+        assert ("Content-Encoding" in plain.headers, await plain.read()) == (False, body)
+    for path in ("/protocol.d.ts", "/../server.py", "/%2e%2e/server.py", "/api/v1/pods", "/%00"):
+        async with http.get(URL(path, encoded=True)) as response:
+            assert (response.status, response.headers["X-Content-Type-Options"]) == (404, "nosniff")
+    async with http.post("/") as response:
+        assert response.status == 405
+
+
+async def test_the_host_must_be_loopback_and_the_origin_must_equal_it(console, http) -> None:
+    for host in ("example.test", "localhost.example.test", "127.0.0.1.example.test:80", ""):
+        async with http.get("/", headers={"Host": host}) as response:
+            assert response.status == 403
+        with pytest.raises(aiohttp.WSServerHandshakeError, match="403"):
+            await http.ws_connect("/ws", origin=f"http://{host}", headers={"Host": host})
+    for origin in (None, "null", "http://127.0.0.1:1", console.origin.replace("http", "https")):
+        with pytest.raises(aiohttp.WSServerHandshakeError, match="403"):
+            await http.ws_connect("/ws", origin=origin)
+    forwarded = {"origin": "http://localhost:9", "headers": {"Host": "localhost:9"}}
+    async with http.ws_connect("/ws", **forwarded) as ws:
+        await ws.send_json(console.hello)
+        assert (await ws.receive_json())["session"] == console.hello["session"]
+
+
+async def test_a_socket_needs_a_session_or_an_unused_code(console, http) -> None:
+    used = console.link.partition("login=")[2]
+    request = {"id": 1, "open": "kinds", "params": {}}
+    for hello in ({"login": used}, {"session": used}, {"session": "é"}, {}, [], "{", request):
+        assert await close_code(http, console.origin, hello) == server.NOT_LOGGED_IN
+    padded = console.hello | {"padding": "x" * server.HELLO_BYTES_MAX}
+    assert await close_code(http, console.origin, padded) == aiohttp.WSCloseCode.ABNORMAL_CLOSURE
+    assert await close_code(http, console.origin) == server.NOT_LOGGED_IN  # after the deadline
+
+
+async def test_a_page_that_breaks_the_protocol_is_disconnected(console, http) -> None:
+    view = {"id": 1, "open": "namespaces", "params": {}}
+    for messages in (["{"], [{"open": "kinds"}], [{"id": "1"}], [view, view]):
+        async with console.page() as page:
+            for each in messages:
+                await (page.ws.send_str(each) if isinstance(each, str) else page.ws.send_json(each))
+            async for _ in page.ws:
+                pass
+            assert page.ws.close_code == aiohttp.WSCloseCode.POLICY_VIOLATION
+
+
+async def test_parameters_are_validated_and_names_address_only_their_object(api, console) -> None:
+    roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
+    odd = "view?dryRun=All#a,b=c\\"
+    assert api.request("POST", roles, {"metadata": {"name": odd}})[0] == 201
+    ref = {"resource": "clusterroles.rbac.authorization.k8s.io", "namespace": "", "name": odd}
+    async with console.page() as page:
+        for wrong, message in [
+            *(({"name": name}, "name") for name in ("", "..", ".", "view/status", "%2e%2e", 7)),
+            *(({"namespace": name}, "namespace") for name in ("..", "a/pods/b", "default")),
+            ({"resource": "pods"}, "a namespace is required"),
+        ]:
+            with pytest.raises(errors.BadRequest, match=message):
+                await page.call("delete", **ref | wrong)
+        with pytest.raises(errors.BadRequest, match=r"\$\.replicas"):
+            await page.call("scale", **ref, replicas=-1)
+        for channel, resource in (("source", "pods/proxy"), ("nothing", "pods")):
+            with pytest.raises(errors.NotFound):
+                await page.call(channel, **ref | {"resource": resource})
+        assert (await page.view("object", **ref))["exists"]
+        await page.call("delete", **ref)
+        assert not (await page.view("object", **ref))["exists"]
+    assert api.request("GET", f"{roles}/view")[0] == 200
+
+
+async def test_channels_pages_and_silent_connections_are_limited(console, http) -> None:
+    async with AsyncExitStack() as held:
+        page = await held.enter_async_context(console.page())
+        views = [await page.open("namespaces") for _ in range(pages.CHANNELS_MAX)]
+        with pytest.raises(errors.TooManyRequests):
+            await page.call("kinds")
+        await views[0].close()
+        address = ("127.0.0.1", URL(console.origin).port)
+        silent = [
+            held.enter_context(socket.create_connection(address))
+            for _ in range(server.ANONYMOUS_CONNECTIONS_MAX + 1)
+        ]
+        assert silent[0].recv(1) == b""
+        for _ in range(server.PAGES_MAX - 2):
+            await held.enter_async_context(console.page())
+        code = await close_code(http, console.origin, console.hello)
+        assert code == aiohttp.WSCloseCode.TRY_AGAIN_LATER
+        assert await page.call("kinds")
+
+
+async def test_a_list_is_read_again_when_its_watch_is_too_old(api, console) -> None:
+    path = "/api/v1/namespaces/default/configmaps"
+    assert api.request("POST", path, {"metadata": {"name": "old"}})[0] == 201
+    async with console.page() as page:
+        view = await page.open("list", resource="configmaps", namespace="default", search="old")
+        await view.until(lambda it: it["matched"] == 1)
+        console.process.send_signal(signal.SIGSTOP)
+        try:
+            api.kill("apiserver")
+            api.start_apiserver()
+            assert api.request("DELETE", f"{path}/old")[0] == 200
+            for number in range(40):  # more than the 32 MiB of history
+                big = {"metadata": {"name": "big"}, "data": {"a": f"{number:1000000}"}}
+                assert (
+                    api.request(*(("PUT", f"{path}/big") if number else ("POST", path)), big)[0]
+                    < 300
+                )
+        finally:
+            console.process.send_signal(signal.SIGCONT)
+        await view.until(lambda it: it["matched"] == 0)
+
+
+def test_on_a_terminal_it_opens_a_browser_and_enter_prints_a_new_link(kubeconfig, tmp_path):
+    os.mkfifo(opened := tmp_path / "opened")
+    (browser := tmp_path / "browser").write_text(f'#!/bin/sh\necho "$1" > {opened}\n')
+    browser.chmod(0o755)
+    environment = {**os.environ, "BROWSER": str(browser), "SUDO_UID": ""}
+    command = [PYBERNETES, "console", f"--kubeconfig={kubeconfig}", "--port=0"]
+    with ExitStack() as held:
+        keyboard, terminal = (held.enter_context(open(fd, "wb", 0)) for fd in pty.openpty())
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+        process = held.enter_context(
+            subprocess.Popen(command, stdin=terminal, env=environment, **pipes)
+        )
+        held.callback(process.kill)
+        links = (line.strip() for line in process.stdout if "#login=" in line)
+        first = next(links)
+        assert re.fullmatch(r"http://127\.0\.0\.1:\d+/#login=[\w-]{32}", first)
+        assert opened.read_text() == first + "\n"
+        keyboard.write(b"\n")
+        second = next(links)
+
+        async def interrupt() -> None:
+            async with Console(process, first).page(), Console(process, second).page() as page:
+                await (await page.open("namespaces")).until()
+                process.send_signal(signal.SIGINT)
+                assert (process.wait(), process.stdout.read()) == (0, "")
+
+        asyncio.run(interrupt())
+
+
+def test_what_prevents_the_start_is_named(console, kubeconfig, tmp_path) -> None:
+    def fails(*arguments: object) -> str:
+        return failing("console", "--no-browser", *map(str, arguments))
+
+    port = URL(console.origin).port
+    assert f"{port}: Address already in use" in fails("--kubeconfig", kubeconfig, "--port", port)
+    assert "there is no cluster" in fails("--data-dir", tmp_path)
+    assert "--context needs --kubeconfig" in fails("--context", "a")
+    assert "cannot be combined" in fails("--kubeconfig", kubeconfig, "--name", "a")
+    assert 'Not found: "a"' in fails("--kubeconfig", kubeconfig, "--context", "a", "--port=0")
+    elsewhere = re.sub(r"(https://[\w.]+):\d+", rf"\1:{free_port()}", kubeconfig.read_text())
+    (down := kubeconfig.with_name("down")).write_text(elsewhere)
+    assert "cannot reach the API server" in fails("--kubeconfig", down, "--port=0")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(180)
+async def test_it_outlasts_the_admin_certificate_or_says_that_it_expired(tmp_path) -> None:
+    cluster = LocalCluster(tmp_path / "c")
+    with ExitStack() as held:
+        held.callback(cluster.down)
+        run(*cluster.up_command, "--certificate-lifetime=20s")
+        following = held.enter_context(running_console("--data-dir", cluster.data_dir))
+        copied = held.enter_context(running_console("--kubeconfig", cluster.kubeconfig))
+        async with following.page() as page, copied.page() as expiring:
+            view = await page.open("namespaces")
+            await view.until()
+            assert "restart `pybernetes console`" in await expiring.until_connected(False)
+            await asyncio.sleep(5)
+            print(page._unread, await page.call("kinds") and page._unread)
+            cluster.kill("apiserver")
+            cluster.up()
+            cluster.kubectl("create", "namespace", "later")
+            await view.until(lambda it: "later" in it["names"])
+            assert await page.call("kinds")
+            assert 0
