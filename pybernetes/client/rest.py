@@ -5,6 +5,7 @@ a while to load, so it is imported by the first request.
 """
 
 import re
+import ssl
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
@@ -18,6 +19,7 @@ from pybernetes.component.trust import client_context
 from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.transport.key_pairs import ReloadingContext
 
 from .kubeconfig import Access
 from .raw import TIMEOUT_S
@@ -66,12 +68,15 @@ class Rest:
     def __init__(self, access: Access, *, timeout_s: float = TIMEOUT_S) -> None:
         self._access = access
         self._timeout_s = timeout_s
-        self._session: aiohttp.ClientSession | None = None
+        self._sessions: list[aiohttp.ClientSession] = []
+        """The last is the current one; earlier ones may still have streams."""
+        self._context: ssl.SSLContext | None = None
+        self._version: object = None
 
     async def aclose(self) -> None:
         """Close all connections."""
-        if self._session is not None:
-            await self._session.close()
+        for session in self._sessions:
+            await session.close()
 
     async def get(self, path: str, query: Query = (), *, accept: str = JSON) -> Json:
         """Return the JSON response to a GET."""
@@ -166,18 +171,17 @@ class Rest:
     def _connected(self) -> "aiohttp.ClientSession":
         import aiohttp
 
-        if self._session is None:
-            tls = self._access.tls
-            context = (
-                client_context(ca_file=tls)
-                if isinstance(tls, Path)
-                else tls and client_ssl_context(tls)
+        if self._context is None and (tls := self._access.tls):
+            self._context = (
+                client_context(ca_file=tls) if isinstance(tls, Path) else client_ssl_context(tls)
             )
-            self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=context or False, limit=0),
-                cookie_jar=aiohttp.DummyCookieJar(),
-            )
-        return self._session
+        # An open connection keeps its certificate, and gets 401 once that has expired.
+        version = self._context.version() if isinstance(self._context, ReloadingContext) else None
+        if not self._sessions or version != self._version:
+            connector = aiohttp.TCPConnector(ssl=self._context or False, limit=0)
+            jar, self._version = aiohttp.DummyCookieJar(), version
+            self._sessions.append(aiohttp.ClientSession(connector=connector, cookie_jar=jar))
+        return self._sessions[-1]
 
     @contextmanager
     def _as_api_errors(self) -> Iterator[None]:

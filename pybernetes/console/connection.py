@@ -25,10 +25,7 @@ RETRY_S = 0.1
 FAILURES_MAX = 5
 """Of one read in a row, while the API server is ready."""
 
-REJECTED = (
-    "The API server rejects the kubeconfig's credentials; they may have expired. "
-    "Renew them and restart `pybernetes console`."
-)
+REJECTED = "it rejects the credentials; if they have expired, renew them and restart the console"
 
 T = TypeVar("T")
 
@@ -108,9 +105,7 @@ class ConnectionState:
                 finally:
                     self._guarded.discard(timeout)
         except TimeoutError:
-            raise Unavailable(
-                self.message or "The connection to the API server was lost."
-            ) from None
+            raise Unavailable("the connection to the API server was lost") from None
 
     async def _problem(self) -> str:
         try:
@@ -119,7 +114,7 @@ class ConnectionState:
         except Unauthorized:
             return REJECTED
         except (Unavailable, Timeout) as error:
-            return f"The API server does not respond: {error}"
+            return error.message
         except ApiError:
-            return "The API server is not ready; see `pybernetes status`."
+            return "it is not ready; see `pybernetes status`"
         return ""

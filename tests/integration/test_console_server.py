@@ -224,8 +224,9 @@ def test_what_prevents_the_start_is_named(console, kubeconfig, tmp_path) -> None
 
 
 @pytest.mark.long
+@pytest.mark.needs("kubectl")
 @pytest.mark.timeout(180)
-async def test_it_outlasts_the_admin_certificate_or_says_that_it_expired(tmp_path) -> None:
+async def test_it_outlasts_the_admin_certificate_or_says_that_it_expired(tmp_path, kubectl) -> None:
     cluster = LocalCluster(tmp_path / "c")
     with ExitStack() as held:
         held.callback(cluster.down)
@@ -235,12 +236,10 @@ async def test_it_outlasts_the_admin_certificate_or_says_that_it_expired(tmp_pat
         async with following.page() as page, copied.page() as expiring:
             view = await page.open("namespaces")
             await view.until()
-            assert "restart `pybernetes console`" in await expiring.until_connected(False)
-            await asyncio.sleep(5)
-            print(page._unread, await page.call("kinds") and page._unread)
+            assert "restart the console" in await expiring.until_connected(False)
+            await page.call("cordon", resource="nodes", name="node-1", unschedulable=True)
             cluster.kill("apiserver")
             cluster.up()
             cluster.kubectl("create", "namespace", "later")
             await view.until(lambda it: "later" in it["names"])
-            assert await page.call("kinds")
-            assert 0
+            assert (await page.view("health", namespace=""))["counts"]["nodes"]["total"] == 1

@@ -260,7 +260,7 @@ async def test_views_outlast_a_restart_of_the_api_server(cluster, page) -> None:
 
     pid = cluster.kill("apiserver", signal.SIGSTOP)
     try:
-        assert "does not respond" in await page.until_connected(False)
+        assert "did not respond in time" in await page.until_connected(False)
         opened_meanwhile = await page.open("list", resource="nodes", search="node")
     finally:
         os.kill(pid, signal.SIGKILL)
