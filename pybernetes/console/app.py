@@ -18,7 +18,7 @@ from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
 
-from . import terminal
+from . import live, terminal
 from .cluster import FIELD_MANAGER, Cluster
 from .core.sessions import LOGIN_LIFETIME_S, Sessions
 from .server import serving
@@ -91,6 +91,7 @@ async def _serve(listener: socket.socket, options: Options, say: Callable[[str],
                 shown = user if user.isprintable() else repr(user)
                 say(f"Console for {cluster.server} as {shown}.")
                 _offer_links(new_link, options, say)
+                live.prepare()  # while the browser starts
                 await cluster.connection.run()
 
 

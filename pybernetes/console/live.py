@@ -1,11 +1,14 @@
 """The model that all pages share. It is kept current while a view uses it, and a minute more."""
 
 import asyncio
+import gc
 import types
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from typing import Any, Final
+
+import msgspec
 
 from pybernetes.client.connection import Connection
 from pybernetes.component.clock import Clock
@@ -29,6 +32,8 @@ RECHECK_S: Final = 65.0
 """How often RBAC and the CRDs are checked again. A watch gets a bookmark within this time."""
 RECHECK_MIN_S: Final = 3.0
 """They are also checked when a view opens or the API server returns, but at most this often."""
+GC_THRESHOLDS: Final = (50_000, 20, 100)
+"""As in the services: the model has many objects, and hardly any of them become cyclic garbage."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,6 +192,16 @@ class Live:
         if not watcher.users:
             task.cancel()
             self._running = None
+            # The model is held by reference cycles, which an idle process would never collect.
+            task.add_done_callback(lambda _: asyncio.get_running_loop().call_soon(gc.collect))
+
+
+def prepare() -> None:
+    """Prepare the process, so that the first view is quick and a large list pauses it less."""
+    for kind in KINDS:
+        msgspec.json.Decoder(kind)  # msgspec keeps what it learns about each type
+    gc.freeze()
+    gc.set_threshold(*GC_THRESHOLDS)
 
 
 def _route_kind(resource: Resource) -> type[Any]:

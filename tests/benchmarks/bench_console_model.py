@@ -18,6 +18,7 @@ import msgspec
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc_channel import dial
+from pybernetes.console import live
 from pybernetes.console.core.cards import Cards
 from pybernetes.console.core.cluster_map import cluster_map
 from pybernetes.console.core.health import health
@@ -110,6 +111,7 @@ def pushes(model: Model) -> None:
 def main() -> None:
     """Print the costs on a healthy cluster, and with a tenth of the nodes down."""
     print(f"# {interpreter.machine()}\n{NODES:,} nodes, {DEPLOYMENTS * REPLICAS:,} pods")
+    live.prepare()
     ours, theirs = SPAWN.Pipe()
     server = SPAWN.Process(target=api_server, args=(theirs,))
     server.start()

@@ -103,9 +103,12 @@ async def test_the_map_follows_a_rollout(console: Console, pyb: AsyncPyb) -> Non
         assert [(each["state"], each["to"]) for each in value["services"]] == [("ok", [0])]
 
         await pyb.apply(web("web:2", ready="1h"))
-        value = await view.until(lambda it: len(pods(it)) == 3)
-        assert [outdated for _, outdated in pods(value)].count(True) == 2
-        assert value["workloads"][0]["state"] != "ok"
+        await view.until(
+            lambda it: (
+                pods(it) == [("busy", False), ("ok", True), ("ok", True)]
+                and states(it["workloads"]) == [("Deployment", "busy")]
+            )
+        )
 
         await pyb.apply(web("web:3"))
         await view.until(is_rolled_out)

@@ -4,6 +4,7 @@ import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Service
 from pybernetes.api.networking_v1 import Ingress, NetworkPolicy
@@ -104,6 +105,10 @@ def _used(model: Model, own: Key, obj: Any) -> Iterator[Key]:
     if obj is None:
         return
     yield from references.of(obj)
+    if isinstance(obj, StatefulSet):
+        prefixes = {f"{it.metadata.name}-{own.name}" for it in obj.spec.volume_claim_templates}
+        claims = map(Key.of, model.snapshot.list(PersistentVolumeClaim, own.namespace))
+        yield from sorted(each for each in claims if each.name.rpartition("-")[0] in prefixes)
     workloads: Iterable[Workload] = ()
     if isinstance(obj, Service):
         selected = model.workloads.selected_by(own.namespace, obj.spec.selector)

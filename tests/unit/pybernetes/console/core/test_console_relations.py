@@ -121,6 +121,14 @@ def test_an_object_is_missing_only_if_its_kind_was_read() -> None:
     assert (found["data"], found["files"]) == ("not found", "")
 
 
+def test_a_stateful_set_has_the_pvcs_of_its_templates() -> None:
+    database = workload("StatefulSet", "db")
+    database["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}}]
+    claims = [tree("PersistentVolumeClaim", name) for name in ("data-db-0", "data-db-old-0")]
+    value = related(model_of(database, *claims), "StatefulSet", "db", "apps")
+    assert names(value) == "ServiceAccount/default PersistentVolumeClaim/data-db-0"
+
+
 def test_a_cycle_of_owners_ends() -> None:
     first = workload("ReplicaSet", "a", owner=workload("ReplicaSet", "b"))
     model = model_of(first, workload("ReplicaSet", "b", owner=first))
