@@ -21,6 +21,7 @@ CATCH_ALL_ALLOWED = {
     "pybernetes/cluster/in_process.py": "a service's outermost frame, as a task",
     "pybernetes/component/grpcio_server.py": "the RPC boundary",
     "pybernetes/component/run.py": "the process's outermost frame",
+    "pybernetes/console/live.py": "the shared model: its views raise the error",
     "pybernetes/console/mirror.py": "one watch: the error is logged and becomes its views' 500",
     "pybernetes/console/page.py": "one channel: the error is logged and becomes a 500",
     "pybernetes/pytest/waiting.py": "a failed diagnosis is reported beside the timeout",
