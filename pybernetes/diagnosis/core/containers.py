@@ -14,6 +14,7 @@ from pybernetes.api.core_v1 import (
     Pod,
     Secret,
 )
+from pybernetes.machinery import names
 
 from . import probes
 from .findings import LogRequest, Ref, command, kubectl
@@ -84,6 +85,10 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
         )
     if inquiry.warnings(pod, "FailedPostStartHook") and container.lifecycle:
         evidence.append("Its postStart hook has failed, which stops the container.")
+    elif code in probes.SIGNALLED_EXIT_CODES and (probe := container.liveness_probe or container.startup_probe):
+        # Only a Normal event, which is not read, says so for certain.
+        evidence.append(f"A failing probe would stop it in this way: {probes.describe(probe)}")
+        step = f"Look for a Killing event: {kubectl('describe', ref)}"
     elif code == 0:
         step = "Keep its command running in the foreground, or run it as a Job."
     summary = f"{run.title} keeps exiting {how}."
@@ -110,6 +115,8 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
         what = ["secret", "generic"] if is_secret else ["configmap"]
         create = command(root.namespace, ["create", *what, name, "--from-literal=KEY=VALUE"])
         step = f"Correct the reference, or create it: {create}"
+        if names.dns_subdomain(name):  # kubectl could take it for an option
+            step = "Correct the reference, which is not a valid name."
     chain = (Ref.of(pod), root)
     return Cause(reason, summary, chain, [message], step, due=created(pod) + APPLY_GRACE)
 
@@ -123,9 +130,9 @@ def _source(pod: Pod, volume_name: str, kind: str, key: str) -> str:
             return volume.secret.secret_name
         parts = volume.projected.sources if volume.projected else ()
         sources = (each.secret if kind == "secret" else each.config_map for each in parts)
-        names = {it.name for it in sources if it and any(item.key == key for item in it.items)}
-        if len(names) == 1:
-            return names.pop()
+        found = {it.name for it in sources if it and any(item.key == key for item in it.items)}
+        if len(found) == 1:
+            return found.pop()
     return ""
 
 

@@ -10,7 +10,7 @@ from pybernetes.api.meta_v1 import ObjectMeta
 
 from . import nodes
 from .findings import WARNING, Ref, kubectl
-from .inquiry import CONTROLLER_GRACE, LONG_AGO, Cause, Inquiry, some, waiting
+from .inquiry import CONTROLLER_GRACE, LONG_AGO, Cause, Inquiry, some
 
 TERMINATION_GRACE: Final = timedelta(minutes=1)
 """For what waits for pods to stop, and for a node to confirm that after a pod's grace period."""
@@ -66,7 +66,8 @@ def finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
         step, due = f"See what is left: {kubectl('describe', ref)}", since + TERMINATION_GRACE
         yield Cause("Terminating", summary, (ref,), (), step, WARNING, due, unless=ref)
     elif inquiry.is_explaining:
-        yield waiting(ref, f"The {ref.kind} is being deleted.")
+        summary, due = f"The {ref.kind} is being deleted.", inquiry.now + TERMINATION_GRACE
+        yield Cause("Terminating", summary, (ref,), (), "", WARNING, due, unless=ref)
 
 
 def _claim_in_use(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:

@@ -48,8 +48,7 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
 def check_cron_job(inquiry: Inquiry, cron_job: CronJob) -> Iterator[Cause]:
     """Yield why a CronJob cannot create its Jobs."""
     if not cron_job.spec.suspend:
-        last = cron_job.status.last_schedule_time
-        yield from (it for it in workloads.refused(inquiry, cron_job) if not last or it.due > last)
+        yield from workloads.refused(inquiry, cron_job, cron_job.status.last_schedule_time)
 
 
 def failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:

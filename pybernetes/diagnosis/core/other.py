@@ -71,5 +71,5 @@ def sync_errors(inquiry: Inquiry) -> Iterator[Cause]:
         if found and error.time >= inquiry.now - SYNC_ERROR_RECENCY:
             ref = Ref.of(found)
             summary = f"The {error.controller} controller fails to sync the {ref.kind}."
-            step = "Read the controller's log: pybernetes logs controller"
+            step = "Read logs/controller.log in the cluster's data directory."
             yield Cause("SyncError", summary, (ref,), [error.message], step, WARNING, unless=ref)

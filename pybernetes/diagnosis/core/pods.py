@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Final
 
+from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Node, Pod
 
 from . import containers, nodes, probes, storage
@@ -12,6 +13,7 @@ from .findings import WARNING, LogRequest, Ref, command, kubectl
 from .inquiry import (
     APPLY_GRACE,
     CONTROLLER_GRACE,
+    WAITING,
     Cause,
     Inquiry,
     changed,
@@ -49,7 +51,15 @@ def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     elif down := nodes.not_ready(inquiry, pod.spec.node_name):
         yield down.through(Ref.of(pod))
     elif not is_plainly_healthy(pod):
-        yield from _unfinished(inquiry, pod)
+        causes = _unfinished(inquiry, pod)
+        if _blocks_rollout(inquiry, pod):
+            note = "The StatefulSet has a newer template, but waits for this pod to be ready."
+            step = f"Delete the pod to apply that template: {kubectl('delete', Ref.of(pod))}"
+            causes = (
+                it if it.reason == WAITING else it._replace(evidence=[*it.evidence, note], next=step)
+                for it in causes
+            )
+        yield from causes
 
 
 def failure(inquiry: Inquiry, pod: Pod) -> Cause:
@@ -63,6 +73,17 @@ def failure(inquiry: Inquiry, pod: Pod) -> Cause:
     summary = "The pod was evicted." if reason == "Evicted" else f"The pod has failed ({reason})."
     step = f"A failed pod never restarts. Fix the cause and replace it: {kubectl('delete', ref)}"
     return Cause(reason, summary, (ref,), [status.message.strip()] * bool(status.message), step)
+
+
+def _blocks_rollout(inquiry: Inquiry, pod: Pod) -> bool:
+    """Return whether a pod is of a bad revision of a StatefulSet that has since been corrected."""
+    owner = inquiry.snapshot.controller_of(pod)
+    if not isinstance(owner, StatefulSet) or owner.spec.pod_management_policy == "Parallel":
+        return False
+    rolling = owner.spec.update_strategy.rolling_update
+    revision = pod.metadata.labels.get("controller-revision-hash", "")
+    is_outdated = owner.status.update_revision not in ("", revision)
+    return is_outdated and not (rolling and rolling.partition)
 
 
 def _unfinished(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
@@ -138,11 +159,9 @@ def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         yield Cause(ready.reason, summary, (ref,), [ready.message], step, WARNING, due)
         return
     is_late = inquiry.now >= max(created(pod), changed(ready)) + START_GRACE
-    if (is_late or inquiry.is_explaining) and (found := _awaited(pod)):
-        # A startup probe has a deadline of its own.
-        is_stuck = is_late and pod.status.phase != "Running"
-        if is_stuck or inquiry.is_explaining:
-            yield found._replace(reason="StuckStarting", unless=None) if is_stuck else found
+    is_stuck = is_late and pod.status.phase != "Running"  # a startup probe has its own deadline
+    if (is_stuck or inquiry.is_explaining) and (found := _awaited(pod)):
+        yield found._replace(reason="StuckStarting", unless=None) if is_stuck else found
 
 
 def _awaited(pod: Pod) -> Cause | None:

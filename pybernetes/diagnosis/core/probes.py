@@ -29,8 +29,8 @@ READINESS_GRACE_S: Final = 10
 """After the initial delay. It is longer if the probe's period allows no second attempt in it."""
 SLACK_S: Final = 2
 """Timestamps have whole seconds, and a status takes a moment to be written."""
-_STOPPED_EXIT_CODES: Final = (0, 137, 143)
-"""Of a program that was told to stop: it obeyed, or died of SIGKILL or SIGTERM."""
+SIGNALLED_EXIT_CODES: Final = (137, 143)
+"""SIGKILL and SIGTERM."""
 _PERIOD_S, _FAILURES = 10, 3
 """The API's defaults."""
 
@@ -89,7 +89,7 @@ def killed(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause |
         earliest_s = probe.initial_delay_seconds + (failures - 1) * period_s
         # Events are rate-limited, so those of a later run may be missing.
         is_of_run = last_seen(event) >= (end.started_at or LONG_AGO)
-        is_stopped = end.exit_code in _STOPPED_EXIT_CODES and run.status.restart_count > 1
+        is_stopped = end.exit_code in (0, *SIGNALLED_EXIT_CODES) and run.status.restart_count > 1
         is_possible = duration(end).total_seconds() >= earliest_s and _count(event) >= failures
         if is_possible and (is_of_run or is_stopped):
             return _cause(inquiry, run, kind, probe, event)

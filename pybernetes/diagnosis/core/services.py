@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from difflib import SequenceMatcher
-from itertools import islice
+from itertools import count, islice
 from typing import Any, Final
 
 from pybernetes.api.apps_v1 import Deployment, StatefulSet
@@ -14,8 +14,10 @@ from .findings import ERROR, WARNING, Ref, Severity, command, kubectl
 from .inquiry import APPLY_GRACE, Cause, Inquiry, created, some, waiting
 from .snapshot import WORKLOADS, is_ready, template_of
 
-CANDIDATES_MAX: Final = 200
+CANDIDATES_MAX: Final = 1_000
 """Of each kind, among which the nearest labels are sought."""
+SEARCHES_MAX: Final = 10
+"""One diagnosis seeks the nearest labels for only so many Services."""
 SIMILARITY_MIN: Final = 0.6
 _LABELLED: Final[tuple[type[Any], ...]] = (*WORKLOADS, Pod)
 _POD_LABELS: Final = (
@@ -70,7 +72,8 @@ def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
         return
     show = command(ref.namespace, ["get", "pods", "--show-labels"])
     evidence, step = [], f"Correct the selector, or create its pods: {show}"
-    if nearest := _nearest(inquiry, service):
+    searches = inquiry.once("searches", count)
+    if next(searches) < SEARCHES_MAX and (nearest := _nearest(inquiry, service)):
         owner, near = nearest
         evidence = [
             f'The nearest labels are {labels.from_map(near)}, of {owner.kind} "{owner.name}".'

@@ -21,7 +21,6 @@ from .inquiry import (
     message_of,
     waiting,
 )
-from .snapshot import is_ready
 
 FAILED_POD_LIFETIME: Final = timedelta(minutes=1)
 """How long a pod that its node rejected or evicted explains why a replica is missing."""
@@ -104,12 +103,15 @@ def check_daemon_set(inquiry: Inquiry, daemon_set: DaemonSet) -> Iterator[Cause]
         yield _rolling(daemon_set, _counts(wanted, updated, status.number_available))
 
 
-def refused(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
-    """Yield why a controller that lacks pods or Jobs cannot create them, from its events."""
+def refused(inquiry: Inquiry, owner: Object, succeeded: datetime | None = None) -> Iterator[Cause]:
+    """Yield why a controller that lacks pods or Jobs cannot create them, from its events.
+
+    `succeeded` is when it last created one, which may no longer exist.
+    """
     events = inquiry.warnings(owner, "FailedCreate")
     if not events or (last := last_seen(events[0])) < inquiry.now - EVENT_LIFETIME:
         return
-    newest: datetime = max(map(created, inquiry.snapshot.owned_by(owner)), default=created(owner))
+    newest = max([succeeded or created(owner), *map(created, inquiry.snapshot.owned_by(owner))])
     if newest <= last:
         since = max(newest, min(map(first_seen, events)))
         message = message_of(events[0]).removeprefix("Error creating: ")
@@ -124,7 +126,7 @@ def _rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
         for pod in inquiry.snapshot.suspect_pods():
             if pod.status.phase == "Failed" and pod.metadata.deletion_timestamp is None:
                 ended = max(created(pod), changed(condition(pod, "Ready")))
-                if not is_ready(pod) and inquiry.now < ended + FAILED_POD_LIFETIME:
+                if inquiry.now < ended + FAILED_POD_LIFETIME:
                     for each in pod.metadata.owner_references:
                         found.setdefault(each.uid, []).append(pod)
         return found
