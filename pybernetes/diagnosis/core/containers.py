@@ -85,7 +85,9 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
         )
     if inquiry.warnings(pod, "FailedPostStartHook") and container.lifecycle:
         evidence.append("Its postStart hook has failed, which stops the container.")
-    elif code in probes.SIGNALLED_EXIT_CODES and (probe := container.liveness_probe or container.startup_probe):
+    elif code in probes.SIGNALLED_EXIT_CODES and (
+        probe := container.liveness_probe or container.startup_probe
+    ):
         # Only a Normal event, which is not read, says so for certain.
         evidence.append(f"A failing probe would stop it in this way: {probes.describe(probe)}")
         step = f"Look for a Killing event: {kubectl('describe', ref)}"
@@ -115,7 +117,7 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
         what = ["secret", "generic"] if is_secret else ["configmap"]
         create = command(root.namespace, ["create", *what, name, "--from-literal=KEY=VALUE"])
         step = f"Correct the reference, or create it: {create}"
-        if names.dns_subdomain(name):  # kubectl could take it for an option
+        if names.dns1123_subdomain(name):  # kubectl could take it for an option
             step = "Correct the reference, which is not a valid name."
     chain = (Ref.of(pod), root)
     return Cause(reason, summary, chain, [message], step, due=created(pod) + APPLY_GRACE)

@@ -119,10 +119,11 @@ def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> lis
 
 def _candidates(snapshot: Snapshot, namespace: str) -> Iterator[Any]:
     """Yield each object that may have a fault, once."""
+    suspects = (*snapshot.suspect_pods(), *snapshot.doubtful_pods())
     for kind in _RULES:
         if namespace and not kind.resource.namespaced:
             continue
-        for obj in snapshot.suspect_pods() if kind is Pod else snapshot.list(kind, namespace):
+        for obj in suspects if kind is Pod else snapshot.list(kind, namespace):
             if obj.metadata.deletion_timestamp is None and namespace in (
                 "",
                 obj.metadata.namespace,

@@ -50,13 +50,15 @@ def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
             yield failure(inquiry, pod)
     elif down := nodes.not_ready(inquiry, pod.spec.node_name):
         yield down.through(Ref.of(pod))
-    elif not is_plainly_healthy(pod):
+    elif not is_plainly_healthy(pod) or inquiry.snapshot.events_of(Ref.of(pod)):
         causes = _unfinished(inquiry, pod)
         if _blocks_rollout(inquiry, pod):
             note = "The StatefulSet has a newer template, but waits for this pod to be ready."
             step = f"Delete the pod to apply that template: {kubectl('delete', Ref.of(pod))}"
             causes = (
-                it if it.reason == WAITING else it._replace(evidence=[*it.evidence, note], next=step)
+                it
+                if it.reason == WAITING
+                else it._replace(evidence=[*it.evidence, note], next=step)
                 for it in causes
             )
         yield from causes

@@ -120,11 +120,16 @@ def _target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause
     routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
     routes = [each for each in routes if each.port_name == port.name and each.backend_count]
     refusing = [each for each in routes if not each.healthy_backend_count]
-    is_declared = any(_serves(pod, port) for pod in inquiry.snapshot.backing(service))
-    if is_declared and not refusing:
-        return None
     pod = next(inquiry.snapshot.backing(service))
     declared = [each for each in _ports(pod) if each.protocol == port.protocol]
+    # Declaring ports is optional, so an undeclared one is suspect only if another is left unused.
+    targets = {each.target_port or each.port for each in service.spec.ports}
+    is_suspect = any(not {each.container_port, each.name} & targets for each in declared)
+    if not (is_suspect or refusing or isinstance(target, str)):
+        return None
+    is_declared = any(_serves(each, port) for each in inquiry.snapshot.backing(service))
+    if is_declared and not refusing:
+        return None
     shown = some(
         f"{it.container_port} ({it.name})" if it.name else str(it.container_port) for it in declared
     )
@@ -134,9 +139,6 @@ def _target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause
     if isinstance(target, str) and not is_declared:
         summary = f'The Service\'s targetPort "{target}" is not the name of a port of its pods.'
         return Cause("WrongTargetPort", summary, (ref,), evidence, step, due=due)
-    # Declaring ports is optional, so an undeclared one is suspect only if another is left unused.
-    targets = {each.target_port or each.port for each in service.spec.ports}
-    is_suspect = any(not {each.container_port, each.name} & targets for each in declared)
     severity: Severity = WARNING
     if refusing:
         severity = ERROR

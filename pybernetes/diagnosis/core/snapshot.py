@@ -207,6 +207,13 @@ class Snapshot:
         """Return the pods that are not plainly healthy."""
         return self._members("suspect")
 
+    def doubtful_pods(self) -> Iterator[Pod]:
+        """Yield the pods that are plainly healthy, but have failed a liveness probe."""
+        about = (each.involved_object for each in self._members("liveness"))
+        for namespace, name in dict.fromkeys((each.namespace, each.name) for each in about):
+            if (pod := self.get(Pod, namespace, name)) is not None and is_plainly_healthy(pod):
+                yield pod
+
     def terminating(self) -> Collection[Any]:
         """Return the objects that have a deletion timestamp."""
         return self._members("terminating")
@@ -287,6 +294,8 @@ def _indexes_of(obj: Object) -> Iterable[Hashable]:
     elif isinstance(obj, Event):
         about = obj.involved_object
         found.append(("events", about.kind, about.namespace, about.name))
+        if about.kind == "Pod" and "Liveness probe failed" in obj.message:
+            found.append("liveness")
     elif isinstance(obj, Ingress):
         found += [("backend", namespace, each.name) for each in backends_of(obj)]
     elif isinstance(obj, WORKLOADS):

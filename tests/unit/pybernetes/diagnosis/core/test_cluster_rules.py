@@ -1,0 +1,231 @@
+"""PVCs, nodes, deletion, objects of other kinds, and how findings are ordered and shown."""
+
+import json
+import shlex
+from dataclasses import replace
+
+import pytest
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.diagnosis.core import diagnose, findings
+from pybernetes.diagnosis.core.findings import Ref
+from pybernetes.testing.scenes import NOW, Scene, ago, brief, condition, crashing, exited, running
+
+UNSCHEDULABLE = condition("PodScheduled", "False", "Unschedulable", "0/1 nodes are available: x.")
+DOWN = condition("Ready", "Unknown", "NodeStatusUnknown", "Kubelet stopped posting node status.")
+MOUNTS = {"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]}
+WIDGET = Ref("widgets.example.com", "Widget", "shop", "w")
+
+
+def deleted(age, *finalizers):
+    return {"deletionTimestamp": ago(age), "finalizers": finalizers}
+
+
+@pytest.mark.parametrize(
+    ("spec", "phase", "reason", "root"),
+    [
+        ({"storageClassName": "ssd"}, "Pending", "StorageClassNotFound", " StorageClass/ssd"),
+        ({"volumeName": "pv"}, "Pending", "PersistentVolumeNotFound", " PersistentVolume/pv"),
+        ({"storageClassName": "csi"}, "Pending", "UnboundPersistentVolumeClaim", ""),
+        ({}, "Pending", "UnboundPersistentVolumeClaim", ""),
+        ({"volumeName": "pv"}, "Lost", "ClaimLost", ""),
+    ],
+)
+def test_an_unbound_pvc_and_its_pod_are_one_finding(spec, phase, reason, root):
+    scene = Scene()
+    scene.add("StorageClass", "csi", provisioner="csi.example.com")
+    scene.add("PersistentVolumeClaim", "data", spec=spec, status={"phase": phase})
+    assert brief(scene.everything()) == [f"error {reason} PersistentVolumeClaim/data{root}"]
+    scene.pending("db", UNSCHEDULABLE, spec=MOUNTS)
+    assert brief(scene.everything()) == [f"error {reason} Pod/db PersistentVolumeClaim/data{root}"]
+
+
+@pytest.mark.parametrize(
+    ("unreadable", "reason"),
+    [((), "PersistentVolumeClaimNotFound"), (("PersistentVolumeClaim",), "Unschedulable")],
+)
+def test_a_pvc_is_missing_only_if_it_could_have_been_seen(unreadable, reason):
+    scene = Scene(*unreadable)
+    scene.pending("db", UNSCHEDULABLE, spec=MOUNTS)
+    assert [each.reason for each in scene.everything()] == [reason]
+
+
+def test_a_pvc_that_waits_for_its_first_consumer_is_healthy():
+    scene = Scene()
+    scene.add("StorageClass", "local", volumeBindingMode="WaitForFirstConsumer")
+    claim = scene.add("PersistentVolumeClaim", "data", spec={"storageClassName": "local"})
+    assert scene.everything() == scene.explain(claim) == []
+    scene.pending("db", UNSCHEDULABLE, spec=MOUNTS)
+    assert brief(scene.everything()) == ["error Unschedulable Pod/db"]
+
+
+def test_without_storage_classes_only_an_event_shows_that_one_is_missing():
+    scene = Scene("StorageClass")
+    claim = scene.add("PersistentVolumeClaim", "data", spec={"storageClassName": "ssd"})
+    assert scene.everything() == []
+    scene.event(claim, "ProvisioningFailed", 'storageclass.storage.k8s.io "ssd" not found')
+    assert [each.reason for each in scene.everything()] == ["StorageClassNotFound"]
+
+
+def test_the_pods_of_a_failed_node_fold_into_one_finding():
+    scene = Scene()
+    scene.node("node-1", DOWN)
+    top, owner = scene.deployment("web", 3)
+    scene.pod("web-a", {"state": running()}, owner=owner)
+    scene.pod("web-b", owner=owner, meta=deleted(600))
+    scene.pending("web-c", UNSCHEDULABLE, owner=owner)
+    [found] = scene.everything()
+    assert brief([found]) == ["error NodeNotReady Node/node-1"]
+    assert found.evidence[1:] == ("It has 2 pods.", "It also affects Deployment shop/web.")
+    expected = ["error NodeNotReady Deployment/web ReplicaSet/web-1 Pod/web-a Node/node-1"]
+    assert brief(scene.explain(top)) == brief(scene.everything("shop")) == expected
+    assert scene.everything("other") == []
+
+
+def test_pressure_is_a_warning_and_cordoned_or_joining_nodes_are_healthy():
+    scene = Scene()
+    scene.node("cordoned", spec={"unschedulable": True})
+    scene.node("joining", DOWN, age=2)
+    scene.node("full", condition("Ready", "True"), condition("DiskPressure", "True"))
+    assert brief(scene.everything()) == ["warning DiskPressure Node/full"]
+
+
+def test_a_stuck_finalizer_comes_with_a_command_that_removes_only_it():
+    scene = Scene()
+    scene.add("Service", "web", meta=deleted(1, "foregroundDeletion", "a.io/b"))
+    assert scene.everything() == []
+    [found] = scene.everything(later=10)
+    *command, patch = shlex.split(found.next.rpartition(": ")[2])
+    assert command == ["kubectl", "-n", "shop", "patch", "service/web", "--type=json", "-p"]
+    assert json.loads(patch) == [
+        {"op": "test", "path": "/metadata/finalizers/1", "value": "a.io/b"},
+        {"op": "remove", "path": "/metadata/finalizers/1"},
+    ]
+
+
+def test_a_pod_is_held_first_by_its_node_and_then_by_its_finalizer():
+    scene = Scene()
+    pod = scene.pod("web", meta=deleted(-20, "a.io/b") | {"deletionGracePeriodSeconds": 30})
+    assert scene.everything() == []
+    assert (
+        brief(scene.explain(pod))
+        == brief(scene.everything(later=80))
+        == ["warning Terminating Pod/web"]
+    )
+    scene.pod(
+        "web", {"state": exited(143)}, pod_status={"phase": "Failed"}, meta=deleted(20, "a.io/b")
+    )
+    assert brief(scene.everything()) == ["warning StuckFinalizer Pod/web"]
+
+
+def test_a_deleted_pvc_names_the_pods_that_still_use_it():
+    scene = Scene()
+    scene.add("PersistentVolumeClaim", "data", meta=deleted(20, "kubernetes.io/pvc-protection"))
+    scene.pod("db", spec=MOUNTS)
+    assert [(it.reason, it.evidence) for it in scene.everything()] == [
+        ("PersistentVolumeClaimInUse", ("It is used by db.",))
+    ]
+    scene.pod("db", spec=MOUNTS, meta=deleted(-10))
+    assert scene.everything() == []
+
+
+def test_a_terminating_namespace_leads_to_the_object_that_holds_it():
+    def terminating(*conditions):
+        fields = {"spec": {"finalizers": ["kubernetes"]}, "status": {"conditions": conditions}}
+        return scene.add("Namespace", "shop", meta=deleted(20), **fields)
+
+    scene = Scene()
+    scene.service("orphan")
+    terminating(condition("NamespaceContentRemaining", "True"))
+    assert scene.everything() == []
+    namespace = terminating(
+        condition("NamespaceFinalizersRemaining", "True", message="a.io/b in 1")
+    )
+    assert brief(scene.everything("shop")) == ["warning NamespaceStuck Namespace/shop"]
+    scene.add("Job", "sync", meta=deleted(20, "a.io/b"))
+    expected = ["warning StuckFinalizer Namespace/shop Job/sync"]
+    assert brief(scene.everything()) == brief(scene.explain(namespace)) == expected
+
+
+@pytest.mark.parametrize(
+    ("obj", "expected"),
+    [
+        ({}, []),
+        ({"status": "anything"}, []),
+        ({"status": {"conditions": [7, {"type": []}, condition("Ready", "True")]}}, []),
+        (
+            {"status": {"conditions": [condition("Ready", "False", "NoLicense")]}},
+            ["error NoLicense"],
+        ),
+        ({"metadata": deleted(60, "a.io/b")}, ["warning StuckFinalizer"]),
+    ],
+)
+def test_an_object_of_another_kind_is_judged_by_its_metadata_and_conditions(obj, expected):
+    found = diagnose.explain_other(Scene().snapshot, WIDGET, obj, NOW)
+    assert brief(found) == [f"{each} Widget/w" for each in expected]
+    assert all("widgets.example.com/w" in each.next for each in found)
+
+
+@pytest.mark.parametrize(("age", "expected"), [(10, ["warning Broken Widget/w"]), (900, [])])
+def test_only_recent_warnings_count_for_an_object_of_another_kind(age, expected):
+    scene = Scene()
+    about = {"kind": "Widget", "namespace": "shop", "name": "w"}
+    scene.add("Event", "e", involvedObject=about, type="Warning", reason="Broken", age=age)
+    assert brief(diagnose.explain_other(scene.snapshot, WIDGET, {}, NOW)) == expected
+
+
+def test_findings_are_sorted_worst_first():
+    scene = Scene()
+    scene.add("Job", "a", meta=deleted(60, "a.io/b"))
+    scene.pod("b", crashing())
+    scene.pod("c", crashing())
+    scene.service("c")
+    scene.node("z", DOWN)
+    assert [each.chain[0].name for each in scene.everything()] == ["z", "c", "b", "a"]
+
+
+def test_objects_that_own_each_other_are_diagnosed():
+    scene = Scene()
+    first = scene.add("ReplicaSet", "a", owner=scene.add("ReplicaSet", "b"))
+    scene.add("ReplicaSet", "b", owner=first)
+    scene.pod("web", crashing(), owner=first)
+    assert scene.everything()[0].reason == scene.explain(first)[0].reason == "CrashLoopBackOff"
+
+
+def test_the_indexes_follow_replacements_and_removals():
+    scene = Scene()
+    scene.pod("web", crashing())
+    pod = scene.pod("web", meta={"labels": {"app": "other"}}, spec={"nodeName": "node-2"})
+    snapshot = scene.snapshot
+    assert [*snapshot.suspect_pods(), *snapshot.pods_on("node-1")] == []
+    assert [*snapshot.selected_by("shop", {"app": "web"})] == []
+    assert (
+        [*snapshot.selected_by("shop", {"app": "other"})] == [*snapshot.pods_on("node-2")] == [pod]
+    )
+    snapshot.remove(pod)
+    assert [*snapshot.list(Pod), *snapshot.list(Pod, "shop"), *snapshot.pods_on("node-2")] == []
+
+
+def test_a_finding_as_json_and_as_text_that_is_safe_for_a_terminal():
+    scene = Scene()
+    scene.pod("web", crashing())
+    found = replace(scene.everything()[0], log=("\x1b[2Jgone\nERROR forged",))
+    step = "Fix the error in its log: kubectl -n shop logs pod/web -c main"
+    assert findings.to_json(found) == {
+        "severity": "error",
+        "reason": "CrashLoopBackOff",
+        "summary": 'Container "main" keeps exiting with code 1.',
+        "chain": [{"resource": "pods", "kind": "Pod", "namespace": "shop", "name": "web"}],
+        "count": 1,
+        "evidence": ["It has restarted 3 times."],
+        "log": ["\x1b[2Jgone\nERROR forged"],
+        "next": step,
+    }
+    assert findings.format(found).splitlines() == [
+        'ERROR CrashLoopBackOff: Container "main" keeps exiting with code 1.',
+        "  Pod shop/web",
+        "  - It has restarted 3 times.",
+        "  Last log lines:",
+        r"    | \x1b[2Jgone\nERROR forged",
+        f"  Next: {step}",
+    ]

@@ -1,0 +1,293 @@
+"""The causes that a pod's status and events show, and the healthy pods that resemble them."""
+
+import pytest
+
+from pybernetes.diagnosis.core.findings import LogRequest
+from pybernetes.testing.scenes import Scene, ago, brief, condition, crashing, exited, held, running
+
+PROBE = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 2, "failureThreshold": 3}
+NO_CPU = "0/3 nodes are available: 1 node(s) had untolerated taint(s), 2 Insufficient cpu."
+PREEMPTION = " no new claims to deallocate, preemption: 0/3 nodes are available: 3 No victims."
+
+
+@pytest.mark.parametrize(
+    ("status", "previous"),
+    [
+        (crashing(), False),
+        ({"state": exited(1), "lastState": exited(1, age=30), "restartCount": 3}, False),
+        ({"state": running(1), "lastState": exited(1), "restartCount": 3, "ready": True}, True),
+    ],
+)
+def test_a_crash_loop_is_the_same_finding_in_each_of_its_phases(status, previous):
+    scene = Scene()
+    scene.event(scene.pod("web", status), "BackOff", "Back-off restarting failed container")
+    [found] = scene.everything()
+    assert brief([found]) == ["error CrashLoopBackOff Pod/web"]
+    assert found.summary == 'Container "main" keeps exiting with code 1.'
+    assert found.evidence == ("It has restarted 3 times.",)
+    assert found.wants_log == LogRequest("shop", "web", "main", previous)
+    assert found.next.endswith("kubectl -n shop logs pod/web -c main" + " --previous" * previous)
+
+
+@pytest.mark.parametrize(
+    ("status", "has_backed_off"),
+    [
+        ({"state": running(12), "lastState": exited(1), "restartCount": 5, "ready": True}, True),
+        ({"state": running(1), "lastState": exited(1), "restartCount": 1, "ready": True}, False),
+        ({"state": running(1), "lastState": exited(137), "restartCount": 4, "ready": True}, False),
+        ({"state": exited(1)}, False),
+        ({"state": running(60), "lastState": exited(137, "OOMKilled"), "restartCount": 1}, False),
+    ],
+    ids=["recovered", "restarted once", "node restarts", "first exit", "recovered from OOM"],
+)
+def test_restarts_that_are_no_loop_are_not_reported(status, has_backed_off):
+    scene = Scene()
+    pod = scene.pod("web", status)
+    if has_backed_off:
+        scene.event(pod, "BackOff", "Back-off restarting failed container")
+    assert scene.everything() == []
+
+
+@pytest.mark.parametrize(
+    ("status", "container", "reason", "summary"),
+    [
+        (crashing(0, "Completed"), {}, "CrashLoopBackOff", "keeps exiting with code 0."),
+        (crashing(139), {}, "CrashLoopBackOff", "keeps exiting with code 139 (signal SIGSEGV)."),
+        (
+            crashing(137, "OOMKilled"),
+            {"resources": {"limits": {"memory": "32Mi"}}},
+            "OOMKilled",
+            "was OOM-killed; its memory limit is 32Mi.",
+        ),
+        (crashing(137, "OOMKilled"), {}, "OOMKilled", "was OOM-killed; it has no memory limit."),
+        (crashing(128, "StartError"), {}, "RunContainerError", "cannot start."),
+        ({"state": held("RunContainerError", "no file")}, {}, "RunContainerError", "cannot start."),
+        (
+            {"state": held("ErrImagePull", "404")},
+            {},
+            "ImagePullBackOff",
+            'cannot pull image "web:1".',
+        ),
+        (
+            {"state": held("ImagePullBackOff", "404")},
+            {},
+            "ImagePullBackOff",
+            'cannot pull image "web:1".',
+        ),
+    ],
+)
+def test_the_summary_says_why_a_container_does_not_run(status, container, reason, summary):
+    scene = Scene()
+    scene.pod("web", status, container=container)
+    assert [(it.reason, it.summary) for it in scene.everything()] == [
+        (reason, f'Container "main" {summary}')
+    ]
+
+
+@pytest.mark.parametrize(
+    ("message", "expected"),
+    [
+        ('configmap "a" not found', "ConfigMapNotFound Pod/web ConfigMap/a"),
+        (
+            'MountVolume.SetUp failed for volume "v" : secret "a" not found',
+            "SecretNotFound Pod/web Secret/a",
+        ),
+        ("couldn't find key k in Secret shop/a", "SecretKeyNotFound Pod/web Secret/a"),
+        (
+            'MountVolume.SetUp failed for volume "v" :'
+            " configmap references non-existent config key: k",
+            "ConfigMapKeyNotFound Pod/web ConfigMap/files",
+        ),
+        ('MountVolume.SetUp failed for volume "v" : it is not a directory', "FailedMount Pod/web"),
+    ],
+)
+def test_missing_configuration_is_the_root_after_a_grace_period(message, expected):
+    scene = Scene()
+    source = {"configMap": {"name": "files", "items": [{"key": "k"}]}}
+    volumes = [{"name": "v", "projected": {"sources": [source]}}]
+    scene.pod(
+        "web", {"state": held("ContainerCreating", message)}, spec={"volumes": volumes}, age=1
+    )
+    assert scene.everything() == []
+    assert brief(scene.everything(later=5)) == [f"error {expected}"]
+
+
+def test_a_name_that_looks_like_an_option_is_not_put_into_a_command():
+    scene = Scene()
+    scene.pod("web", {"state": held("ContainerCreating", 'secret "--server=x" not found')})
+    assert scene.everything()[0].next == "Correct the reference, which is not a valid name."
+
+
+def with_init(scene, status, age=3600):
+    return scene.pod(
+        "web",
+        {"state": held("PodInitializing")},
+        spec={"initContainers": [{"name": "migrate"}]},
+        pod_status={"phase": "Pending", "initContainerStatuses": [{"name": "migrate", **status}]},
+        age=age,
+    )
+
+
+def test_a_crashing_init_container_is_named():
+    scene = Scene()
+    with_init(scene, crashing(3))
+    [found] = scene.everything()
+    assert found.summary == 'Init container "migrate" keeps exiting with code 3.'
+
+
+def test_an_init_container_that_succeeded_after_failures_is_no_fault():
+    scene = Scene()
+    with_init(
+        scene, {"state": exited(0), "lastState": exited(1), "restartCount": 3, "ready": True}, 9
+    )
+    assert scene.everything() == []
+
+
+def test_a_running_init_container_is_awaited_and_reported_only_after_minutes():
+    scene = Scene()
+    pod = with_init(scene, {"state": running(20)}, age=20)
+    assert scene.everything() == []
+    assert [(it.reason, it.summary) for it in scene.explain(pod)] == [
+        ("Waiting", 'Init container "migrate" has not finished yet.')
+    ]
+    assert brief(scene.everything(later=300)) == ["warning StuckStarting Pod/web"]
+
+
+def test_a_readiness_probe_is_reported_after_its_delay_and_a_grace_period():
+    scene = Scene()
+    probe = PROBE | {"initialDelaySeconds": 20}
+    pod = scene.pod("web", {"state": running(25)}, container={"readinessProbe": probe}, age=25)
+    scene.event(pod, "Unhealthy", "Readiness probe failed: 503", first=5)
+    assert scene.everything() == []
+    assert brief(scene.explain(pod)) == ["warning ReadinessProbeFailed Pod/web"]
+    [found] = scene.everything(later=5)
+    assert found.severity == "error"
+    assert found.evidence == ("The probe: GET /healthz on port 8080", "Readiness probe failed: 503")
+
+
+def test_a_slow_start_within_the_startup_probe_is_no_fault():
+    scene = Scene()
+    container = {"startupProbe": PROBE | {"failureThreshold": 600}, "readinessProbe": PROBE}
+    pod = scene.pod("web", {"state": running(900), "started": False}, container=container)
+    scene.event(pod, "Unhealthy", "Startup probe failed: refused")
+    assert scene.everything() == []
+    assert scene.explain(pod)[0].summary == 'Container "main" has not passed its startup probe yet.'
+
+
+@pytest.mark.parametrize("kind", ["Liveness", "Startup"])
+def test_a_probe_that_kills_a_container_is_the_cause_of_its_loop(kind):
+    scene = Scene()
+    pod = scene.pod("web", crashing(137, lasted=6), container={f"{kind.lower()}Probe": PROBE})
+    scene.event(pod, "Unhealthy", f"{kind} probe failed: 500")
+    assert brief(scene.everything()) == [f"error {kind}ProbeFailed Pod/web"]
+
+
+def test_a_container_that_exits_before_its_probe_could_kill_it_is_a_crash_loop():
+    scene = Scene()
+    pod = scene.pod("web", crashing(1, lasted=1), container={"livenessProbe": PROBE})
+    scene.event(pod, "Unhealthy", "Liveness probe failed: refused")
+    assert brief(scene.everything()) == ["error CrashLoopBackOff Pod/web"]
+
+
+def test_without_events_a_probe_is_only_named_as_a_possibility():
+    scene = Scene("Event")
+    scene.pod("web", crashing(137, lasted=6), container={"livenessProbe": PROBE})
+    [found] = scene.everything()
+    assert (found.reason, found.evidence[1]) == (
+        "CrashLoopBackOff",
+        "A failing probe would stop it in this way: GET /healthz on port 8080",
+    )
+
+
+@pytest.mark.parametrize(("first", "expected"), [(5, ["LivenessProbeFailed"]), (900, [])])
+def test_liveness_failures_of_a_running_container_count_only_if_consecutive(first, expected):
+    scene = Scene()
+    pod = scene.pod("web", container={"livenessProbe": PROBE})
+    scene.event(pod, "Unhealthy", "Liveness probe failed: 500", first=first)
+    assert [each.reason for each in scene.everything()] == expected
+
+
+def test_old_events_of_a_recovered_pod_are_no_evidence():
+    scene = Scene()
+    pod = scene.pod("web", container={"readinessProbe": PROBE, "livenessProbe": PROBE})
+    scene.event(pod, "Unhealthy", "Liveness probe failed: 500", first=304, last=300)
+    for reason in ("FailedScheduling", "FailedMount", "FailedCreatePodSandBox", "BackOff"):
+        scene.event(pod, reason, "long ago")
+    assert scene.everything() == scene.explain(pod) == []
+
+
+def test_unschedulable_pods_are_one_finding_although_their_counts_differ():
+    scene = Scene()
+    _, owner = scene.deployment("web", 2)
+    for name, message in ("web-a", NO_CPU + PREEMPTION), ("web-b", NO_CPU.replace("2 ", "7 ")):
+        scene.pending(
+            name, condition("PodScheduled", "False", "Unschedulable", message), owner=owner
+        )
+    [found] = scene.everything()
+    assert (
+        found.summary
+        == "No node can run the pod: Insufficient cpu, node(s) had untolerated taint(s)."
+    )
+    assert (found.count, found.evidence) == (2, (NO_CPU + PREEMPTION,))
+
+
+def test_a_pod_may_wait_for_the_room_of_a_terminating_pod_of_its_workload():
+    scene = Scene()
+    _, owner = scene.deployment("web")
+    scene.pod("web-old", owner=owner, meta={"deletionTimestamp": ago(-10)})
+    scene.pending(
+        "web-new", condition("PodScheduled", "False", message=NO_CPU, age=20), owner=owner
+    )
+    assert scene.everything() == []
+
+
+@pytest.mark.parametrize(
+    ("spec", "expected"),
+    [
+        ({"schedulingGates": [{"name": "a.io/b"}]}, ["warning SchedulingGated Pod/web"]),
+        ({"schedulerName": "other"}, ["error NotScheduled Pod/web"]),
+        ({"schedulerName": "default-scheduler"}, []),
+    ],
+)
+def test_a_pod_that_no_scheduler_has_tried(spec, expected):
+    scene = Scene()
+    scene.pending("web", spec=spec, age=15)
+    assert brief(scene.everything()) == expected
+
+
+def test_a_sandbox_failure_is_taken_from_events():
+    scene = Scene()
+    pod = scene.pod("web", {"state": held("ContainerCreating")}, pod_status={"phase": "Pending"})
+    scene.event(pod, "FailedCreatePodSandBox", "(combined from similar events): no addresses")
+    assert [(it.reason, it.evidence) for it in scene.everything()] == [
+        ("FailedCreatePodSandBox", ("no addresses",))
+    ]
+
+
+def test_a_readiness_gate_is_named():
+    scene = Scene()
+    gate = condition("Ready", "False", "ReadinessGatesNotReady", "gate a.io/b does not exist")
+    scene.pod("web", pod_status={"conditions": [gate]})
+    assert brief(scene.everything()) == ["warning ReadinessGatesNotReady Pod/web"]
+
+
+def test_failed_bare_pods_are_reported_and_succeeded_ones_are_not():
+    scene = Scene()
+    scene.pod("a", {"state": exited(137)}, pod_status={"phase": "Failed", "reason": "Evicted"})
+    scene.pod("b", {"state": exited(6)}, pod_status={"phase": "Failed"})
+    scene.pod("c", {"state": exited(0)}, pod_status={"phase": "Succeeded"})
+    assert [(it.reason, it.summary) for it in scene.everything()] == [
+        ("Evicted", "The pod was evicted."),
+        ("ContainerFailed", 'Container "main" exited with code 6.'),
+    ]
+
+
+@pytest.mark.parametrize(("available", "age", "count"), [(1, 5, 0), (0, 900, 0), (0, 5, 1)])
+def test_an_evicted_replica_matters_only_while_it_is_not_replaced(available, age, count):
+    scene = Scene()
+    _, owner = scene.deployment("web", 1, available)
+    evicted = {"phase": "Failed", "reason": "Evicted"}
+    pod = scene.pod("web-a", {"state": exited(137)}, pod_status=evicted, owner=owner, age=age)
+    chain = "Deployment/web ReplicaSet/web-1 Pod/web-a"
+    assert brief(scene.everything()) == [f"warning Evicted {chain}"] * count
+    assert brief(scene.explain(pod)) == ["error Evicted Pod/web-a"]

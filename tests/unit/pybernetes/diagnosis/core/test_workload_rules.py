@@ -1,0 +1,231 @@
+"""Refused pods, stuck rollouts, Jobs, HPAs and the controllers' errors."""
+
+from datetime import timedelta
+
+import pytest
+
+from pybernetes.diagnosis.core.snapshot import SyncError
+from pybernetes.testing.scenes import NOW, Scene, ago, brief, condition, crashing, exited, held
+
+QUOTA = 'pods "web-1-x" is forbidden: exceeded quota: budget, requested: pods=1, used: pods=2'
+UNREACHABLE = 'Internal error occurred: failed calling webhook "a.io": connection refused'
+STUCK = condition("Progressing", "False", "ProgressDeadlineExceeded", "timed out")
+FAILED = condition("Failed", "True", "BackoffLimitExceeded", "Job has reached the limit", age=600)
+
+
+def refusal(message, age=3600):
+    return condition("ReplicaFailure", "True", "FailedCreate", message, age)
+
+
+@pytest.mark.parametrize(
+    ("message", "reason", "root"),
+    [
+        (QUOTA, "QuotaExceeded", " ResourceQuota/budget"),
+        (
+            "failed quota: budget: must specify cpu",
+            "QuotaRequiresResources",
+            " ResourceQuota/budget",
+        ),
+        ('admission webhook "a.io" denied the request: exceeded quota: x', "WebhookDenied", ""),
+        (UNREACHABLE, "WebhookUnreachable", ""),
+        (
+            "ValidatingAdmissionPolicy 'p' with binding 'b' denied request",
+            "PolicyDenied",
+            " ValidatingAdmissionPolicy/p",
+        ),
+        ('violates PodSecurity "restricted:latest": x', "PodSecurityDenied", ""),
+        (
+            "error looking up service account shop/a: not found",
+            "ServiceAccountNotFound",
+            " ServiceAccount/a",
+        ),
+        (
+            "no PriorityClass with name high was found",
+            "PriorityClassNotFound",
+            " PriorityClass/high",
+        ),
+        ("maximum cpu usage per Container is 1, but limit is 2", "LimitRangeDenied", ""),
+        ("something else", "FailedCreate", ""),
+    ],
+)
+def test_a_refused_pod_is_traced_to_what_refuses_it(message, reason, root):
+    scene = Scene()
+    top, _ = scene.deployment("web", 1, 0, refusal(message), STUCK)
+    expected = [f"error {reason} Deployment/web ReplicaSet/web-1{root}"]
+    assert brief(scene.everything()) == brief(scene.explain(top)) == expected
+
+
+def test_a_newer_event_replaces_the_message_of_the_condition():
+    scene = Scene()
+    _, owner = scene.deployment("web", 1, 0, refusal(QUOTA))
+    scene.event(owner, "FailedCreate", f"Error creating: {UNREACHABLE}")
+    assert [it.evidence for it in scene.everything()] == [(UNREACHABLE,)]
+
+
+def test_an_unreachable_webhook_is_one_finding_for_all_workloads():
+    scene = Scene()
+    for name in "ab":
+        scene.deployment(name, 1, 0, refusal(UNREACHABLE))
+    [found] = scene.everything()
+    assert (found.count, found.evidence[-1]) == (2, "It also affects Deployment shop/b.")
+
+
+@pytest.mark.parametrize(
+    ("kind", "lacking", "complete"),
+    [
+        ("StatefulSet", {}, {"replicas": 1}),
+        ("DaemonSet", {"desiredNumberScheduled": 1}, {}),
+        ("Job", {}, {"active": 1}),
+        ("CronJob", {}, {"lastScheduleTime": ago(0)}),
+    ],
+)
+def test_a_failed_create_event_counts_only_while_pods_are_lacking(kind, lacking, complete):
+    scene = Scene()
+    scene.event(scene.workload(kind, "web", lacking), "FailedCreate", QUOTA)
+    assert brief(scene.everything()) == [f"error QuotaExceeded {kind}/web ResourceQuota/budget"]
+    scene.workload(kind, "web", complete)
+    assert scene.everything() == []
+
+
+def test_a_failed_create_event_is_outdated_by_a_later_pod():
+    scene = Scene()
+    owner = scene.workload(
+        "StatefulSet", "db", {"replicas": 1, "readyReplicas": 1}, {"replicas": 2}
+    )
+    scene.event(owner, "FailedCreate", QUOTA, last=30)
+    scene.pod("db-0", owner=owner, age=20)
+    assert scene.everything() == []
+
+
+def test_a_stuck_rollout_is_reported_only_without_a_deeper_cause():
+    scene = Scene()
+    _, owner = scene.deployment("web", 1, 0, STUCK)
+    assert brief(scene.everything()) == ["error ProgressDeadlineExceeded Deployment/web"]
+    scene.pod("web-a", crashing(), owner=owner)
+    assert [each.reason for each in scene.everything()] == ["CrashLoopBackOff"]
+
+
+def test_a_normal_start_is_no_finding_but_explain_says_what_it_waits_for():
+    scene = Scene()
+    top, owner = scene.deployment("web", 2)
+    assert [it.summary for it in scene.explain(top)] == ["The ReplicaSet is waiting for its pods."]
+    for name in ("web-a", "web-b"):
+        scene.pod(name, {"state": held("ContainerCreating")}, owner=owner, age=30)
+    assert scene.everything() == []
+    assert [(it.reason, it.summary, it.count) for it in scene.explain(top)] == [
+        ("Waiting", 'Container "main" is being created.', 2)
+    ]
+
+
+@pytest.mark.parametrize("replicas", [0, 1])
+def test_a_scaled_down_deployment_is_healthy_while_old_pods_terminate(replicas):
+    scene = Scene()
+    top, owner = scene.deployment("web", replicas, replicas)
+    scene.pod("web-old", crashing(), owner=owner, meta={"deletionTimestamp": ago(-20)})
+    assert scene.everything() == scene.explain(top) == []
+
+
+@pytest.mark.parametrize(
+    ("revision", "start"), [("new", "Fix the error"), ("old", "Delete the pod")]
+)
+def test_a_stateful_set_pod_of_a_corrected_revision_must_be_deleted(revision, start):
+    scene = Scene()
+    owner = scene.workload("StatefulSet", "db", {"replicas": 1, "updateRevision": "new"})
+    scene.pod(
+        "db-0", crashing(), owner=owner, meta={"labels": {"controller-revision-hash": revision}}
+    )
+    assert [each.next[: len(start)] for each in scene.everything()] == [start]
+
+
+def failed_pod(scene, name, job, age=3600):
+    return scene.pod(name, {"state": exited(4)}, pod_status={"phase": "Failed"}, owner=job, age=age)
+
+
+def test_a_failed_job_is_explained_by_its_last_pod():
+    scene = Scene()
+    job = scene.workload("Job", "sync", {"failed": 2, "conditions": [FAILED]})
+    assert brief(scene.everything()) == ["error JobFailed Job/sync"]
+    failed_pod(scene, "sync-a", job)
+    failed_pod(scene, "sync-b", job, age=900)
+    [found] = scene.everything()
+    assert found.summary == 'The Job has failed: container "main" exited with code 4.'
+    assert found.wants_log.pod == "sync-b"
+
+
+def test_a_retrying_job_is_a_warning_until_it_recovers():
+    scene = Scene()
+    job = scene.workload("Job", "sync", {"failed": 1, "active": 1})
+    failed_pod(scene, "sync-a", job)
+    scene.pod("sync-b", owner=job, age=5)
+    assert brief(scene.everything()) == ["warning ContainerFailed Job/sync Pod/sync-a"]
+    assert scene.everything(later=30) == []
+    job = scene.workload(
+        "Job", "sync", {"failed": 1, "conditions": [condition("Complete", "True")]}
+    )
+    assert scene.everything() == scene.explain(job) == []
+
+
+def test_a_failed_job_of_a_cron_job_is_history_once_a_later_one_completes():
+    scene = Scene()
+    cron = scene.add("CronJob", "sync")
+    job = scene.workload("Job", "sync-1", {"conditions": [FAILED]}, owner=cron)
+    assert brief(scene.explain(cron)) == ["error JobFailed CronJob/sync Job/sync-1"]
+    scene.workload(
+        "Job", "sync-2", {"conditions": [condition("Complete", "True")]}, owner=cron, age=9
+    )
+    assert scene.everything() == scene.explain(cron) == []
+    assert brief(scene.explain(job)) == ["error JobFailed Job/sync-1"]
+
+
+def hpa(scene, *conditions):
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
+    metric = {"resource": {"name": "cpu", "target": {"averageUtilization": 50}}}
+    spec = {"scaleTargetRef": target, "metrics": [metric]}
+    return scene.add("HorizontalPodAutoscaler", "web", spec=spec, status={"conditions": conditions})
+
+
+@pytest.mark.parametrize(("unreadable", "count"), [((), 1), (("Deployment",), 0)])
+def test_an_hpa_target_is_missing_only_if_it_could_have_been_seen(unreadable, count):
+    scene = Scene(*unreadable)
+    hpa(scene)
+    expected = ["error ScaleTargetNotFound HorizontalPodAutoscaler/web Deployment/web"]
+    assert brief(scene.everything()) == expected * count
+
+
+def test_an_hpa_needs_requests_in_the_pods_and_not_only_in_the_template():
+    scene = Scene()
+    _, owner = scene.deployment("web", 1, 1)
+    hpa(scene)
+    scene.pod("web-a", owner=owner)
+    assert [each.next for each in scene.everything()] == [
+        "Request what it needs:"
+        " kubectl -n shop set resources deployment/web -c main --requests=cpu=100m"
+    ]
+    scene.pod("web-a", owner=owner, container={"resources": {"requests": {"cpu": "1"}}})
+    assert scene.everything() == []
+
+
+def test_an_hpa_without_metrics_is_a_symptom_if_its_pods_fail():
+    scene = Scene()
+    _, owner = scene.deployment("web")
+    hpa(scene, condition("ScalingActive", "False", "ScalingDisabled"))
+    assert scene.everything() == []
+    found = hpa(scene, condition("ScalingActive", "False", "FailedGetResourceMetric", age=20))
+    assert scene.everything() == []
+    assert [each.reason for each in scene.everything(later=60)] == ["FailedGetResourceMetric"]
+    scene.pod("web-a", crashing(), owner=owner, container={"resources": {"requests": {"cpu": "1"}}})
+    assert [each.reason for each in scene.everything(later=60)] == ["CrashLoopBackOff"]
+    assert [each.reason for each in scene.explain(found)] == ["CrashLoopBackOff"]
+
+
+def test_a_sync_error_is_reported_if_it_is_recent_and_nothing_else_explains_it():
+    scene = Scene()
+    scene.deployment("web", 1, 1)
+    scene.snapshot.sync_errors = [
+        SyncError("replicaset", "shop/web-1", "KeyError()", NOW),
+        SyncError("deployment", "shop/web", "old", NOW - timedelta(hours=1)),
+        SyncError("deployment", "other/unseen", "secret", NOW),
+    ]
+    assert brief(scene.everything()) == ["warning SyncError Deployment/web ReplicaSet/web-1"]
+    scene.deployment("web", 1, 0, refusal(QUOTA, age=1))
+    assert scene.everything() == []
