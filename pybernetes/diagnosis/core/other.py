@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from datetime import timedelta
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -18,7 +18,7 @@ from .snapshot import KINDS
 EVENT_RECENCY: Final = timedelta(minutes=5)
 SYNC_ERROR_RECENCY: Final = timedelta(minutes=5)
 _GOOD_CONDITIONS: Final = ("Ready", "Available", "Accepted", "Programmed", "Established")
-_BY_CONTROLLER: Final = {
+_BY_CONTROLLER: Final[dict[str, type[Any]]] = {
     **{each.resource.kind.lower(): each for each in KINDS},
     **dict.fromkeys(("endpoints", "endpointslice"), Service),
     "persistentvolumebinder": PersistentVolumeClaim,

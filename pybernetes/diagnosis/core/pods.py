@@ -160,7 +160,7 @@ def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         summary, due = "A readiness gate keeps the pod unready.", changed(ready) + CONTROLLER_GRACE
         yield Cause(ready.reason, summary, (ref,), [ready.message], step, WARNING, due)
         return
-    is_late = inquiry.now >= max(created(pod), changed(ready)) + START_GRACE
+    is_late = inquiry.now >= max(created(pod), changed(ready), changed(sandbox)) + START_GRACE
     is_stuck = is_late and pod.status.phase != "Running"  # a startup probe has its own deadline
     if (is_stuck or inquiry.is_explaining) and (found := _awaited(pod)):
         yield found._replace(reason="StuckStarting", unless=None) if is_stuck else found
