@@ -48,6 +48,8 @@ class ApiServerMetrics:
         callers: Callers,
         definitions: Definitions,
     ) -> None:
+        self.outages: Counter[tuple[str, str]] = Counter()
+        """For the aggregator to count in."""
         self._callers = callers
         self._definitions = definitions
         self._recorder = recorder
@@ -69,6 +71,12 @@ class ApiServerMetrics:
             "Unavailable APIServices.",
             ("name",),
             self._apiservices(),
+        )
+        yield labelled(
+            "aggregator_unavailable_apiservice_total",
+            "Times that an APIService became unavailable.",
+            ("name", "reason"),
+            self.outages.items(),
         )
         yield from flow_control.collect(self._flow_control)
         yield from queue_metrics([("crd_controller", self._definitions.queue)])

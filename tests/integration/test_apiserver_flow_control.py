@@ -13,6 +13,7 @@ from pybernetes.client import ObjectsClient
 from pybernetes.cluster import pki
 from pybernetes.component.rpc_channel import dial
 from pybernetes.testing.apiserver_process import ApiServerProcess
+from pybernetes.testing.scrapes import Scrape
 
 NODE, FLOODER = "system:node:node-1", "flooder"
 GROUP = "flowcontrol.apiserver.k8s.io"
@@ -127,6 +128,8 @@ def test_a_flood_does_not_stop_a_heartbeat(server: ApiServerProcess) -> None:
         'apiserver_flowcontrol_rejected_requests_total{flow_schema="tight",priority_level="tight",'
         'reason="concurrency-limit"}'
     ) in metrics
+    terminated = Scrape(metrics).sum("apiserver_request_terminations_total", resource="configmaps")
+    assert terminated == statuses[429]
 
 
 async def test_the_python_client_retries_rejected_calls(server: ApiServerProcess) -> None:

@@ -19,10 +19,13 @@ from typing import Any
 import pytest
 import yaml
 
+from pybernetes.cluster.plan import store_metrics_addresses
+from pybernetes.pytest import Clusters
 from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
 from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.testing.ports import free_port
 from pybernetes.testing.requirements import require
+from pybernetes.testing.scrapes import Scrape
 
 SEEN_S = 30.0
 ROLES = ("node", "pod", "service", "endpoints", "endpointslice", "ingress")
@@ -260,8 +263,20 @@ DASHBOARDS = {
         "kubeproxy_network_programming_duration_seconds_count > 0",
         "process_cpu_seconds_total",
     ),
-    "kube-apiserver": ("apiserver_request_total",),
-    "kubelet": ("kubelet_running_pods", 'rest_client_requests_total{code="200"}'),
+    "kube-apiserver": (
+        'apiserver_request_total{resource="pods",subresource="binding",code="201"}',
+        'apiserver_request_sli_duration_seconds_bucket{verb="POST",le="1.0"} > 0',
+        "apiserver_client_certificate_expiration_seconds_count > 0",
+        "workqueue_depth",
+    ),
+    "kubelet": (
+        "kubelet_running_pods",
+        'rest_client_requests_total{code="200"}',
+        'kubelet_runtime_operations_errors_total{operation_type="run_podsandbox"}',
+        "kubelet_certificate_manager_client_ttl_seconds > 604800",
+        'volume_manager_total_volumes{state="actual_state_of_world"} > 0',
+        'storage_operation_duration_seconds_count{volume_plugin="kubernetes.io/projected"} > 0',
+    ),
 }
 """What Kubernetes' own ask of each job."""
 
@@ -332,3 +347,51 @@ def test_metrics_of_components_are_for_those_who_may_read_them(
         assert status(component, "/metrics") == 401
         assert status(component, "/metrics", "wrong") == 401
         assert status(component, "/metrics", token) == 403
+
+
+def test_the_store_is_scraped_without_credentials(
+    small_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    [target] = store_metrics_addresses(small_cluster.spec).values()
+    job = {"job_name": "etcd", "static_configs": [{"targets": [target]}]}
+    flags = ("--config.file=CONFIG", "--storage.tsdb.path=DATA", "--web.listen-address=ADDRESS")
+    with running(tmp_path, [job], "prometheus", *flags) as api:
+        query = urllib.parse.quote("etcd_server_has_leader == 1 and etcd_mvcc_put_total > 0")
+        until(f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1)
+
+
+@pytest.fixture
+def own_cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[LocalCluster]:
+    """A cluster on which no other test's pods move the counters."""
+    require("root")
+    with pyb_factory.in_processes(nodes=1, runtime="process") as up:
+        yield LocalCluster.of(up.spec)
+
+
+def test_the_life_of_a_pod_moves_the_kubelets_metrics(own_cluster: LocalCluster) -> None:
+    def counts() -> list[float]:
+        own_cluster.settle()
+        seen = Scrape(own_cluster.kubectl("get", "--raw", "/api/v1/nodes/node-1/proxy/metrics"))
+        cgroups = "kubelet_cgroup_manager_duration_seconds_count"
+        return [
+            seen.sum("kubelet_pod_start_duration_seconds_count"),
+            seen.sum("kubelet_runtime_operations_total", operation_type="start_container"),
+            seen.sum("storage_operation_duration_seconds_count", status="success"),
+            seen.sum(cgroups, operation_type="create"),
+            seen.sum(cgroups, operation_type="destroy"),
+            seen.sum("volume_manager_total_volumes", state="desired_state_of_world"),
+            seen.sum("volume_manager_total_volumes", state="actual_state_of_world"),
+        ]
+
+    def moved() -> list[float]:
+        return [now - then for now, then in zip(counts(), before, strict=True)]
+
+    before = counts()
+    own_cluster.kubectl("run", "counted", "--image=none", "--command", "--", "sleep", "600")
+    own_cluster.kubectl("wait", "pod/counted", "--for=condition=Ready", "--timeout=60s")
+    assert moved() == [1, 1, 1, 1, 0, 1, 1]  # its one volume holds the service account's token
+    own_cluster.kill("node-1")
+    before = [0.0] * len(before)
+    assert moved() == [0, 0, 0, 0, 0, 1, 1]  # a new agent has only adopted the pod
+    own_cluster.kubectl("delete", "pod/counted", "--now")
+    assert moved() == [0, 0, 0, 0, 1, 0, 0]

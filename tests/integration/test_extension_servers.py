@@ -189,6 +189,10 @@ def _replace_our_metrics(pyb: Pyb, environment: dict[str, str]) -> None:
     pyb.apply(registered(group, pyb.namespace))
     kubectl("wait", "--for=condition=Available", name, "--timeout=20s")
     assert not answers_itself()
+    pyb.apply(absent)
+    kubectl("wait", "--for=condition=Available=False", name, "--timeout=20s")
+    outage = f'name="v1beta1.{group}",reason="ServiceNotFound"'
+    assert f"_apiservice_total{{{outage}}} 1.0\n" in kubectl("get", "--raw", "/metrics")
     kubectl("delete", name)
     assert answers_itself()
 

@@ -22,6 +22,7 @@ from pybernetes.machinery.errors import NotFound
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.core.node.certificates import CLIENT, SERVING
 from pybernetes.services.nodeagent.node.credentials import (
     credentials_of,
     renewing,
@@ -168,6 +169,20 @@ async def test_a_certificate_is_replaced_under_a_watch_that_goes_on(
             await client.create(Node, {"metadata": {"name": "renewing"}})
             assert (await seen).object.metadata.name == "renewing"
             renewal.cancel()
+
+
+async def test_failed_renewals_are_counted(no_nodes: Cluster, tmp_path: Path) -> None:
+    config = await invited(no_nodes, tmp_path, "failing")
+    credentials = await credentials_of(config, SystemClock())
+    assert credentials.renew_errors == {}
+    async with dial(credentials.apiserver, None) as channel:  # without TLS every call fails
+        client = ObjectsClient(channel, field_manager="nodeagent", timeout_s=0.1)
+        renewal = asyncio.ensure_future(renewing(credentials, config, client, channel, Ahead()))
+        async with asyncio.timeout(WAIT_S):
+            while len(credentials.renew_errors) < 2:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+        renewal.cancel()
+    assert credentials.renew_errors.keys() == {CLIENT.file_name, SERVING.file_name}
 
 
 async def test_what_cannot_join_says_why(no_nodes: Cluster, tmp_path: Path) -> None:

@@ -93,6 +93,8 @@ def test_who_keeps_more_on_disk_than_allowed_goes(small_node: LocalCluster) -> N
     status = small_node.kubectl_json("get", "pod", "filling")["status"]
     assert status["message"] == 'Usage of EmptyDir volume "files" exceeds the limit "4Mi". '
     assert status["reason"] == "Evicted"
+    metrics = small_node.kubectl("get", "--raw", "/api/v1/nodes/node-1/proxy/metrics")
+    assert '\nkubelet_evictions{eviction_signal="emptydirfs.limit"} 1.0\n' in metrics
 
 
 def test_who_was_put_there_without_asking_is_refused(small_node: LocalCluster) -> None:

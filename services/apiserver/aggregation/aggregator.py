@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from collections import Counter
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.tls import TlsFiles
@@ -29,6 +30,8 @@ class Aggregator:
     tls: TlsFiles | None
     documents: Documents
     """What tells users of the groups of other servers."""
+    outages: Counter[tuple[str, str]]
+    """How often an APIService became unavailable, by its name and the reason."""
 
     async def run(self) -> None:
         """Run until cancelled."""

@@ -71,6 +71,7 @@ class ExtensionServers:
         self._clock = parts.clock
         self._rng = parts.rng
         self._tls = parts.tls
+        self._outages = parts.outages
         self._tell = parts.documents.describe
         parts.documents.swaggers = self.swaggers
         place = (API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
@@ -229,6 +230,7 @@ class ExtensionServers:
         entry = self._caches.of(API_SERVICES).get(paths.key(API_SERVICES, "", name))
         if entry is None:
             return
+        was_available = conditions.is_available(entry.tree())
         tree = conditions.with_condition(entry.tree(), condition, self._clock.now())
         if tree is None:
             return
@@ -239,6 +241,8 @@ class ExtensionServers:
         except ApiError as error:  # somebody else has written it: that wakes us
             log.info("cannot update the APIService condition", name=name, why=error.message)
         else:
+            if was_available and condition.status != "True":
+                self._outages[name, condition.reason] += 1
             log.info(
                 "APIService availability changed",
                 name=name,

@@ -28,8 +28,9 @@ from ..core.resources.groups import Values
 from ..core.resources.psi import KINDS, Stalls, stalls_of
 
 TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
-CONTROLLERS: Final = ("cpu", "cpuacct", "memory", "pids", "hugetlb", "io")
-"""Without `blkio`, the `io` of version 1: recent kernels count there only on throttled devices."""
+CONTROLLERS: Final = ("cpu", "cpuacct", "memory", "pids", "hugetlb")
+ACCOUNTING: Final = ("io", "blkio")
+"""Controllers that only count, in version 2 and in version 1."""
 ENDING_S: Final = 2.0
 """How long processes that were killed may take to leave their group."""
 LOOK_S: Final = 0.002
@@ -108,7 +109,7 @@ class V2:
         for name in filter(None, group.split("/")):
             offered = _read(path / "cgroup.controllers").split()
             on = _read(path / "cgroup.subtree_control").split()
-            for controller in {*CONTROLLERS} & {*offered} - {*on}:
+            for controller in {*CONTROLLERS, *ACCOUNTING} & {*offered} - {*on}:
                 (path / "cgroup.subtree_control").write_text(f"+{controller}")
             path /= name
             path.mkdir(exist_ok=True)
@@ -175,7 +176,7 @@ class V1:
 
     def make(self, group: str, values: Values) -> None:
         """Make a group with all above it, or bring it up to date."""
-        for controller in CONTROLLERS:
+        for controller in (*CONTROLLERS, *ACCOUNTING):
             if controller in self._mounts:
                 _at(self._mounts[controller], group).mkdir(parents=True, exist_ok=True)
         self.change(group, values)
@@ -189,7 +190,8 @@ class V1:
     def remove(self, group: str) -> None:
         """Remove a group and all below it, and end what still runs there."""
         # `directory` goes after those of the other controllers: its lock protects them all.
-        _remove(sorted((_at(mount, group) for mount in self._distinct()), reverse=True))
+        paths = (_at(mount, group) for mount in self._distinct())
+        _remove(sorted(paths, key=self.directory(group).__eq__))
 
     def below(self, group: str) -> set[str]:
         """Return the names of the groups in a group; none if it does not exist."""
@@ -218,7 +220,8 @@ class V1:
 
     def doors(self, group: str) -> list[str]:
         """Return the files into which a process writes itself to belong to a group."""
-        paths = {_at(self._mounts[name], group) for name in CONTROLLERS if name in self._mounts}
+        names = self._mounts.keys() & {*CONTROLLERS, *ACCOUNTING}
+        paths = {_at(self._mounts[name], group) for name in names}
         return sorted(str(path / PROCESSES) for path in paths)
 
     def kills(self, group: str) -> str:

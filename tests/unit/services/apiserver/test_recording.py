@@ -1,5 +1,6 @@
 """Requests become figures under Kubernetes' labels, and nobody can make the labels grow."""
 
+import asyncio
 import time
 from typing import Any
 
@@ -8,8 +9,11 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from pybernetes.component.metrics import Metrics, labelled
 from pybernetes.schema import scheme
+from pybernetes.services.apiserver.auth.authn import User
+from pybernetes.services.apiserver.core.auth.accesses import access_to
+from pybernetes.services.apiserver.flow_control.admission import FlowControl
 from pybernetes.services.apiserver.http.messages import Response, Stream
-from pybernetes.services.apiserver.http.recording import LABELS, Recorder
+from pybernetes.services.apiserver.http.recording import LABELS, CallRecording, Recorder
 from pybernetes.services.apiserver.served_resources import ServedResources
 from pybernetes.services.apiserver.storage.etcd_timings import Timings, operation_of
 from pybernetes.transport.http.request import Headers
@@ -86,6 +90,42 @@ def test_what_is_not_served_adds_one_series_only() -> None:
     recorder = Recorder(SERVED, time.monotonic)
     for number in range(50):
         recorded(FakeRequest("GET", f"/apis/g{number}/v1/things/x"), OK, recorder)
+
+
+def test_grpc_calls_for_what_is_not_served_add_one_series_only() -> None:
+    recorder = Recorder(SERVED, time.monotonic)
+    for number in range(50):
+        access = access_to("get", f"g{number}", "v1", "things", "", "x", f"sub{number}")
+        recording = CallRecording(recorder, access, is_dry_run=False)
+        recording.answered(404)
+        recording.end()
+    assert [(it.key, it.codes) for it in recorder.series()] == [
+        (("GET", "", "", "", "", "resource", ""), {404: 50})
+    ]
+
+
+async def test_the_sli_excludes_the_time_in_an_apf_queue() -> None:
+    recorder, control = Recorder(SERVED, time.monotonic), FlowControl(1, lambda *_: 0)
+    user = User("someone", ("system:authenticated",))
+    access = access_to("get", "", "v1", "pods", "default", "web")
+    flow, held_s = control.flow_of(user, access), 0.05
+
+    async def request() -> None:
+        recording = CallRecording(recorder, access, is_dry_run=False)
+        await control.begin(flow, user, access)
+        recording.answered(200)
+        recording.end()
+
+    await control.begin(flow, user, access, 1)
+    flow.level.used += 1_000  # more than it can borrow
+    queued = asyncio.create_task(request())
+    await asyncio.sleep(0)
+    assert flow.level.waiting == 1
+    await asyncio.sleep(2 * held_s)
+    control.end(flow, 1_001)
+    await queued
+    (series,) = recorder.series()
+    assert 0 < series.sli_seconds.sum <= series.seconds.sum - held_s
 
 
 def test_streams_are_counted_apart_from_requests_in_flight() -> None:

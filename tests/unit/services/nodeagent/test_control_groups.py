@@ -10,6 +10,9 @@ from pybernetes.api.core_v1 import Pod, PodStatus
 from pybernetes.services.nodeagent.cgroups.hierarchy import V1, V2, Mount, Unavailable, find
 from pybernetes.services.nodeagent.core.pods.observed import Limits
 from pybernetes.services.nodeagent.core.resources.files import (
+    IO_BYTES_V1,
+    IO_OPERATIONS_V1,
+    DiskIo,
     Usage,
     settings_v1,
     settings_v2,
@@ -173,3 +176,14 @@ def test_version_2_hands_on_controllers_and_writes_what_the_kernel_has(tmp_path:
     assert hierarchy.doors("/kubepods") == [f"{pods}/cgroup.procs"]
     assert hierarchy.kills("/kubepods") == f"{pods}/memory.events"
     assert hierarchy.below("/") == {"kubepods"}
+
+
+def test_both_versions_report_disk_io_by_device() -> None:
+    first = {
+        IO_BYTES_V1: "8:0 Read 4096\n8:0 Write 8192\n8:0 Total 12288\nTotal 12288\n",
+        IO_OPERATIONS_V1: "8:0 Read 1\n8:0 Write 2\n8:0 Total 3\nTotal 3\n",
+    }
+    second = {"io.stat": "7:0 \n8:0 rbytes=4096 wbytes=8192 rios=1 wios=2 cost.vrate=99.5\n"}
+    expected = (DiskIo("8:0", read_bytes=4096, written_bytes=8192, reads=1, writes=2),)
+    assert usage_v1(first, 100).disks == usage_v2(second).disks == expected
+    assert usage_v1({IO_BYTES_V1: "Total 0\n"}, 100).disks == ()

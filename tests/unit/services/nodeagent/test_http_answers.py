@@ -11,7 +11,12 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import healthz
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.http.authorization import subresources
-from pybernetes.services.nodeagent.core.http.cadvisor import cadvisor_metrics, groups_of, total
+from pybernetes.services.nodeagent.core.http.cadvisor import (
+    cadvisor_metrics,
+    disk_metrics,
+    groups_of,
+    total,
+)
 from pybernetes.services.nodeagent.core.http.configuration import configuration
 from pybernetes.services.nodeagent.core.http.families import Family, text_of
 from pybernetes.services.nodeagent.core.http.resource_metrics import resource_metrics
@@ -19,7 +24,7 @@ from pybernetes.services.nodeagent.core.http.summary import cpu_and_memory
 from pybernetes.services.nodeagent.core.http.volume_metrics import VolumeCapacity, volume_metrics
 from pybernetes.services.nodeagent.core.node.settings import Settings, settings_of
 from pybernetes.services.nodeagent.core.node.stats import Summary
-from pybernetes.services.nodeagent.core.resources.files import Usage
+from pybernetes.services.nodeagent.core.resources.files import DiskIo, Usage
 from pybernetes.services.nodeagent.core.resources.psi import stalls_of
 from pybernetes.services.nodeagent.core.resources.storage import Disk, DiskUsage, Storage
 from pybernetes.services.nodeagent.core.resources.summary import (
@@ -211,6 +216,18 @@ def test_control_groups_are_told_as_cadvisor_does() -> None:
     assert told["container_spec_cpu_quota"] == []  # it has no limit, so it is never throttled
     assert [value for _, value, _ in told["container_cpu_cfs_throttled_periods_total"]] == [4]
     assert told["container_network_receive_bytes_total"] == [((*found[1].labels, "eth0"), 5, None)]
+
+
+def test_disk_io_is_labelled_with_the_path_of_its_device() -> None:
+    usage = Usage(disks=(DiskIo("8:0", 4096, 8192, 1, 2), DiskIo("0:99", 1, 1, 1, 1)))
+    [group] = groups_of(pods()[0], {"a": usage}, None, [], AT)
+    labels = (*group.labels, "/dev/sda")
+    assert {it.name: it.values for it in disk_metrics([group], {"8:0": "/dev/sda"})} == {
+        "container_fs_reads_bytes_total": [(labels, 4096, None)],
+        "container_fs_writes_bytes_total": [(labels, 8192, None)],
+        "container_fs_reads_total": [(labels, 1, None)],
+        "container_fs_writes_total": [(labels, 2, None)],
+    }
 
 
 def test_claims_are_told_with_what_is_left_of_them() -> None:

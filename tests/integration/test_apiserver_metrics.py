@@ -1,0 +1,149 @@
+"""Requests over REST and gRPC move the API server's metrics."""
+
+import asyncio
+import base64
+import time
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pybernetes.api.core_v1 import ConfigMap, LimitRange, PodTemplate, Secret
+from pybernetes.client import ObjectsClient
+from pybernetes.component.rpc_channel import dial
+from pybernetes.machinery.errors import Forbidden, NotFound
+from pybernetes.rpc.objects import v1_pb2 as pb
+from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
+from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
+from pybernetes.testing.scrapes import Scrape
+from pybernetes.testing.webhook_server import WebhookServer
+
+REQUESTS = "apiserver_request_total"
+SECONDS = "apiserver_request_duration_seconds"
+SLI = "apiserver_request_sli_duration_seconds"
+WEBHOOK_S = 0.1
+
+
+def scrape(kube: ApiServerProcess) -> Scrape:
+    return Scrape(kube.request("GET", "/metrics")[1])
+
+
+@pytest.fixture
+async def client(kube: ApiServerProcess) -> AsyncIterator[ObjectsClient]:
+    kube.add_namespace("default")
+    async with dial(f"127.0.0.1:{kube.port}", kube.certificates[ADMIN]) as channel:
+        yield ObjectsClient(channel, field_manager="test")
+
+
+async def test_grpc_calls_count_in_the_series_of_the_same_rest_requests(
+    kube: ApiServerProcess, client: ObjectsClient
+) -> None:
+    path = "/api/v1/namespaces/default/limitranges"
+    kube.request("POST", path, {"metadata": {"name": "rest"}})
+    kube.request("POST", f"{path}?dryRun=All", {"metadata": {"name": "dry"}})
+    kube.request("GET", f"{path}/absent")
+    kube.request("GET", path)
+    await client.create(LimitRange, {"metadata": {"name": "grpc"}}, "default")
+    async with dial(f"127.0.0.1:{kube.port}", kube.certificates[ADMIN]) as channel:
+        ref = pb.ResourceRef(version="v1", resource="limitranges", namespace="default")
+        dry, options = b'{"metadata": {"name": "dry"}}', pb.WriteOptions(dry_run=True)
+        await ObjectsStub(channel).Create(pb.CreateRequest(ref=ref, object=dry, options=options))
+    with pytest.raises(NotFound):
+        await client.get(LimitRange, "absent", "default")
+    await client.list(LimitRange, "default")
+    await client.apply(LimitRange, {"metadata": {"name": "applied"}}, "default")
+    seen, ours = scrape(kube), {"group": "", "version": "v1", "resource": "limitranges"}
+    for labels in (
+        {"verb": "POST", "scope": "resource", "code": "201", "dry_run": ""},
+        {"verb": "POST", "scope": "resource", "code": "201", "dry_run": "All"},
+        {"verb": "GET", "scope": "resource", "code": "404"},
+        {"verb": "LIST", "scope": "namespace", "code": "200"},
+    ):
+        assert seen.sum(REQUESTS, **ours, **labels) == 2, labels
+    assert seen.sum(REQUESTS, **ours, verb="APPLY", code="201") == 1
+    assert seen.sum(f"{SLI}_count", **ours) == seen.sum(REQUESTS, **ours) == 9
+    assert seen.sum(f"{SLI}_sum", **ours) == pytest.approx(seen.sum(f"{SECONDS}_sum", **ours))
+    assert {"1.0", "5.0", "30.0"} <= seen.values(f"{SLI}_bucket", "le")  # the mixin's objectives
+    assert seen.sum("apiserver_current_inflight_requests") == 1  # the scrape itself
+
+
+async def test_a_forbidden_grpc_call_counts_as_403(kube: ApiServerProcess) -> None:
+    node = kube.certificates["system:node:node-1"]
+    async with dial(f"127.0.0.1:{kube.port}", node) as channel:
+        with pytest.raises(Forbidden):
+            await ObjectsClient(channel, field_manager="test").list(Secret)
+    labels = {"resource": "secrets", "verb": "LIST", "scope": "cluster", "code": "403"}
+    assert scrape(kube).sum(REQUESTS, **labels) == 1
+
+
+async def test_a_grpc_watch_is_long_running_and_not_in_flight(
+    kube: ApiServerProcess, client: ObjectsClient
+) -> None:
+    since = (await client.list(ConfigMap, "default")).resource_version
+    await client.create(ConfigMap, {"metadata": {"name": "seen"}}, "default")
+    labels = {"verb": "WATCH", "resource": "configmaps", "scope": "namespace"}
+    async with aclosing(client.watch(ConfigMap, "default", resource_version=since)) as events:
+        await anext(events)
+        seen = scrape(kube)
+    assert seen.sum("apiserver_longrunning_requests", **labels) == 1
+    assert seen.sum("apiserver_current_inflight_requests") == 1
+    async with asyncio.timeout(30):  # the server learns of the end a little later
+        while not (seen := await asyncio.to_thread(scrape, kube)).sum(REQUESTS, **labels):
+            pass
+    assert seen.sum("apiserver_longrunning_requests", **labels) == 0
+
+
+def slowly(_: str, review: dict[str, Any]) -> object:
+    time.sleep(WEBHOOK_S)
+    return {**review, "response": {"uid": review["request"]["uid"], "allowed": True}}
+
+
+async def test_the_sli_excludes_the_time_of_admission_webhooks(
+    kube: ApiServerProcess, client: ObjectsClient, tmp_path: Path
+) -> None:
+    template = {"spec": {"containers": [{"name": "main", "image": "none"}]}}
+    tree = {"metadata": {"generateName": "t-"}, "template": template}
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["podtemplates"]}
+    with WebhookServer(tmp_path, slowly) as server:
+        bundle = base64.b64encode(server.files.ca.read_bytes()).decode()
+        hook = {
+            **{"name": "slow.example.com", "sideEffects": "None", "timeoutSeconds": 30},
+            "admissionReviewVersions": ["v1"],
+            "clientConfig": {"url": server.url, "caBundle": bundle},
+            "rules": [{**rule, "operations": ["CREATE"]}],
+        }
+        for kind in ("mutating", "validating"):
+            path = f"/apis/admissionregistration.k8s.io/v1/{kind}webhookconfigurations"
+            made = {"metadata": {"name": "slow"}, "webhooks": [hook]}
+            assert kube.request("POST", path, made)[0] == 201
+        assert kube.request("POST", "/api/v1/namespaces/default/podtemplates", tree)[0] == 201
+        await client.create(PodTemplate, tree, "default")
+        assert len(server.asked) == 4
+    seen, labels = scrape(kube), {"resource": "podtemplates", "verb": "POST"}
+    assert seen.sum(f"{SLI}_count", **labels) == 2
+    sli_s = seen.sum(f"{SLI}_sum", **labels)
+    assert 0 < sli_s <= seen.sum(f"{SECONDS}_sum", **labels) - 4 * WEBHOOK_S
+
+
+def test_each_request_reports_the_lifetime_of_its_certificate(kube: ApiServerProcess) -> None:
+    name = "apiserver_client_certificate_expiration_seconds"
+    before = scrape(kube)
+    kube.request("GET", "/version", user=None)
+    kube.request("GET", "/version")
+    after = scrape(kube)
+    assert after.sum(f"{name}_count") - before.sum(f"{name}_count") == 2  # with the scrape's
+    assert after.sum(f"{name}_bucket", le="604800.0") == 0  # none expires within a week
+
+
+def test_a_crd_passes_through_the_work_queue(kube: ApiServerProcess) -> None:
+    version = {"name": "v1", "served": True, "storage": True}
+    version |= {"schema": {"openAPIV3Schema": {"type": "object"}}}
+    names = {"kind": "Note", "plural": "notes"}
+    spec = {"group": "example.com", "scope": "Cluster", "names": names, "versions": [version]}
+    assert scrape(kube).sum("workqueue_adds_total", name="crd_controller") == 0
+    made = {"metadata": {"name": "notes.example.com"}, "spec": spec}
+    kube.request("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", made)
+    kube.kubectl("wait", "--for=condition=Established", "crd/notes.example.com")
+    assert scrape(kube).sum("workqueue_queue_duration_seconds_count", name="crd_controller") >= 1

@@ -1,0 +1,116 @@
+"""The volume manager counts mounts, and the volumes that pods need and have."""
+
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from pybernetes.api.core_v1 import ConfigMap, Pod, PodStatus, Volume
+from pybernetes.client.events import EventRecorder
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.ids import SystemIds
+from pybernetes.component.metrics import exposition
+from pybernetes.component.rpc_channel import dial
+from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.core.pods.environment import NotMounted, References
+from pybernetes.services.nodeagent.core.volumes.kinds import Csi, Local
+from pybernetes.services.nodeagent.core.volumes.plugins import plugin_of
+from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
+from pybernetes.services.nodeagent.volumes.metrics import ACTUAL, DESIRED, VolumeMetrics
+from pybernetes.services.nodeagent.volumes.pods import PodVolumes
+from pybernetes.testing.builders import pod_tree
+from pybernetes.testing.one_node import NOWHERE
+from pybernetes.testing.scrapes import Scrape
+
+EMPTY, SETTINGS = {"emptyDir": {}}, {"configMap": {"name": "settings"}}
+PRESENT = References(config_maps={"settings": msgspec.convert({"data": {"a": "b"}}, ConfigMap)})
+MOUNTS = "storage_operation_duration_seconds_count"
+
+NewAgent = Callable[[], PodVolumes]
+
+
+@pytest.fixture
+async def new_agent(tmp_path: Path) -> AsyncIterator[NewAgent]:
+    config, clock = Config(node_name="n", data_dir=tmp_path), SystemClock()
+    async with dial(NOWHERE, None) as channel:
+        client = ObjectsClient(channel, field_manager="test")
+        recorder = EventRecorder(client, component="test", clock=clock, ids=SystemIds())
+        yield lambda: PodVolumes(config, client, FakeRuntime(config, clock), recorder)
+
+
+def pod_with(*sources: dict[str, Any]) -> Pod:
+    volumes = [{"name": f"v{at}", **each} for at, each in enumerate(sources)]
+    mounts = [{"name": each["name"], "mountPath": f"/{each['name']}"} for each in volumes]
+    container = {"name": "main", "image": "x", "volumeMounts": mounts}
+    unused = {"name": "unused", **EMPTY}
+    tree = pod_tree(uid="u", containers=[container], volumes=[unused, *volumes])
+    return msgspec.convert(tree, Pod)
+
+
+def scrape(metrics: VolumeMetrics, *pods: Pod) -> Scrape:
+    return Scrape(exposition(metrics.collect(pods)).decode())
+
+
+def totals(volumes: PodVolumes, *pods: Pod) -> tuple[float, ...]:
+    seen = scrape(volumes.metrics, *pods)
+    return tuple(seen.sum("volume_manager_total_volumes", state=it) for it in (DESIRED, ACTUAL))
+
+
+async def bind(volumes: PodVolumes, pod: Pod, references: References = PRESENT) -> None:
+    await volumes.bind(pod, pod.spec.containers[0], {}, references, "")
+
+
+async def test_a_volume_is_mounted_once_for_all_runs_of_its_pod(new_agent: NewAgent) -> None:
+    volumes, pod = new_agent(), pod_with(EMPTY, EMPTY, SETTINGS)
+    assert totals(volumes, pod) == (3, 0)
+    await bind(volumes, pod)
+    await bind(volumes, pod)
+    assert totals(volumes, pod) == (3, 3)
+    seen = scrape(volumes.metrics, pod)
+    mounted = {"operation_name": "volume_mount", "status": "success"}
+    assert seen.sum(MOUNTS, volume_plugin="kubernetes.io/empty-dir", **mounted) == 2
+    assert seen.sum(MOUNTS, volume_plugin="kubernetes.io/configmap", **mounted) == 1
+    await volumes.release("u")
+    assert totals(volumes, msgspec.structs.replace(pod, status=PodStatus(phase="Failed"))) == (0, 0)
+
+
+async def test_failed_mounts_are_counted_by_plugin(new_agent: NewAgent, tmp_path: Path) -> None:
+    absent = {"hostPath": {"path": str(tmp_path / "absent"), "type": "Directory"}}
+    volumes, pod = new_agent(), pod_with(EMPTY, SETTINGS, absent)
+    for references, actual in ((References(config_maps={"settings": None}), 0), (PRESENT, 2)):
+        with pytest.raises(NotMounted):
+            await bind(volumes, pod, references)
+        assert totals(volumes, pod) == (3, actual)
+    seen = scrape(volumes.metrics, pod)
+    assert seen.sum(MOUNTS, status="fail-unknown") == 2
+    for plugin in ("kubernetes.io/configmap", "kubernetes.io/host-path"):
+        assert seen.sum(MOUNTS, status="fail-unknown", volume_plugin=plugin) == 1
+    await volumes.remove("u")
+    assert totals(volumes) == (0, 0)
+
+
+async def test_a_restarted_agent_counts_the_volumes_of_running_pods(new_agent: NewAgent) -> None:
+    pod = pod_with(EMPTY, SETTINGS)
+    await bind(new_agent(), pod)
+    restarted = new_agent()
+    await restarted.refresh(pod, PRESENT, "")
+    assert totals(restarted, pod) == (2, 2)
+    assert scrape(restarted.metrics, pod).sum(MOUNTS) == 0
+
+
+def test_only_registered_csi_drivers_get_a_series() -> None:
+    metrics = VolumeMetrics(has_driver="real".__eq__)
+    for driver in ("real", "invented-1", "invented-2"):
+        metrics.unresolved(pod_with({"csi": {"driver": driver}}), 0)
+    plugins = scrape(metrics).values(MOUNTS, "volume_plugin")
+    assert plugins == {"kubernetes.io/csi:real", "kubernetes.io/csi"}
+
+
+def test_a_pvc_has_the_plugin_of_its_pv() -> None:
+    claim = msgspec.convert({"name": "v", "persistentVolumeClaim": {"claimName": "c"}}, Volume)
+    assert plugin_of(claim) == ""
+    assert plugin_of(claim, Local("v", "/data")) == "kubernetes.io/local-volume"
+    assert plugin_of(claim, Csi(name="v", driver="d", handle="h")) == "kubernetes.io/csi:d"
