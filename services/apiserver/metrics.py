@@ -112,13 +112,17 @@ class ApiServerMetrics:
             "apiserver_request_duration_seconds",
             "Request latency.",
             (*LABELS, "dry_run", "component"),
-            [((*one.key, COMPONENT), one.seconds) for one in series],
+            [((*one.key, COMPONENT), one.seconds) for one in series if one.codes],
         )
         yield labelled_histogram(
             "apiserver_request_sli_duration_seconds",
             "Request latency, excluding admission webhooks and waiting in APF queues.",
             (*LABELS, "component"),
-            [((*key, COMPONENT), took) for key, took in self._recorder.sli_seconds.items()],
+            [
+                ((*key, COMPONENT), took)
+                for key, took in self._recorder.sli_seconds.items()
+                if took.count
+            ],
         )
         throttled: Counter[tuple[str, ...]] = Counter()
         for one in series:
