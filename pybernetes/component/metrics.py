@@ -8,13 +8,14 @@ brings an HTTP server of its own, is loaded with the first.
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import accumulate
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
 from pybernetes.machinery.cached import cached_property
 
 if TYPE_CHECKING:
-    from prometheus_client import CollectorRegistry
+    from prometheus_client import ProcessCollector
     from prometheus_client.core import Metric
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
@@ -46,11 +47,8 @@ class Histogram:
 
     def cumulative(self) -> list[tuple[str, float]]:
         """Return each upper limit, and how many were not above it."""
-        found, total = [], 0
-        for limit, count in zip((*self._limits, float("inf")), self._counts, strict=True):
-            total += count
-            found.append(("+Inf" if limit == float("inf") else str(limit), float(total)))
-        return found
+        totals = map(float, accumulate(self._counts))
+        return list(zip((*map(str, self._limits), "+Inf"), totals, strict=True))
 
 
 class Timings:
@@ -124,11 +122,11 @@ def labelled_histogram(
     name: str, help: str, labels: Sequence[str], values: Iterable[tuple[Sequence[str], Histogram]]
 ) -> "Metric":
     """Return a distribution for each combination of labels."""
-    from prometheus_client.core import HistogramMetricFamily
+    from .histogram_family import HistogramFamily
 
-    family = HistogramMetricFamily(name, help, labels=labels)
+    family = HistogramFamily(name, help, labels)
     for which, value in values:
-        family.add_metric(which, value.cumulative(), value.sum)
+        family.add(which, value.cumulative(), value.sum)
     return family
 
 
@@ -136,8 +134,15 @@ def exposition(families: Iterable["Metric"]) -> bytes:
     """Return metrics as Prometheus reads them, and nothing else of the process."""
     from prometheus_client import generate_latest
 
-    found: Any = _Service(lambda: families)
-    return generate_latest(found)
+    from .histogram_family import HistogramFamily
+
+    parts = []
+    for family in families:
+        collector: Any = _Collector(family)
+        parts.append(generate_latest(collector))
+        if isinstance(family, HistogramFamily):
+            parts.append("".join(family.lines).encode())
+    return b"".join(parts)
 
 
 class Metrics:
@@ -148,30 +153,20 @@ class Metrics:
 
     def text(self) -> bytes:
         """Return all as Prometheus reads it."""
-        from prometheus_client import generate_latest
-
-        return generate_latest(self._registry)
+        return exposition(self._process.collect()) + exposition(self._collect())
 
     @cached_property
-    def _registry(self) -> "CollectorRegistry":
-        from prometheus_client import CollectorRegistry, ProcessCollector
+    def _process(self) -> "ProcessCollector":
+        from prometheus_client import ProcessCollector
 
-        registry = CollectorRegistry()
-        ProcessCollector(registry=registry)
-        service: Any = _Service(self._collect)
-        registry.register(service)
-        return registry
+        return ProcessCollector(registry=None)
 
 
-class _Service:
-    """A collector, as a registry knows them."""
+class _Collector:
+    """One family, as `generate_latest` takes it."""
 
-    def __init__(self, collect: Callable[[], Iterable["Metric"]]) -> None:
-        self._collect = collect
+    def __init__(self, family: "Metric") -> None:
+        self._family = family
 
     def collect(self) -> Iterable["Metric"]:
-        return self._collect()
-
-    def describe(self) -> Iterable["Metric"]:
-        """Nothing: names are not checked before the first scrape, when parts may not be there."""
-        return ()
+        return (self._family,)

@@ -1,8 +1,18 @@
 from collections.abc import Iterator
 
-from prometheus_client.core import Metric
+import pytest
+from prometheus_client.core import HistogramMetricFamily, Metric
 
-from pybernetes.component.metrics import Histogram, Metrics, counter, gauge, histogram, labelled
+from pybernetes.component.metrics import (
+    Histogram,
+    Metrics,
+    counter,
+    exposition,
+    gauge,
+    histogram,
+    labelled,
+    labelled_histogram,
+)
 
 
 def test_a_histogram_counts_what_is_not_above_each_limit() -> None:
@@ -37,3 +47,16 @@ def test_metrics_are_what_they_are_when_asked_for() -> None:
     ):
         assert line in after
     assert any(line.startswith("process_resident_memory_bytes") for line in after)
+
+
+@pytest.mark.parametrize("labels", [{}, {"verb": 'a"\\\né{}', "code": "", "level": "x", "k": "y"}])
+def test_labelled_histograms_are_written_as_the_library_writes_them(labels: dict[str, str]) -> None:
+    taken = Histogram((0.5, 1, 2.0))
+    for value in (0.25, 1.5, 7):
+        taken.observe(value)
+    theirs = HistogramMetricFamily("taken_seconds", "How long.", labels=list(labels))
+    theirs.add_metric(list(labels.values()), taken.cumulative(), taken.sum)
+    ours = labelled_histogram(
+        "taken_seconds", "How long.", [*labels], [([*labels.values()], taken)]
+    )
+    assert exposition([ours]) == exposition([theirs])

@@ -1,0 +1,33 @@
+"""Writes labelled histograms in Prometheus' text format; loaded with the first scrape.
+
+prometheus_client builds a sample and formats all labels for every bucket. For the API server's
+thousands of buckets that would block the event loop for over 100 ms. Here the labels of a series
+are formatted once.
+"""
+
+from collections.abc import Iterable, Sequence
+
+from prometheus_client.core import Metric
+
+
+class HistogramFamily(Metric):
+    """A family whose series are in `lines`, not in `samples`."""
+
+    def __init__(self, name: str, help: str, labels: Sequence[str]) -> None:
+        super().__init__(name, help, "histogram")
+        self._labels = labels
+        self.lines: list[str] = []
+
+    def add(self, which: Iterable[str], buckets: Sequence[tuple[str, float]], total: float) -> None:
+        """Add the series with these label values; `buckets` are cumulative and end with +Inf."""
+        name, pairs = self.name, sorted(zip(self._labels, which, strict=True))
+        texts = {label: f'{label}="{_escaped(value)}"' for label, value in pairs}
+        before = "".join(f"{text}," for label, text in texts.items() if label < "le")
+        after = "".join(f",{text}" for label, text in texts.items() if label > "le")
+        self.lines += [f'{name}_bucket{{{before}le="{le}"{after}}} {n}\n' for le, n in buckets]
+        every = f"{{{','.join(texts.values())}}}" if texts else ""
+        self.lines.append(f"{name}_count{every} {buckets[-1][1]}\n{name}_sum{every} {total}\n")
+
+
+def _escaped(value: str) -> str:
+    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
