@@ -172,6 +172,10 @@ bench-machines: clients  ## measure joining, failover beside etcd, upgrades, mem
 bench-console: clients  ## measure the console in Chromium, with up to 5,000 nodes and 50,000 pods (15 minutes)
 	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tests/benchmarks/bench_console.py
 
+.PHONY: mixin-queries
+mixin-queries: setup  ## list the empty dashboard queries of kubernetes-mixin (KUBE_PROMETHEUS=DIR, as root)
+	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tools/mixin_queries.py '$(KUBE_PROMETHEUS)'
+
 bench-store: setup  ## compare the store with etcd
 	$(BIN)/python tests/benchmarks/bench_store.py
 
