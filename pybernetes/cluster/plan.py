@@ -3,7 +3,9 @@
 from collections.abc import Iterator
 from pathlib import Path
 
+from pybernetes.machinery import metrics_targets
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.metrics_targets import Target
 from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
 
 from .spec import LOOPBACK, ClusterSpec
@@ -323,6 +325,28 @@ def store_metrics_addresses(spec: ClusterSpec) -> dict[str, str]:
     return {name: _address(spec, port) for name, port in names.items() if port in spec.ports}
 
 
+def scrape_targets(spec: ClusterSpec) -> list[Target]:
+    """Return this machine's metrics endpoints, except the kubelets'; the API server's is first."""
+
+    def target(job: str, process: str, path: str = "/metrics") -> Target:
+        return Target(job, spec.machine or process, "https", _address(spec, process), path)
+
+    if spec.worker:
+        return [target("kube-proxy", "proxy")]
+    stores = store_metrics_addresses(spec).items()
+    api = f"{spec.api_address}:{spec.api_port}"
+    return [
+        Target("apiserver", spec.machine or "apiserver", "https", api),
+        *(target(job, process) for job, process in COMPONENTS.items()),
+        target("kube-state-metrics", "controller", "/metrics/state"),
+        *(Target("etcd", spec.machine or name, "http", address) for name, address in stores),
+    ]
+
+
+def _metrics_targets(spec: ClusterSpec) -> str:
+    return f"--metrics-targets={metrics_targets.format(scrape_targets(spec))}"
+
+
 def store_tls_files(spec: ClusterSpec, client: str) -> tuple[Path, ...]:
     """Return a store client's CA, certificate and key; none for an etcd without TLS."""
     if not spec.etcd_servers:
@@ -376,6 +400,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         *(("--endpoint-reconciler-type=lease",) if spec.machine else ()),
         *_if_local(spec, f"--controlled-pod-toleration-s={TOLERATION_S}"),
         f"--component-endpoints={components}",
+        _metrics_targets(spec),
         f"--service-account-key={spec.pki / SIGNING_KEY}",
         f"--service-account-issuer=https://kubernetes.default.svc.{spec.cluster_domain}",
         *(("--resource-metrics-discovery=false",) if spec.kind_nodes else ()),  # kind has none
@@ -424,6 +449,7 @@ def _nodes(spec: ClusterSpec) -> Iterator[Process]:
             *((f"--provider-id={spec.provider_id}",) if spec.provider_id else ()),
             *((f"--external-ip={spec.api_address}",) if spec.api_address != LOOPBACK else ()),
             *((f"--vxlan={spec.vxlan}",) if spec.vxlan != "auto" else ()),
+            *((_metrics_targets(spec),) if spec.machine and i == 1 else ()),
             *_tls(spec.pki, name),
         )
         program = "pybernetes-kind-node" if i <= len(spec.kind_nodes) else "pybernetes-nodeagent"

@@ -20,3 +20,6 @@ TOKENS_REFRESHED: Final = "pybernetes.io/tokens-refreshed"
 """The agent copies that value here once it has done so."""
 CA: Final = "pybernetes.io/ca"
 """On a node that joined with a bootstrap kubeconfig: the name of the CA in that kubeconfig."""
+
+RELAYED_METRICS: Final = "pybernetes.io/relayed-metrics"
+"""Comma-separated jobs on the node's machine, which its agent serves at /metrics/relay/JOB."""

@@ -14,6 +14,7 @@ from pybernetes.component.metrics import Metrics
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.component.run import Service
 from pybernetes.component.tls import TlsFiles, tls_files
+from pybernetes.machinery import metrics_targets
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as objects_pb
 from pybernetes.rpc.objects import v1_pb2_grpc as objects_pb_grpc
@@ -62,6 +63,7 @@ from .reading.component_statuses import Components
 from .reading.computed import Computed
 from .reading.reader import Reader
 from .reading.resource_metrics import ResourceMetrics
+from .reading.scrape_targets import scrape_targets
 from .reading.watching import Watches
 from .served_resources import ServedResources
 from .service_addresses import cidrs_in_force, settle_addresses
@@ -137,7 +139,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         *(recorder, watches, caches, etcd.timings, VERSION, asking.figures),
         *(flow_control, identity.callers, crds),
     )
-    documents = Documents(served, Health.of(caches), clock, Metrics(metrics.collect).text, config)
+    documents = _documents(config, served, caches, clock, Metrics(metrics.collect))
     handler = Handler(
         operations,
         documents,
@@ -340,6 +342,13 @@ async def _fill(
         making.create_task(others.run())
     _housekeep(tasks, "default-roles", roles.mend)
     _housekeep(tasks, "essentials", SystemObjects(served, caches, others).run)
+
+
+def _documents(
+    config: Config, served: ServedResources, caches: Caches, clock: Clock, metrics: Metrics
+) -> Documents:
+    targets = partial(scrape_targets, metrics_targets.parse(config.metrics_targets), caches)
+    return Documents(served, Health.of(caches), clock, metrics.text, targets, config)
 
 
 def _openid(config: Config, identity: Identity) -> OpenId:

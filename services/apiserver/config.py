@@ -7,6 +7,7 @@ from pathlib import Path
 from pybernetes.component.config import check_address, checking, option
 from pybernetes.machinery import durations
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.metrics_targets import parse as parse_targets
 
 from .admission.selection import acting
 from .core.components import Endpoint, endpoints_of
@@ -115,6 +116,9 @@ class Config(FlowControlOptions):
     component_endpoints: tuple[str, ...] = option(
         (), "components to publish as Services for monitoring, as NAME=ADDRESS:PORT"
     )
+    metrics_targets: tuple[str, ...] = option(
+        (), "this machine's components, for /metrics/targets, as JOB/INSTANCE=URL"
+    )
     resource_metrics_discovery: bool = option(
         True, "list the built-in metrics.k8s.io API in discovery, which `kubectl top` needs"
     )
@@ -149,6 +153,7 @@ class Config(FlowControlOptions):
                 raise ValueError("requires --advertise-address")
         acting(self.enable_admission_plugins, self.disable_admission_plugins)
         endpoints_of(self.component_endpoints)
+        parse_targets(self.metrics_targets)
         if not self.etcd_servers:
             raise ValueError("--etcd-servers: Required value")
         lifetime = self.service_account_max_token_expiration

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from pybernetes.component.config import checking, option
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.metrics_targets import parse as parse_targets
 from pybernetes.transport import targets
 
 from .core.images import sources
@@ -30,6 +31,9 @@ class Config:
         "", "external: a cloud controller manager initializes the Node and sets its addresses"
     )
     provider_id: str = option("", "spec.providerID of the Node")
+    metrics_targets: tuple[str, ...] = option(
+        (), "this machine's components, to serve at /metrics/relay/JOB, as JOB/INSTANCE=URL"
+    )
     node_status_max_images: int = option(
         50, "maximum number of images in the Node's status; -1 means all", minimum=-1
     )
@@ -96,6 +100,7 @@ class Config:
 
     def __post_init__(self) -> None:
         """Refuse what a node cannot be: ValueError."""
+        parse_targets(self.metrics_targets)
         with checking("--apiserver", self.apiserver):
             targets.check(self.apiserver)
         if self.shutdown_on_sigterm not in ("auto", "always", "never"):

@@ -55,9 +55,10 @@ class Documents:
         health: Health,
         clock: Clock,
         metrics: Callable[[], bytes],
+        targets: Callable[[], bytes],
         config: Config,
     ) -> None:
-        """Take what makes the text of `/metrics`."""
+        """Take what makes the text of `/metrics` and of `/metrics/targets`."""
         self.health = health
         self._served = resources
         self._discovery = Discovery(
@@ -70,6 +71,7 @@ class Documents:
         self._config = config
         self._server_address = f"{config.advertise_address}:{config.advertise_port}"
         self._metrics = metrics
+        self._targets = targets
         self._cache = DocumentCache()
         self.swaggers: Callable[[], Awaitable[Mapping[str, Json]]] = _no_swaggers
         """Asks other servers for their OpenAPI v2."""
@@ -101,6 +103,8 @@ class Documents:
                 return self._plain("/version", lambda: VERSION, request)
             case ["metrics"]:
                 return Response(200, self._metrics(), METRICS_TYPE, (NO_CACHE,))
+            case ["metrics", "targets"]:
+                return Response(200, self._targets(), JSON_TYPE, (NO_CACHE,))
             case ["metrics", "slis"]:
                 return Response(200, await self.health.slis(), METRICS_TYPE, (NO_CACHE,))
             case ["livez" | "readyz" | "healthz", *_]:

@@ -8,11 +8,11 @@ import grpc
 
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.tls import TlsFiles
-from pybernetes.machinery import errors, node_agents
+from pybernetes.machinery import errors
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.streaming.refusals import translated
 
-from ..core import trees
+from ..core.scrape_targets import agent_address
 from ..reading.reader import Reader
 from ..served_resources import ServedResources
 
@@ -78,13 +78,6 @@ class Nodes:
     async def address(self, node_name: str) -> str:
         """Return where a node's agent listens; several may share one. Raises NotFound."""
         node = (await self._reader.entry(self._served, "", node_name, "0")).tree()
-        shared = trees.annotations_of(node).get(node_agents.ADDRESS)
-        if shared:
-            return str(shared)
-        port = trees.count(node, "status.daemonEndpoints.kubeletEndpoint.Port")
-        for wanted in ("InternalIP", "Hostname"):
-            for address in trees.items(node, "status.addresses"):
-                if address.get("type") == wanted and port:
-                    host = address["address"]
-                    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        if address := agent_address(node):
+            return address
         raise errors.Unavailable(f'node "{node_name}" has not reported its kubelet endpoint')

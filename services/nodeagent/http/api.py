@@ -24,6 +24,7 @@ from ..runtime.protocol import ContainerRuntime
 from ..servicers.node import PodLookup, container_names
 from . import files
 from .claims import Claims
+from .relay import Relay
 from .responses import JSON_TYPE, Refused, Response, json_answer, text_answer
 from .server import NOT_FOUND, Route
 from .stats import Measuring
@@ -65,6 +66,7 @@ class KubeletApi:
         configuration: Json,
         own: Callable[[], Iterable["Metric"]],
         probes: Callable[[], Iterable["Metric"]],
+        relay: Relay,
     ) -> None:
         """`configuration` is a KubeletConfiguration; `own` and `probes` return metrics."""
         self._pods = pods
@@ -76,6 +78,7 @@ class KubeletApi:
         self._configuration = configuration
         self._own = Metrics(own)
         self._probes = probes
+        self._relay = relay
 
     @property
     def routes(self) -> Mapping[str, Route]:
@@ -135,6 +138,8 @@ class KubeletApi:
             case ["resource"]:
                 seen = await self._measuring.summary(with_storage=False)
                 found = text_of(resource_metrics(seen))
+            case ["relay", job]:
+                return await self._relay.fetch(job, request)
             case ["slis"]:
                 found = exposition(self._health.metrics())
             case _:

@@ -10,6 +10,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.health_checks import HealthChecks
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.component.tls import tls_files
+from pybernetes.machinery import metrics_targets
 from pybernetes.rpc.node import v1_pb2, v1_pb2_grpc
 from pybernetes.streaming import sockets
 from pybernetes.transport.http.request import Request
@@ -25,6 +26,7 @@ from ..servicers.node import NodeAgent
 from .api import KubeletApi
 from .claims import Claims
 from .own_metrics import OwnMetrics
+from .relay import Relay
 from .requests import Requests
 from .server import KubeletServer
 from .stats import Measuring
@@ -84,6 +86,7 @@ async def serve(
         configuration(config, settings),
         own.collect,
         counts.probes,
+        Relay(metrics_targets.parse(config.metrics_targets), tls.ca),
     )
     callers = Callers(client, clock, _token_of_socket)
     server = KubeletServer(config.node_name, rpc, tls, callers, api.routes, requests, tasks, clock)

@@ -22,7 +22,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.netlink import Netlink
 from pybernetes.component.underlay import underlay_of
-from pybernetes.machinery import local_volumes, node_agents, timestamps
+from pybernetes.machinery import local_volumes, metrics_targets, node_agents, timestamps
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import AlreadyExists, ApiError, NotFound
 from pybernetes.machinery.resource import Json
@@ -113,6 +113,7 @@ class Heartbeat:
         """Whom events are about; kubectl looks for a node's under its name in place of a uid."""
         self._port = int(config.listen.rpartition(":")[2])
         cloud = CloudNode(node_ip=config.node_ip, machine_ip=config.external_ip, port=self._port)
+        relayed = ",".join(each.job for each in metrics_targets.parse(config.metrics_targets))
         self._registration = Registration(
             name=config.node_name,
             architecture=platform.machine(),
@@ -123,6 +124,7 @@ class Heartbeat:
             annotations={
                 local_volumes.ROOT: str(root_of(config.data_dir)),
                 "volumes.kubernetes.io/controller-managed-attach-detach": "true",
+                **({node_agents.RELAYED_METRICS: relayed} if relayed else {}),
             },
             cloud=cloud if config.cloud_provider else None,
         )

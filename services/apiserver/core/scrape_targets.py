@@ -1,0 +1,53 @@
+"""The document /metrics/targets: what to scrape, for Prometheus' HTTP service discovery. Pure.
+
+Differs: Kubernetes has no such path. Some builds of Prometheus lack Kubernetes discovery, and the
+control plane's loopback ports are in no object that another machine could use.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from pybernetes.machinery import node_agents
+from pybernetes.machinery.metrics_targets import JOBS, Target
+from pybernetes.machinery.resource import Json
+
+from . import trees
+
+KUBELET_PATHS: Final = ("/metrics", "/metrics/cadvisor", "/metrics/probes")
+
+
+def agent_address(node: Json) -> str:
+    """Return where a Node's agent listens; "" if it has not said."""
+    shared = trees.annotations_of(node).get(node_agents.ADDRESS)
+    if shared:
+        return str(shared)
+    port = trees.count(node, "status.daemonEndpoints.kubeletEndpoint.Port")
+    for wanted in ("InternalIP", "Hostname"):
+        for address in trees.items(node, "status.addresses"):
+            if address.get("type") == wanted and port:
+                host = address["address"]
+                return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    return ""
+
+
+def groups(local: Sequence[Target], nodes: Iterable[Json]) -> Iterator[Json]:
+    """Yield this machine's components, the kubelets, and what they relay for other machines."""
+    yield from map(_group, local)
+    direct = {(each.job, each.instance) for each in local}
+    for node in nodes:
+        name, address = node["metadata"]["name"], agent_address(node)
+        if not address:
+            continue
+        for path in KUBELET_PATHS:
+            kubelet = Target("kubelet", address, "https", address, path)
+            yield _group(kubelet, node=name, metrics_path=path)
+        relayed = trees.annotations_of(node).get(node_agents.RELAYED_METRICS, "").split(",")
+        for job in JOBS:
+            if job in relayed and (job, name) not in direct:
+                yield _group(Target(job, name, "https", address, f"/metrics/relay/{job}"))
+
+
+def _group(target: Target, **labels: str) -> Json:
+    labels |= {"job": target.job, "instance": target.instance}
+    labels |= {"__scheme__": target.scheme, "__metrics_path__": target.path}
+    return {"targets": [target.address], "labels": labels}

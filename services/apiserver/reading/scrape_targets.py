@@ -1,0 +1,21 @@
+"""Reads the Nodes for /metrics/targets from the watch cache, so it works without the store."""
+
+from collections.abc import Sequence
+
+import orjson
+
+from pybernetes.machinery import labels, node_labels
+from pybernetes.machinery.metrics_targets import Target
+
+from ..core.scrape_targets import groups
+from ..core.watching.selection import Selection
+from ..storage import paths
+from ..storage.cache import Caches
+from .resource_metrics import NODES
+
+
+def scrape_targets(local: Sequence[Target], caches: Caches) -> bytes:
+    """Return the document. Simulated nodes have no kubelet API, and are left out."""
+    real = Selection(by_labels=labels.parse(f"!{node_labels.SIMULATED}"))
+    nodes = caches.of(NODES).select(paths.prefix(NODES), real)
+    return orjson.dumps(list(groups(local, (each.tree() for each in nodes))))
