@@ -65,6 +65,10 @@ proto-release: setup  ## at a release: record protos/, so that later changes mus
 cli-docs: setup  ## regenerate docs/cli.md from the --help texts
 	$(BIN)/python tools/cli_reference.py
 
+.PHONY: dashboards
+dashboards: setup  ## regenerate the Grafana dashboards from tools/dashboards/
+	$(BIN)/python tools/dashboards
+
 fmt: setup  ## format the code and apply lint fixes
 	$(BIN)/ruff check --fix --quiet . || true
 	$(BIN)/ruff format --quiet .

@@ -123,6 +123,7 @@ def build_parser() -> argparse.ArgumentParser:
     why_command.add_commands(commands)
     console_command.add_commands(commands)
     _add_chaos(of_one("chaos", _chaos, "Kill and freeze a cluster's processes; report the impact."))
+    _add_monitoring(of_one("monitoring", _monitoring, "Configure Prometheus and Grafana."))
     listing = command("list", _list, "List all clusters.")
     for sub in (showing, listing):
         sub.add_argument("--json", action="store_true", help="print JSON")
@@ -147,6 +148,18 @@ def _add_chaos(chaos: argparse.ArgumentParser) -> None:
         "--targets", default="", help="processes to disrupt, such as proxy,node-1 (default: all)"
     )
     chaos.add_argument("--url", default="", help="application URL to poll; failed GETs are counted")
+
+
+def _add_monitoring(monitoring: argparse.ArgumentParser) -> None:
+    add = monitoring.add_argument
+    add("directory", metavar="DIR", help="output: configuration, token, alerts and dashboards")
+    add(
+        "--prometheus-port",
+        type=int,
+        default=9090,
+        metavar="PORT",
+        help="where Prometheus listens, and Grafana finds it (default 9090)",
+    )
 
 
 def _down(arguments: argparse.Namespace) -> int:
@@ -235,6 +248,13 @@ def _chaos(arguments: argparse.Namespace) -> int:
     kinds = arguments.faults.split(",")
     targets = arguments.targets.split(",") if arguments.targets else []
     return run(control_plane(arguments), seed, arguments.seconds, kinds, targets, arguments.url)
+
+
+def _monitoring(arguments: argparse.Namespace) -> int:
+    from .monitoring.command import run
+
+    print(run(control_plane(arguments), arguments.directory, arguments.prometheus_port))
+    return 0
 
 
 def _kind(arguments: argparse.Namespace) -> int:

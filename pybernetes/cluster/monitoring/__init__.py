@@ -1,0 +1,1 @@
+"""`pybernetes monitoring`: configuration, alert rules and dashboards for Prometheus and Grafana."""

@@ -1,0 +1,128 @@
+"""A real Prometheus on the output of `pybernetes monitoring`, and the queries of its dashboards."""
+
+import json
+import math
+import re
+import subprocess
+import time
+import urllib.error
+import urllib.parse
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any, Final
+
+import yaml
+
+from pybernetes.cluster.monitoring import configuration
+from pybernetes.machinery.resource import Json
+
+from .requirements import require
+
+INTERVAL: Final = "2s"
+SEEN_S: Final = 50.0
+POLL_S: Final = 0.5
+REQUEST_S: Final = 30.0
+PACKAGE: Final = Path(configuration.__file__).parent
+
+
+class Prometheus:
+    """A client of its HTTP API."""
+
+    def __init__(self, address: str) -> None:
+        self._address = address
+
+    def get(self, path: str, **query: str) -> Any:
+        """Return the `data` of a response. Raises OSError, or AssertionError for a bad query."""
+        url = f"http://{self._address}/api/v1/{path}?{urllib.parse.urlencode(query)}"
+        try:
+            with urllib.request.urlopen(url, timeout=REQUEST_S) as response:
+                return json.load(response)["data"]
+        except urllib.error.HTTPError as error:
+            with error:
+                if error.code != HTTPStatus.SERVICE_UNAVAILABLE:
+                    raise AssertionError(f"{query}: {error.read().decode()}") from None
+            raise
+
+    def query(self, expr: str) -> list[tuple[dict[str, str], float]]:
+        """Return the labels and value of each series, without those whose value is NaN."""
+        found = self.get("query", query=expr)["result"]
+        series = [(each["metric"], float(each["value"][1])) for each in found]
+        return [each for each in series if not math.isnan(each[1])]
+
+    def targets(self) -> list[tuple[str, str, str]]:
+        """Return the job, the node or else the instance, and the health or error of each target."""
+        return sorted(
+            (labels["job"], labels.get("node", labels["instance"]), it["lastError"] or it["health"])
+            for it in self.get("targets")["activeTargets"]
+            for labels in [it["labels"]]
+        )
+
+    def wait_for_targets(self, expected: list[tuple[str, str]]) -> None:
+        """Wait until exactly these jobs and instances are up; a kubelet has three targets."""
+        wanted = sorted(
+            (*it, "up") for it in expected for _ in range(3 if it[0] == "kubelet" else 1)
+        )
+        until_empty(lambda: [] if (found := self.targets()) == wanted else [found, wanted])
+
+
+def until_empty(problems: Callable[[], Any]) -> None:
+    """Poll until a function returns nothing; Prometheus has no events to wait for."""
+    __tracebackhide__ = True
+    deadline_s = time.monotonic() + SEEN_S
+    while True:
+        try:
+            left = problems()
+        except OSError as error:  # Prometheus is starting
+            left = [error]
+        if not left:
+            return
+        assert time.monotonic() < deadline_s, f"after {SEEN_S:g} s: {left}"
+        time.sleep(POLL_S)
+
+
+def shorten(directory: Path) -> None:
+    """Shorten the intervals and the alerts' `for`; everything else stays as it was written."""
+    config, alerts = directory / configuration.PROMETHEUS, directory / configuration.ALERTS
+    config.write_text(config.read_text().replace(f": {configuration.INTERVAL}", f": {INTERVAL}"))
+    alerts.write_text(re.sub(r"(?m)^( +for): \w+$", rf"\1: {INTERVAL}", alerts.read_text()))
+
+
+@contextmanager
+def running_prometheus(
+    output: str, log: Path, start: Callable[..., "subprocess.Popen[Any]"] | None = None
+) -> Iterator[Prometheus]:
+    """Run the command that `pybernetes monitoring` has printed; `start` replaces Popen."""
+    require("prometheus")
+    (command,) = re.findall(r"(?m)^  (prometheus .*)$", output)
+    words = ("sh", "-c", f"exec {command}")
+    with log.open("w") as file:
+        if start is None:
+            process = subprocess.Popen(words, stdout=file, stderr=file)
+        else:
+            process = start(*words, stdout=file, stderr=file)
+    try:
+        yield Prometheus(command.rpartition("=")[2])
+    finally:
+        process.kill()
+        process.wait()
+
+
+def alert_rules() -> dict[str, Json]:
+    """Return the alert rules by name."""
+    groups = yaml.safe_load((PACKAGE / "alerts.yaml").read_text())["groups"]
+    return {rule["alert"]: rule for group in groups for rule in group["rules"]}
+
+
+def dashboards() -> dict[str, Json]:
+    """Return the dashboards by file name."""
+    files = sorted((PACKAGE / "dashboards").iterdir())
+    return {each.stem: json.loads(each.read_text()) for each in files}
+
+
+def interpolate(expr: str, variables: dict[str, str]) -> str:
+    """Replace variables as Grafana does. Raises KeyError for one that is not defined."""
+    values = {"__rate_interval": "5m", "__range": "30m", **variables}
+    return re.sub(r"\$(\w+)", lambda found: values[found[1]], expr)

@@ -1,0 +1,217 @@
+"""`pybernetes monitoring`: its files, its credentials, and which targets Prometheus finds."""
+
+import re
+import shlex
+import socket
+import ssl
+import stat
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import pytest
+import yaml
+
+from pybernetes.cluster import plan
+from pybernetes.cluster.monitoring import account
+from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from pybernetes.testing.machines.clusters import form_cluster, join
+from pybernetes.testing.machines.lab import Lab
+from pybernetes.testing.ports import free_port
+from pybernetes.testing.prometheus import dashboards, running_prometheus, shorten, until_empty
+
+pytestmark = pytest.mark.timeout(300)
+
+ODD = 'it\'s "a b" #1; {x} & é: %d ]'
+JOBS = ("apiserver", "kube-scheduler", "kube-controller-manager", "kube-state-metrics", "etcd")
+PROCESSES = ("apiserver", "scheduler", "controller", "controller", "store-1")
+LOCAL = [*zip(JOBS, PROCESSES, strict=True), ("kube-proxy", "proxy"), ("kubelet", "node-1")]
+
+
+def monitoring(cluster: LocalCluster, directory: Path) -> str:
+    where, port = f"--data-dir={cluster.data_dir}", f"--prometheus-port={free_port()}"
+    return run(PYBERNETES, "monitoring", directory, where, port)
+
+
+def status(directory: Path, url: str, token: str | None = None, method: str = "GET") -> int:
+    token = (directory / "token").read_text() if token is None else token
+    headers = {"Authorization": f"Bearer {token}"} if token else {}
+    request = urllib.request.Request(url, headers=headers, method=method)
+    context = ssl.create_default_context(cafile=directory / "ca.crt")
+    try:
+        with urllib.request.urlopen(request, context=context, timeout=60) as response:
+            return response.status
+    except urllib.error.HTTPError as error:
+        error.close()
+        return error.code
+
+
+@pytest.mark.needs("prometheus")
+def test_the_printed_commands_work_in_a_directory_with_odd_characters(
+    small_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    directory = tmp_path / ODD
+    output = monitoring(small_cluster, directory)
+    checked = run("promtool", "check", "config", directory / "prometheus.yml")
+    assert "1 rule files found" in checked
+    shorten(directory)
+    with running_prometheus(output, tmp_path / "log") as prometheus:
+        prometheus.wait_for_targets(LOCAL)
+        usage = 'container_memory_working_set_bytes{job="kubelet",metrics_path="/metrics/cadvisor"}'
+        until_empty(lambda: not prometheus.query(f'{usage[:-1]},node="node-1"}}'))
+        assert not prometheus.query('{exported_node!=""}')
+
+    (grafana,) = re.findall(r"(?m)^  (GF_.*) grafana server ", output)
+    settings = dict(each.split("=", 1) for each in shlex.split(grafana))
+    assert settings["GF_SERVER_HTTP_ADDR"] == "127.0.0.1"
+    provisioning = Path(settings["GF_PATHS_PROVISIONING"])
+    (provider,) = yaml.safe_load((provisioning / "dashboards/pybernetes.yaml").read_text())[
+        "providers"
+    ]
+    assert {each.stem for each in Path(provider["options"]["path"]).iterdir()} == set(dashboards())
+    (source,) = yaml.safe_load((provisioning / "datasources/pybernetes.yaml").read_text())[
+        "datasources"
+    ]
+    assert f"--web.listen-address={source['url'].removeprefix('http://')}\n" in output
+
+
+def test_the_token_reads_metrics_and_nothing_else(
+    small_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    monitoring(small_cluster, tmp_path)
+    assert stat.S_IMODE((tmp_path / "token").stat().st_mode) == 0o600
+    spec = small_cluster.spec
+    api = f"https://127.0.0.1:{spec.api_port}"
+    kubelet = f"https://{spec.node_ip(1)}:{spec.ports['node-1']}"
+    expected = {
+        f"{api}/metrics/targets": 200,
+        f"{kubelet}/metrics/cadvisor": 200,
+        f"{kubelet}/metrics/relay/etcd": 404,  # only the machines of a multi-machine cluster relay
+        **{f"{kubelet}/{it}": 403 for it in ("pods", "configz", "logs/", "stats/summary")},
+        **{f"{api}/api/v1/{it}": 403 for it in ("secrets", "configmaps", "pods", "nodes")},
+        f"{api}/api/v1/nodes/node-1/proxy/pods": 403,
+        f"{api}/flagz": 403,
+    }
+    assert {url: status(tmp_path, url) for url in expected} == expected
+    tokens = f"{api}/api/v1/namespaces/kube-system/serviceaccounts/{account.NAME}/token"
+    for url in (tokens, f"{kubelet}/run/default/a/b", f"{api}/api/v1/namespaces/default/pods"):
+        assert status(tmp_path, url, method="POST") == 403
+    assert status(tmp_path, f"{api}/metrics/targets", token="") in (401, 403)
+    other = small_cluster.kubectl("create", "token", "default", "-n", "default").strip()
+    assert status(tmp_path, f"{api}/metrics/targets", other) == 403
+
+    (store,) = plan.store_metrics_addresses(spec).values()
+    assert status(tmp_path, f"http://{store}/v3/kv/range", "", "POST") in (404, 405)
+    files = [each for each in tmp_path.rglob("*") if each.is_file()]
+    assert [each for each in files if b"PRIVATE KEY" in each.read_bytes()] == []
+
+
+def test_tokens_last_until_the_printed_command_revokes_them(
+    small_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    url = f"https://127.0.0.1:{small_cluster.spec.api_port}/metrics/targets"
+    monitoring(small_cluster, tmp_path)
+    first = (tmp_path / "token").read_text()
+    output = monitoring(small_cluster, tmp_path)
+    second = (tmp_path / "token").read_text()
+    assert [status(tmp_path, url, each) for each in (first, second)] == [200, 200]
+    created = small_cluster.kubectl_json("get", "namespace", "default")["metadata"]
+    assert int(re.findall(r"until (\d+)", output)[0]) - int(created["creationTimestamp"][:4]) >= 9
+
+    small_cluster.kubectl(*output.splitlines()[-1].split()[1:])
+    until_empty(lambda: [it for it in (first, second) if status(tmp_path, url, it) != 401])
+    monitoring(small_cluster, tmp_path)
+    assert [status(tmp_path, url, each) for each in (first, None)] == [401, 200]
+
+
+def test_bad_input_is_refused_before_anything_is_written(
+    small_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    def refusal(*arguments: object) -> str:
+        return failing("monitoring", *map(str, arguments), f"--data-dir={small_cluster.data_dir}")
+
+    (tmp_path / "prometheus.yml").write_text("mine")
+    assert f"did not write: {tmp_path}/prometheus.yml;" in refusal(tmp_path)
+    assert "is not a directory" in refusal(tmp_path / "prometheus.yml")
+    assert "must not contain '$'" in refusal(tmp_path / "$HOME")
+    assert "DIR: Required value" in refusal("")
+    assert "must be 1 to 65535" in refusal(tmp_path / "new", "--prometheus-port=0")
+    assert "there is no cluster" in failing("monitoring", "new", f"--data-dir={tmp_path / 'none'}")
+    assert {each.name: each.read_text() for each in tmp_path.iterdir()} == {
+        "prometheus.yml": "mine"
+    }
+
+
+@pytest.mark.long
+@pytest.mark.needs("kubectl", "prometheus")
+def test_prometheus_follows_new_nodes_a_restart_and_a_rotation(tmp_path: Path) -> None:
+    with running(LocalCluster(tmp_path / "cluster", simulated_nodes=20)) as cluster:
+        where, directory = f"--data-dir={cluster.data_dir}", tmp_path / "output"
+        output = monitoring(cluster, directory)
+        shorten(directory)
+        cluster.down()
+        assert "this cluster is down" in failing("monitoring", str(directory), where)
+        with running_prometheus(output, tmp_path / "log") as prometheus:
+            down = 'ALERTS{alertname="TargetDown",job="apiserver"}'
+            until_empty(lambda: not prometheus.query(down))
+            cluster.up()
+            prometheus.wait_for_targets(LOCAL)
+            run(PYBERNETES, "up", where, "--nodes=2")
+            prometheus.wait_for_targets([*LOCAL, ("kubelet", "node-2")])
+
+            cluster.down()
+            until_empty(lambda: prometheus.query("up == 1"))
+            with socket.create_server(("127.0.0.1", cluster.spec.ports["scheduler"])):
+                run(PYBERNETES, "up", where)  # which has to give the scheduler another port
+            prometheus.wait_for_targets([*LOCAL, ("kubelet", "node-2")])
+            run(PYBERNETES, "up", where, "--nodes=1")
+            prometheus.wait_for_targets(LOCAL)
+
+            run(PYBERNETES, "rotate", "start", where)
+            run(PYBERNETES, "rotate", "finish", where, "--force")
+            until_empty(lambda: not prometheus.query('up{job="apiserver"} == 0'))
+            assert "Kept" in monitoring(cluster, directory)  # the files with shorter intervals
+            prometheus.wait_for_targets(LOCAL)
+
+
+@pytest.mark.long
+@pytest.mark.needs("prometheus")
+def test_one_prometheus_scrapes_all_machines(lab: Lab) -> None:
+    one, two, three, worker = (lab.add(f"m{number}", number % 2) for number in (1, 2, 3, 4))
+    form_cluster([one, two])
+    directory = two.directory / "monitoring"
+    output = two.pybernetes("monitoring", directory)
+    shorten(directory)
+
+    def expected(control_plane: list[str], workers: list[str]) -> list[tuple[str, str]]:
+        everywhere = [
+            (job, it) for job in ("kubelet", "kube-proxy") for it in control_plane + workers
+        ]
+        return everywhere + [(job, name) for job in JOBS for name in control_plane]
+
+    with running_prometheus(output, two.directory / "prometheus.log", two.start) as prometheus:
+        two.call(prometheus.wait_for_targets, expected(["m1", "m2"], []))
+        join(three, one, control_plane=True)
+        join(worker, one)
+        assert "is a worker" in worker.attempt(PYBERNETES, "monitoring", "output").stderr
+        with two.network():
+            prometheus.wait_for_targets(expected(["m1", "m2", "m3"], ["m4"]))
+            nodes = 'count by (instance) (kube_node_info{job="kube-state-metrics"})'
+            until_empty(lambda: prometheus.query(nodes) != [({"instance": "m1"}, 4)])
+            until_empty(lambda: prometheus.get("alerts")["alerts"])
+
+            # The relay adds no rights: a reader of nodes/metrics alone is refused by the component.
+            relay = f"https://{one.spec.node_ip(1)}:{one.spec.ports['node-1']}/metrics/relay"
+            role = ("--verb=get", "--resource=nodes/metrics")
+            one.kubectl("create", "clusterrole", "kubelets", *role)
+            subject = ("--clusterrole=kubelets", "--serviceaccount=default:default")
+            one.kubectl("create", "clusterrolebinding", "kubelets", *subject)
+            token = one.kubectl("create", "token", "default").strip()
+            assert status(directory, f"{relay}/kube-state-metrics", token) == 403
+            assert status(directory, f"{relay}/etcd", token) == 200
+            assert status(directory, f"{relay}/etcd", "") == 401
+
+            one.power_off()
+            lost = 'ALERTS{alertname="TargetDown",job="etcd",instance="m1"}'
+            until_empty(lambda: not prometheus.query(lost))
+            until_empty(lambda: not prometheus.query(f'{nodes[:-2]},instance!="m1"}})'))

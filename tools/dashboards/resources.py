@@ -1,0 +1,235 @@
+"""The dashboards of what runs on a cluster: the overview, workloads and nodes."""
+
+from grafana_foundation_sdk.models.dashboard import Dashboard
+from panels import (
+    NONE_IS_GOOD,
+    NONE_IS_USUAL,
+    ONE_IS_GOOD,
+    Panel,
+    build,
+    graph,
+    limits,
+    percentiles,
+    process,
+    quantile,
+    rate,
+    stat,
+    table,
+    top,
+    variable,
+)
+
+CADVISOR = 'job="kubelet",metrics_path="/metrics/cadvisor"'
+CONTAINERS = f'{CADVISOR},container!=""'
+NAMESPACE = 'namespace=~"$namespace"'
+POD = f'{NAMESPACE},pod=~"$pod"'
+NODE = 'node=~"$node"'
+READY = 'condition="Ready",status="true"'
+FULL = limits(0.8, 0.95)
+SHARED_HOST = "Nodes on the same machine each report the whole machine."
+ACTIVE = 'max by (namespace, pod) (kube_pod_status_phase{phase=~"Pending|Running"}) == 1'
+
+
+def _cpu(selector: str, by: str = "") -> str:
+    return rate(f"container_cpu_usage_seconds_total{{{selector}}}", by)
+
+
+def _memory(selector: str, by: str = "") -> str:
+    return f"sum{f' by ({by}) ' if by else ''}(container_memory_working_set_bytes{{{selector}}})"
+
+
+def _reserved(what: str, resource: str, selector: str, by: str = "") -> str:
+    """Return the requests or limits of the pods that have not finished."""
+    series = f'kube_pod_container_resource_{what}{{resource="{resource}",{selector}}}'
+    return f"sum{f' by ({by}) ' if by else ''}({series} and on (namespace, pod) {ACTIVE})"
+
+
+def _requested(resource: str, selector: str = 'node!=""', by: str = "") -> str:
+    """Return the share of nodes' allocatable resources that their pods request."""
+    room = f'kube_node_status_allocatable{{resource="{resource}",{selector}}}'
+    total = f"sum{f' by ({by}) ' if by else ''}({room})"
+    return f"{_reserved('requests', resource, selector, by)} / {total}"
+
+
+def _phases(selector: str) -> Panel:
+    phases = f"sum by (phase) (kube_pod_status_phase{{{selector}}})"
+    return graph("Pods by phase", {"{{phase}}": phases}, stacked=True)
+
+
+def cluster() -> Dashboard:
+    """Is anything wrong, and how full is the cluster?"""
+    firing = 'count by (alertname, severity, namespace) (ALERTS{alertstate="firing"})'
+    targets = {"Down": "sum by (job) (1 - up)", "Up": "sum by (job) (up)"}
+    health = [
+        stat("Ready nodes", f"sum(kube_node_status_condition{{{READY}}})"),
+        stat(
+            "Nodes not Ready", f"sum(1 - kube_node_status_condition{{{READY}}})", steps=NONE_IS_GOOD
+        ),
+        stat("Running pods", 'sum(kube_pod_status_phase{phase="Running"})'),
+        stat("Pending pods", 'sum(kube_pod_status_phase{phase="Pending"})', steps=NONE_IS_USUAL),
+        stat("CPU requested", _requested("cpu"), "percentunit", FULL).description(SHARED_HOST),
+        stat("Memory requested", _requested("memory"), "percentunit", FULL).description(
+            SHARED_HOST
+        ),
+    ]
+    problems = [
+        table("Firing alerts", ("alertname", "severity", "namespace"), {"Alerts": firing}),
+        table("Scrape targets", ("job",), targets, steps={"Down": NONE_IS_GOOD}),
+    ]
+    by_namespace = "{{namespace}}"
+    pods = [
+        graph("CPU (cores)", {by_namespace: top(_cpu(CONTAINERS, "namespace"))}, stacked=True),
+        graph(
+            "Memory", {by_namespace: top(_memory(CONTAINERS, "namespace"))}, "bytes", stacked=True
+        ),
+        _phases('job="kube-state-metrics"'),
+    ]
+    controller = 'job="kube-controller-manager"'
+    retries = rate(f"workqueue_retries_total{{{controller}}}", "name")
+    adds = rate(f"workqueue_adds_total{{{controller}}}", "name")
+    controllers = [
+        graph("Queue depth", {"{{name}}": top(f"sum by (name) (workqueue_depth{{{controller}}})")}),
+        graph("Keys queued", {"{{name}}": top(adds)}, "ops"),
+        graph("Retries", {"{{name}}": top(retries)}, "ops"),
+    ]
+    sections = {
+        "Health": [health, problems],
+        "Pods": [pods],
+        "Controllers": [controllers],
+        "Components": [process('job!=""', "job")],
+    }
+    return build("Cluster", [], sections)
+
+
+def _replicas(title: str, desired: str, ready: str) -> Panel:
+    kind = title.lower().removesuffix("s")
+    wanted, has = (
+        f"max by (namespace, {kind}) (kube_{kind}_{name}{{{NAMESPACE}}})"
+        for name in (desired, ready)
+    )
+    columns = {"Missing": f"clamp_min({wanted} - {has}, 0)", "Desired": wanted}
+    return table(title, ("namespace", kind), columns, steps={"Missing": NONE_IS_GOOD})
+
+
+def workloads() -> Dashboard:
+    """Which workloads lack pods, and what do the pods use?"""
+    restarts = f"kube_pod_container_status_restarts_total{{{POD}}}"
+    restarted = f"round(sum by (namespace, pod) (increase({restarts}[$__range])))"
+    waiting = f"kube_pod_container_status_waiting_reason{{{POD}}}"
+    summary = [
+        stat("Ready pods", f'sum(kube_pod_status_ready{{condition="true",{POD}}})'),
+        *(
+            stat(
+                f"{it} pods",
+                f'sum(kube_pod_status_phase{{phase="{it}",{POD}}})',
+                steps=NONE_IS_USUAL,
+            )
+            for it in ("Pending", "Failed")
+        ),
+        stat("Restarts in the time range", f"sum({restarted})", steps=NONE_IS_USUAL),
+    ]
+    replicas = [
+        _replicas("Deployments", "spec_replicas", "status_replicas_available"),
+        _replicas("StatefulSets", "replicas", "status_replicas_ready"),
+        _replicas("DaemonSets", "status_desired_number_scheduled", "status_number_available"),
+    ]
+    failed = f'max by (namespace, job_name) (kube_job_failed{{condition="true",{NAMESPACE}}}) == 1'
+    reasons = {"Containers": f"sum by (namespace, pod, reason) ({waiting})"}
+    problems = [
+        table("Waiting containers", ("namespace", "pod", "reason"), reasons),
+        table("Restarts in the time range", ("namespace", "pod"), {"Restarts": f"{restarted} > 0"}),
+        table("Failed Jobs", ("namespace", "job_name"), {"Failed": failed}),
+    ]
+    containers, by, legend = f"{CONTAINERS},{POD}", "namespace, pod", "{{namespace}}/{{pod}}"
+    cpu = {"used": _cpu(containers)}
+    memory = {"used": _memory(containers)}
+    for what in ("requests", "limits"):
+        cpu[what], memory[what] = _reserved(what, "cpu", POD), _reserved(what, "memory", POD)
+    totals = [graph("CPU (cores)", cpu), graph("Memory", memory, "bytes"), _phases(POD)]
+    throttled, periods = (
+        rate(f"container_cpu_cfs_{name}_total{{{containers}}}", by)
+        for name in ("throttled_periods", "periods")
+    )
+    of_limit = f"{_memory(containers, f'{by}, container')} / "
+    of_limit += _reserved("limits", "memory", POD, f"{by}, container")
+    usage = [
+        graph("CPU (cores)", {legend: top(_cpu(containers, by))}),
+        graph("Memory", {legend: top(_memory(containers, by))}, "bytes"),
+    ]
+    near_limits = [
+        graph(
+            "CPU periods throttled", {legend: top(f"{throttled} / ({periods} > 0)")}, "percentunit"
+        ),
+        graph(
+            "Memory of limit", {legend + " {{container}}": top(of_limit)}, "percentunit", steps=FULL
+        ),
+    ]
+    network = [
+        graph(title, {legend: top(rate(f"{name}{{{CADVISOR},{POD}}}", by))}, "Bps").description(
+            "Only pods with their own network namespace."
+        )
+        for title, name in (
+            ("Network received", "container_network_receive_bytes_total"),
+            ("Network sent", "container_network_transmit_bytes_total"),
+        )
+    ]
+    variables = [
+        variable("namespace", "kube_namespace_status_phase"),
+        variable("pod", f"kube_pod_info{{{NAMESPACE}}}"),
+    ]
+    sections = {
+        "Health": [summary, replicas, problems],
+        "Total usage": [totals],
+        "Usage by pod": [usage, near_limits, network],
+    }
+    return build("Workloads", variables, sections)
+
+
+def nodes() -> Dashboard:
+    """Which nodes are unhealthy or full, and how fast do their agents work?"""
+    condition = "kube_node_status_condition"
+    pressure = f'{condition}{{condition=~".+Pressure",status="true",{NODE}}}'
+    summary = [
+        stat("Nodes", f"count(kube_node_info{{{NODE}}})"),
+        stat("Not Ready", f"sum(1 - {condition}{{{READY},{NODE}}})", steps=NONE_IS_GOOD),
+        stat("Under pressure", f"sum(max by (node) ({pressure}))", steps=NONE_IS_GOOD),
+        stat("Cordoned", f"sum(kube_node_spec_unschedulable{{{NODE}}})", steps=NONE_IS_USUAL),
+    ]
+    placed = f'{NODE},node!=""'
+    shares = {"CPU requested": "cpu", "Memory requested": "memory"}
+    columns = {
+        "Pods": f"count by (node) (kube_pod_info{{{placed}}} and on (namespace, pod) {ACTIVE})",
+        "Ready": f"max by (node) ({condition}{{{READY},{NODE}}})",
+        **{title: _requested(resource, placed, "node") for title, resource in shares.items()},
+    }
+    units = {"Ready": "bool_yes_no", **dict.fromkeys(shares, "percentunit")}
+    steps = {"Ready": ONE_IS_GOOD, **dict.fromkeys(shares, FULL)}
+    listing = [table("Nodes", ("node",), columns, units=units, steps=steps)]
+    machine, legend = f'{CADVISOR},id="/",{NODE}', "{{node}}"
+    cores = f"max by (node) (machine_cpu_cores{{{NODE}}})"
+    memory = f"max by (node) (machine_memory_bytes{{{NODE}}})"
+    machines = [
+        graph(title, {legend: top(used)}, "percentunit", steps=FULL).description(SHARED_HOST)
+        for title, used in (
+            ("CPU of the machine", f"{_cpu(machine, 'node')} / {cores}"),
+            ("Memory of the machine", f"{_memory(machine, 'node')} / {memory}"),
+        )
+    ]
+    pods = [
+        graph("CPU of pods (cores)", {legend: top(_cpu(f"{CONTAINERS},{NODE}", "node"))}),
+        graph("Memory of pods", {legend: top(_memory(f"{CONTAINERS},{NODE}", "node"))}, "bytes"),
+    ]
+    kubelet, by_type = f'job="kubelet",metrics_path="/metrics",{NODE}', "{{operation_type}}"
+    operations = rate(f"kubelet_runtime_operations_total{{{kubelet}}}", "operation_type")
+    took = quantile(0.99, "kubelet_runtime_operations_duration_seconds", kubelet, "operation_type")
+    agents = [
+        graph("Pod start time", percentiles("kubelet_pod_start_duration_seconds", kubelet), "s"),
+        graph("Runtime operations", {by_type: operations}, "ops"),
+        graph("Runtime operation latency, p99", {by_type: took}, "s"),
+    ]
+    sections = {
+        "Health": [summary, listing],
+        "Usage (not of simulated nodes)": [machines, pods],
+        "Node agents": [agents, process(kubelet, "node")],
+    }
+    return build("Nodes", [variable("node", "kube_node_info")], sections)
