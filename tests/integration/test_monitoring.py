@@ -57,8 +57,8 @@ def test_the_printed_commands_work_in_a_directory_with_odd_characters(
     shorten(directory)
     with running_prometheus(output, tmp_path / "log") as prometheus:
         prometheus.wait_for_targets(LOCAL)
-        usage = 'container_memory_working_set_bytes{job="kubelet",metrics_path="/metrics/cadvisor"}'
-        until_empty(lambda: not prometheus.query(f'{usage[:-1]},node="node-1"}}'))
+        labels = 'job="kubelet",metrics_path="/metrics/cadvisor",node="node-1"'
+        until_empty(lambda: not prometheus.query(f"machine_cpu_cores{{{labels}}}"))
         assert not prometheus.query('{exported_node!=""}')
 
     (grafana,) = re.findall(r"(?m)^  (GF_.*) grafana server ", output)
@@ -197,7 +197,7 @@ def test_one_prometheus_scrapes_all_machines(lab: Lab) -> None:
         with two.network():
             prometheus.wait_for_targets(expected(["m1", "m2", "m3"], ["m4"]))
             nodes = 'count by (instance) (kube_node_info{job="kube-state-metrics"})'
-            until_empty(lambda: prometheus.query(nodes) != [({"instance": "m1"}, 4)])
+            until_empty(lambda: [count for _, count in prometheus.query(nodes)] != [4])
             until_empty(lambda: prometheus.get("alerts")["alerts"])
 
             # The relay adds no rights: a reader of nodes/metrics alone is refused by the component.
@@ -214,4 +214,4 @@ def test_one_prometheus_scrapes_all_machines(lab: Lab) -> None:
             one.power_off()
             lost = 'ALERTS{alertname="TargetDown",job="etcd",instance="m1"}'
             until_empty(lambda: not prometheus.query(lost))
-            until_empty(lambda: not prometheus.query(f'{nodes[:-2]},instance!="m1"}})'))
+            until_empty(lambda: not prometheus.query('kube_node_info{instance!="m1"}'))

@@ -55,7 +55,6 @@ OF_OBJECTS = {
     "NodeNotReady": 'node="simulated-1"',
     "APIServiceUnavailable": 'name="v1.example.com"',
     "APIServerErrors": 'instance="apiserver"',
-    "APIServerRejectingRequests": 'flow_schema="closed"',
     "IngressErrors": 'route=~".*shop/broken"',
 }
 OF_KILLS = {"ComponentRestarting": 'job="kube-scheduler"'}
@@ -65,6 +64,7 @@ OF_SCARCITY = {
     "NodePressure": 'node="node-1",condition="MemoryPressure"',
     "StoreNearQuota": 'instance="store-1"',
     "APIServerSlow": 'instance="apiserver"',
+    "APIServerRejectingRequests": 'flow_schema="tight"',
 }
 OF_RECORDED_SERIES = "StoreSlowDisk"
 """A test cannot slow down fsync."""
@@ -147,7 +147,6 @@ class Shop:
     def failing_load(self) -> None:
         self.load()
         self.browse("broken.localhost")
-        call(self.cluster, "/version", user="locked-out")
         for _ in range(5):
             call(self.cluster, CONFIGMAPS, {"metadata": {"name": "a", "labels": {"hook": "down"}}})
 
@@ -195,8 +194,7 @@ def quiet_rules(healthy: Shop) -> list[Any]:
 @pytest.fixture(scope="module")
 def broken(healthy: Shop, quiet_rules: list[Any]) -> Iterator[Shop]:
     with planted(healthy.cluster, *PLANTED):
-        manifests = (MANIFESTS / "monitoring-broken.yaml").read_text()
-        healthy.cluster.kubectl("apply", "-f", "-", stdin=manifests)
+        healthy.cluster.kubectl("apply", "-f", str(MANIFESTS / "monitoring-broken.yaml"))
         healthy.kubectl("patch", "deployment/forecast", '-p={"spec":{"progressDeadlineSeconds":1}}')
         healthy.kubectl("annotate", "node/simulated-1", "simulated.pybernetes.io/fails=Broken")
         healthy.kubectl("scale", "deployment/storefront", "--replicas=3")
@@ -313,10 +311,16 @@ def test_scarce_memory_a_full_store_and_a_slow_webhook_raise_alerts(
         hook = shop.webhook({"url": server.url, "caBundle": ca})
         hook["webhooks"][0]["rules"][0]["resources"] = ["configmaps"]
         cluster.kubectl("create", "-f", "-", stdin=json.dumps(hook))
+        cluster.kubectl("create", "-f", str(MANIFESTS / "monitoring-flooder.yaml"))
+        cluster.kubectl("create", "clusterrolebinding", "a", "--clusterrole=edit", "--user=flooder")
         body = {"metadata": {"generateName": "slow-", "labels": {"app": "coupons"}}}
 
         def load() -> None:
-            list(threads.map(lambda _: call(cluster, CONFIGMAPS, body), range(40)))
+            list(
+                threads.map(
+                    lambda user: call(cluster, CONFIGMAPS, body, user), ["", "flooder"] * 20
+                )
+            )
 
         wait_for(prometheus, OF_SCARCITY, load)
 

@@ -41,23 +41,6 @@ webhooks:
     sideEffects: None
     admissionReviewVersions: [v1]
 ---
-apiVersion: flowcontrol.apiserver.k8s.io/v1
-kind: PriorityLevelConfiguration
-metadata: {name: closed}
-spec:
-  type: Limited
-  limited: {nominalConcurrencyShares: 0, borrowingLimitPercent: 0, limitResponse: {type: Reject}}
----
-apiVersion: flowcontrol.apiserver.k8s.io/v1
-kind: FlowSchema
-metadata: {name: closed}
-spec:
-  priorityLevelConfiguration: {name: closed}
-  matchingPrecedence: 100
-  rules:
-    - subjects: [{kind: User, user: {name: locked-out}}]
-      nonResourceRules: [{verbs: ["*"], nonResourceURLs: ["*"]}]
----
 apiVersion: apiregistration.k8s.io/v1
 kind: APIService
 metadata: {name: v1.example.com}
