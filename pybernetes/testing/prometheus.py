@@ -22,7 +22,7 @@ from pybernetes.machinery.resource import Json
 from .requirements import require
 
 INTERVAL: Final = "2s"
-SEEN_S: Final = 50.0
+SEEN_S: Final = 120.0
 POLL_S: Final = 0.5
 REQUEST_S: Final = 30.0
 PACKAGE: Final = Path(configuration.__file__).parent
@@ -125,4 +125,4 @@ def dashboards() -> dict[str, Json]:
 def interpolate(expr: str, variables: dict[str, str]) -> str:
     """Replace variables as Grafana does. Raises KeyError for one that is not defined."""
     values = {"__rate_interval": "5m", "__range": "30m", **variables}
-    return re.sub(r"\$(\w+)", lambda found: values[found[1]], expr)
+    return re.sub(r"\$([a-z_]+)", lambda found: values[found[1]], expr)

@@ -240,7 +240,14 @@ def test_nodes_are_scraped_by_a_service_account(small_cluster: LocalCluster, acc
         until(f"{api}/targets", healthy, lambda seen: len(seen) == len(SCRAPED))
 
 
-DOCUMENTED = Path(__file__).parents[2] / "docs" / "monitoring.md"
+JOBS = Path(__file__).with_name("manifests") / "prometheus-jobs.yaml"
+BOUND = "--serviceaccount=default:prometheus"
+CREATED = (
+    "serviceaccount prometheus",
+    "clusterrole prometheus --verb=get,list,watch --resource=nodes,pods,services,endpoints",
+    f"clusterrolebinding prometheus --clusterrole=prometheus {BOUND}",
+    f"clusterrolebinding prometheus-metrics --clusterrole=system:monitoring {BOUND}",
+)
 DASHBOARDS = {
     "kube-scheduler": (
         "scheduler_scheduling_attempt_duration_seconds_bucket",
@@ -283,27 +290,22 @@ DASHBOARDS = {
 
 @pytest.fixture
 def monitor(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[list[dict[str, Any]]]:
-    """The jobs of the manual, after the commands that stand above them."""
-    text = DOCUMENTED.read_text()
-    commands = [line[2:] for line in text.splitlines() if line.startswith("$ kubectl create")]
-    for command in commands:
-        words, _, file = command.removeprefix("kubectl ").partition(" > ")
-        said = small_cluster.kubectl(*words.split())
-        if file:
-            (tmp_path / file).write_text(said.strip())
+    """Jobs with Kubernetes discovery, and their service account."""
+    for each in CREATED:
+        small_cluster.kubectl("create", *each.split())
+    (tmp_path / "token").write_text(small_cluster.kubectl("create", "token", "prometheus").strip())
     (tmp_path / "ca.crt").write_bytes((small_cluster.spec.pki / "ca.crt").read_bytes())
-    block = text.partition("```yaml\n")[2].partition("```")[0]
+    block = JOBS.read_text()
     for file in ("ca.crt", "token"):
         block = block.replace(f"_file: {file}", f"_file: {tmp_path / file}")
     yield yaml.safe_load(block.replace(":6443", f":{small_cluster.spec.api_port}"))[
         "scrape_configs"
     ]
-    for command in commands:
-        if "token" not in command:
-            small_cluster.kubectl("delete", *command.split()[2:4])
+    for each in CREATED:
+        small_cluster.kubectl("delete", *each.split()[:2])
 
 
-def test_the_documented_jobs_find_every_component_and_fill_its_dashboard(
+def test_kubernetes_discovery_finds_every_component_and_fills_its_dashboard(
     small_cluster: LocalCluster, monitor: list[dict[str, Any]], tmp_path: Path
 ) -> None:
     sleeping = ("--image=none", "--port=80", "--expose", "--command", "--", "sleep", "60")

@@ -127,7 +127,7 @@ def table(
     """Return a table with a row for each set of `labels`, sorted by the first of `columns`."""
     # Grafana numbers the value fields only if there are several queries.
     fields = [f"Value #{it}" for it in ascii_uppercase] if len(columns) > 1 else ["Value"]
-    names = {label: label.removesuffix("_name").capitalize() for label in labels}
+    names = {label: label.removesuffix("name").strip("_").capitalize() for label in labels}
     names |= dict(zip(fields, columns, strict=False))
     organize = {
         "excludeByName": {"Time": True},
@@ -139,6 +139,7 @@ def table(
         .title(title)
         .height(HEIGHT)
         .filterable(True)
+        .no_value("None")
         .with_transformation(model.DataTransformerConfig("merge", options={}))
         .with_transformation(model.DataTransformerConfig("organize", options=organize))
         .sort_by([common.TableSortByFieldState().display_name(next(iter(columns))).desc(True)])

@@ -27,6 +27,11 @@ NODE = 'node=~"$node"'
 READY = 'condition="Ready",status="true"'
 FULL = limits(0.8, 0.95)
 SHARED_HOST = "Nodes on the same machine each report the whole machine."
+ALERT_SUBJECTS = (
+    "job node instance pod deployment statefulset daemonset job_name resourcequota name route"
+    " flow_schema"
+)
+"""The labels that say what an alert is about."""
 ACTIVE = 'max by (namespace, pod) (kube_pod_status_phase{phase=~"Pending|Running"}) == 1'
 
 
@@ -58,7 +63,11 @@ def _phases(selector: str) -> Panel:
 
 def cluster() -> Dashboard:
     """Is anything wrong, and how full is the cluster?"""
-    firing = 'count by (alertname, severity, namespace) (ALERTS{alertstate="firing"})'
+    names = ", ".join(f'"{each}"' for each in ALERT_SUBJECTS.split())
+    named = f'label_join(ALERTS{{alertstate="firing"}}, "object", " ", {names})'
+    trimmed = f'label_replace({named}, "object", "$1", "object", " *(.*?) *")'
+    labels = ("alertname", "severity", "namespace", "object")
+    firing = f"count by ({', '.join(labels)}) ({trimmed})"
     targets = {"Down": "sum by (job) (1 - up)", "Up": "sum by (job) (up)"}
     health = [
         stat("Ready nodes", f"sum(kube_node_status_condition{{{READY}}})"),
@@ -73,7 +82,7 @@ def cluster() -> Dashboard:
         ),
     ]
     problems = [
-        table("Firing alerts", ("alertname", "severity", "namespace"), {"Alerts": firing}),
+        table("Firing alerts", labels, {"Alerts": firing}),
         table("Scrape targets", ("job",), targets, steps={"Down": NONE_IS_GOOD}),
     ]
     by_namespace = "{{namespace}}"
