@@ -120,8 +120,7 @@ def _replicas(title: str, desired: str, ready: str) -> Panel:
     return table(title, ("namespace", kind), columns, steps={"Missing": NONE_IS_GOOD})
 
 
-def workloads() -> Dashboard:
-    """Which workloads lack pods, and what do the pods use?"""
+def _workload_health() -> list[list[Panel]]:
     restarts = f"kube_pod_container_status_restarts_total{{{POD}}}"
     restarted = f"round(sum by (namespace, pod) (increase({restarts}[$__range])))"
     waiting = f"kube_pod_container_status_waiting_reason{{{POD}}}"
@@ -149,6 +148,11 @@ def workloads() -> Dashboard:
         table("Restarts in the time range", ("namespace", "pod"), {"Restarts": f"{restarted} > 0"}),
         table("Failed Jobs", ("namespace", "job_name"), {"Failed": failed}),
     ]
+    return [summary, replicas, problems]
+
+
+def workloads() -> Dashboard:
+    """Which workloads lack pods, and what do the pods use?"""
     containers, by, legend = f"{CONTAINERS},{POD}", "namespace, pod", "{{namespace}}/{{pod}}"
     cpu = {"used": _cpu(containers)}
     memory = {"used": _memory(containers)}
@@ -187,7 +191,7 @@ def workloads() -> Dashboard:
         variable("pod", f"kube_pod_info{{{NAMESPACE}}}"),
     ]
     sections = {
-        "Health": [summary, replicas, problems],
+        "Health": _workload_health(),
         "Total usage": [totals],
         "Usage by pod": [usage, near_limits, network],
     }

@@ -4,11 +4,11 @@ The caller's token is passed on, and no certificate of ours, so that the compone
 caller itself. A component without TLS (the store) never gets the token.
 """
 
-import ssl
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from pybernetes.component.trust import client_context
 from pybernetes.machinery.metrics_targets import Target
 from pybernetes.transport.http.request import Request
 
@@ -34,7 +34,7 @@ class Relay:
         credentials = request.header("authorization") if target.scheme == "https" else ""
         headers = {"Authorization": credentials} if credentials else {}
         try:
-            context = ssl.create_default_context(cafile=self._ca)
+            context = client_context(ca_file=self._ca)
             async with (
                 aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(TIMEOUT_S)) as session,
                 session.get(target.url, headers=headers, ssl=context, allow_redirects=False) as got,
