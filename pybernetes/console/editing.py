@@ -46,7 +46,10 @@ def parse(text: str) -> Json:
     try:
         tree = yaml_text.parse(text)
     except ValueError as error:
-        raise BadRequest(str(error)) from None
+        has_tabs = "cannot start any token" in str(error) and "\n\t" in text.replace(" ", "")
+        raise BadRequest(
+            f"{error}; indent with spaces, not tabs" if has_tabs else str(error)
+        ) from None
     if not isinstance(tree, dict) or not isinstance(tree.get("metadata"), dict):
         raise BadRequest("expected an object with apiVersion, kind and metadata")
     return tree

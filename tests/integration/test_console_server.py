@@ -7,6 +7,7 @@ import re
 import signal
 import socket
 import subprocess
+import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
@@ -15,8 +16,13 @@ import aiohttp
 import pytest
 from yarl import URL
 
+from pybernetes.client.connection import open_connection
 from pybernetes.console import page as pages
 from pybernetes.console import server
+from pybernetes.console.channels import CHANNELS, Call
+from pybernetes.console.cluster import Cluster
+from pybernetes.console.core.params import Nothing
+from pybernetes.console.core.sessions import Sessions
 from pybernetes.machinery import errors
 from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
 from pybernetes.testing.console_client import Console, running_console
@@ -159,7 +165,9 @@ async def test_channels_pages_and_silent_connections_are_limited(console, http) 
 
 async def test_a_list_is_read_again_when_its_watch_is_too_old(api, console) -> None:
     path = "/api/v1/namespaces/default/configmaps"
-    assert api.request("POST", path, {"metadata": {"name": "old"}})[0] == 201
+    version = api.request("POST", path, {"metadata": {"name": "old"}})[1]["metadata"][
+        "resourceVersion"
+    ]
     async with console.page() as page:
         view = await page.open("list", resource="configmaps", namespace="default", search="old")
         await view.until(lambda it: it["matched"] == 1)
@@ -174,9 +182,28 @@ async def test_a_list_is_read_again_when_its_watch_is_too_old(api, console) -> N
                     api.request(*(("PUT", f"{path}/big") if number else ("POST", path)), big)[0]
                     < 300
                 )
+            with api.watch(f"{path}?watch=true&resourceVersion={version}") as events:
+                assert next(events)[1]["code"] == 410
         finally:
             console.process.send_signal(signal.SIGCONT)
         await view.until(lambda it: it["matched"] == 0)
+
+
+async def test_a_bug_ends_only_its_channel(kubeconfig, monkeypatch, capsys) -> None:
+    async def broken(cluster: Cluster, params: Nothing) -> dict:
+        raise KeyError("private")
+
+    monkeypatch.setitem(CHANNELS, "broken", Call(broken, Nothing))
+    async with open_connection(kubeconfig) as clients, asyncio.TaskGroup() as tasks:
+        cluster, sessions = Cluster(clients, "me", {}, tasks), Sessions(lambda: "token")
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            code = sessions.new_login(time.time())
+            console = Console(None, f"http://127.0.0.1:{listener.getsockname()[1]}/#login={code}")
+            async with server.serving(listener, cluster, sessions), console.page() as page:
+                with pytest.raises(errors.Internal, match=r"^internal error \(KeyError\); see"):
+                    await page.call("broken")
+                assert await page.call("kinds")
+    assert "KeyError: 'private'" in capsys.readouterr().err
 
 
 def test_on_a_terminal_it_opens_a_browser_and_enter_prints_a_new_link(kubeconfig, tmp_path):

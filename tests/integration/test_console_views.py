@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import signal
+import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator, Iterator
@@ -61,6 +62,12 @@ def ref(resource: str, name: str, namespace: str = "default") -> dict[str, str]:
 
 def names(table: dict) -> list[str]:
     return [row["name"] for row in table["rows"]]
+
+
+def wake(cluster: LocalCluster, pod: str, pid: str) -> None:
+    """Send SIGUSR1 inside a pod. The container then exits, which may also end `kubectl exec`."""
+    command = ["kubectl", "exec", pod, "--", "sh", "-c", f"kill -USR1 {pid}"]
+    subprocess.run(command, env=cluster.environment, check=False)
 
 
 def shown(values: list[dict]) -> list[str]:
@@ -180,23 +187,21 @@ async def test_logs_are_bounded_text_and_follow_restarts(cluster, page) -> None:
     program = """
 import signal
 signal.signal(signal.SIGUSR1, lambda *_: sys.exit(3))
-again = os.path.exists("/dev/shm/ran") or open("/dev/shm/ran", "w").close()
-os.write(1, b"second\\n" if again else b"caf\\xe9\\r\\n" + b"x" * 40000 + b"\\n<b>first\\n")
+os.write(1, b"%d\\ncaf\\xe9\\r\\n%b\\nrun %d\\n" % (os.getpid(), b"x" * 40000, time.time_ns()))
 time.sleep(900)
 """
     view = await page.open("logs", namespace="default", name="talker")
     assert await view.until() == {"lines": [], "reset": True, "message": "The pod does not exist."}
     apply(cluster, python_pod("talker", program))
-    await view.until(lambda it: "<b>first" in it["lines"])
-    first = shown(view.values)
-    assert (first[0], first[-1]) == ("caf\ufffd", "<b>first")
-    assert first[1] == "x" * LINE_BYTES_MAX + CUT
+    await view.until(lambda it: "run " in str(it["lines"]))
+    pid, invalid, long, first = shown(view.values)
+    assert (invalid, long) == ("caf\ufffd", "x" * LINE_BYTES_MAX + CUT)
     previous = await page.open("logs", namespace="default", name="talker", previous=True)
     assert "previous terminated container" in (await previous.until())["message"]
-    cluster.kubectl("exec", "talker", "--", "kill", "-USR1", "1")
-    await view.until(lambda it: "second" in it["lines"])
-    assert shown(view.values) == ["second"]
-    await previous.until(lambda it: "<b>first" in it["lines"])
+    wake(cluster, "talker", pid)
+    await view.until(lambda it: "run " in str(it["lines"]) and first not in it["lines"])
+    assert len(shown(view.values)) == 4
+    await previous.until(lambda it: first in it["lines"])
     with pytest.raises(errors.BadRequest, match='no container "other"'):
         await page.view("logs", namespace="default", name="talker", container="other")
 
@@ -205,15 +210,14 @@ async def test_a_flood_of_lines_is_skipped_to_its_end(cluster, page) -> None:
     program = """
 import signal
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
-print("ready")
+print(os.getpid())
 signal.sigwait([signal.SIGUSR1])
 print("\\n".join(map(str, range(50000))), end="")
 sys.exit(2)
 """
     apply(cluster, python_pod("flood", program, "Never"))
     view = await page.open("logs", namespace="default", name="flood")
-    await view.until(lambda it: it["lines"] == ["ready"])
-    cluster.kubectl("exec", "flood", "--", "sh", "-c", "(sleep 0.2; kill -USR1 1) >&- 2>&- &")
+    wake(cluster, "flood", (await view.until(lambda it: it["lines"]))["lines"][0])
     await view.until(lambda it: it["message"] == "The container exited with code 2 (Error).")
     assert shown(view.values)[-2:] == ["49998", "49999"]
     assert max(len(each["lines"]) for each in view.values) <= 2000

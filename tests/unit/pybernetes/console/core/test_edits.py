@@ -84,7 +84,7 @@ def test_other_spellings_of_yaml_mean_the_same(text: str) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        (TEXT.replace("  name", "\tname"), "line 4"),
+        (TEXT.replace("  name", "\tname"), "line 4: .* not tabs"),
         (f"{TEXT}---\n{TEXT}", "line 10: expected a single document"),
         (TEXT + "kind: Secret\n", "line 9"),
         (TEXT + "x: *nothing\n", "nothing"),
