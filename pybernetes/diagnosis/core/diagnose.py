@@ -114,7 +114,15 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
 def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> list[Finding]:
     """Like `explain`, for an object of a kind outside `KINDS`; its metadata alone will do."""
     inquiry = Inquiry(snapshot, now, is_explaining=True)
-    return _fold(inquiry, [_Placed(it, (), frozenset()) for it in other.check(inquiry, ref, obj)])
+    placed = [_Placed(it, (), frozenset()) for it in other.check(inquiry, ref, obj)]
+    below: dict[Ref, Path] = {}
+    for dependent in snapshot.dependents_of(obj.get("metadata", {}).get("uid", "")):
+        below |= paths.below(inquiry, dependent)
+    for each, path in below.items():
+        for cause in _examine(inquiry, snapshot.find(each)):
+            if cause.reason != "Terminating" or cause.due <= now:
+                placed.append(_Placed(cause, (ref, *path), frozenset((ref, *path))))
+    return _fold(inquiry, _without_symptoms(placed))
 
 
 def _candidates(snapshot: Snapshot, namespace: str) -> Iterator[Any]:

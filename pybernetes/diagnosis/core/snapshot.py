@@ -151,7 +151,11 @@ class Snapshot:
 
     def owned_by(self, owner: Object) -> Collection[Any]:
         """Return the objects that have an owner reference to `owner`."""
-        return self._members(("owner", owner.metadata.uid))
+        return self.dependents_of(owner.metadata.uid)
+
+    def dependents_of(self, uid: str) -> Collection[Any]:
+        """Like `owned_by`, for an owner that need not be in the snapshot."""
+        return self._members(("owner", uid))
 
     def controller_of(self, obj: Object) -> Any:
         """Return the owner that controls an object, or None if it is not in the snapshot."""

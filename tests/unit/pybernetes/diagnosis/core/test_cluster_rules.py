@@ -174,6 +174,15 @@ def test_only_recent_warnings_count_for_an_object_of_another_kind(age, expected)
     assert brief(diagnose.explain_other(scene.snapshot, WIDGET, {}, NOW)) == expected
 
 
+def test_an_object_of_another_kind_leads_to_the_faults_of_what_it_owns():
+    scene = Scene()
+    owner = {"apiVersion": "example.com/v1", "kind": "Widget", "name": "w", "uid": "w-1"}
+    scene.pod("owned", crashing(), meta={"ownerReferences": [owner]})
+    scene.pod("unrelated", crashing())
+    found = diagnose.explain_other(scene.snapshot, WIDGET, {"metadata": {"uid": "w-1"}}, NOW)
+    assert [[it.name for it in each.chain] for each in found] == [["w", "owned"]]
+
+
 def test_findings_are_sorted_worst_first():
     scene = Scene()
     scene.add("Job", "a", meta=deleted(60, "a.io/b"))
