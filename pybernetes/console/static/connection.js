@@ -71,7 +71,7 @@ export function connect(listener, login) {
     const message = JSON.parse(event.data);
     if ("id" in message) dispatch(message);
     else if ("connected" in message) {
-      listener.problem(message.connected ? "" : message.message);
+      listener.problem(message.connected ? "" : `The API server does not respond: ${message.message}`);
     } else {
       localStorage.setItem(SESSION_KEY, message.session);
       socket = candidate;

@@ -266,9 +266,9 @@ export function show(main, route, signal) {
   const update = (/** @type {ClusterMap} */ map) => {
     heat.update(map.nodes.length > NODE_CARDS_MAX ? map.nodes : []);
     render(body, columns(map));
+    const omitted = map.moreRoutes + map.moreServices + map.moreWorkloads;
     const more =
-      map.moreWorkloads > 0 &&
-      note(`${number(map.moreWorkloads)} more workloads are not shown. Search, or select a namespace.`);
+      omitted > 0 && note(`${count(omitted, "more object")} not shown. Search, or select a namespace.`);
     render(notes, more, unreadableNote(map.unreadable));
     edges = edgesOf(map);
     drawLines();
