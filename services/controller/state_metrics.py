@@ -38,9 +38,6 @@ class StateMetrics:
 
     async def serve(self, request: Request, reply: Reply) -> None:
         """Respond to an authorized scrape. Raises ApiError, before the response begins."""
-        # Handlers start eagerly, and miss a cancellation that comes before they first resume.
-        # Take the slot only after that, so that it is always released.
-        await asyncio.sleep(0)
         if self._elected is not None and not self._elected.is_leader:
             if not self._progress.stands_by:
                 raise Unavailable("this controller is not the leader, and knows of no other")

@@ -61,7 +61,9 @@ def run(
         asyncio.tasks._leave_task(loop, stand_in)
         if caller is not None:
             asyncio.tasks._enter_task(loop, caller)
-    task = tasks.create_task(_go_on(coroutine, awaited), name=name, context=context)
+    rest = _go_on(coroutine, awaited)
+    rest.send(None)  # a coroutine that has not started cannot catch a cancellation
+    task = tasks.create_task(rest, name=name, context=context)
     stand_in.task = task
     if stand_in.is_cancelled:
         task.cancel()
@@ -75,8 +77,12 @@ async def _go_on(coroutine: Coroutine[Any, Any, None], awaited: Any) -> None:
 @types.coroutine
 def _rest(coroutine: Coroutine[Any, Any, None], awaited: Any) -> Generator[Any, Any, None]:
     """Yield what a coroutine waits for, beginning with what it waits for already."""
+    is_first = True
     while True:
         try:
+            if is_first:
+                is_first = False
+                yield from _until_first_step(awaited)
             sent = yield awaited
         except GeneratorExit:
             coroutine.close()
@@ -90,3 +96,16 @@ def _rest(coroutine: Coroutine[Any, Any, None], awaited: Any) -> Generator[Any, 
             awaited = step(argument)
         except StopIteration:
             return
+
+
+def _until_first_step(awaited: Any) -> Generator[None, None, None]:
+    """Pause until the task starts. Treat an earlier cancellation as a waiting task would."""
+    if awaited is not None:
+        awaited._asyncio_future_blocking = False  # as a task does: nobody else could await it
+    try:
+        yield
+    except asyncio.CancelledError as error:
+        if awaited is None or not awaited.cancel(*error.args):
+            raise
+    if awaited is not None:
+        awaited._asyncio_future_blocking = True

@@ -150,3 +150,55 @@ async def test_the_caller_is_still_itself_afterwards() -> None:
     async with asyncio.TaskGroup() as tasks:
         eager.run(tasks, work(), "test")
         assert asyncio.current_task() is caller
+
+
+async def test_a_timeout_that_expires_before_the_task_starts_raises_timeout_error() -> None:
+    seen: list[str] = []
+
+    async def work() -> None:
+        try:
+            async with asyncio.timeout(0):
+                await asyncio.Event().wait()
+        except TimeoutError:
+            seen.append("late")
+
+    async with asyncio.TaskGroup() as tasks:
+        eager.run(tasks, work(), "test")
+    assert seen == ["late"]
+
+
+@pytest.mark.parametrize("state", ["pending", "done", "none"])
+async def test_a_cancellation_before_the_task_starts_reaches_the_coroutine(state: str) -> None:
+    seen: list[tuple[str, ...]] = []
+    gate: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+    async def work() -> None:
+        try:
+            await (asyncio.sleep(0) if state == "none" else gate)
+        except asyncio.CancelledError as error:
+            await asyncio.sleep(0)
+            seen.append(error.args)
+            raise
+
+    async with asyncio.TaskGroup() as tasks:
+        task = eager.run(tasks, work(), "test")
+        assert task is not None
+        if state == "done":
+            gate.set_result(None)
+        task.cancel("gone")
+    assert (seen, task.cancelled(), gate.cancelled()) == ([("gone",)], True, state == "pending")
+
+
+async def test_two_coroutines_may_first_wait_for_the_same_future() -> None:
+    seen: list[str] = []
+    gate: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+
+    async def work() -> None:
+        seen.append(await gate)
+
+    async with asyncio.TaskGroup() as tasks:
+        eager.run(tasks, work(), "first")
+        eager.run(tasks, work(), "second")
+        await asyncio.sleep(0)
+        gate.set_result("open")
+    assert seen == ["open", "open"]
