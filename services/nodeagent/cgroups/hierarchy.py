@@ -8,6 +8,7 @@ import os
 import signal
 import time
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -29,8 +30,9 @@ from ..core.resources.psi import KINDS, Stalls, stalls_of
 
 TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
 CONTROLLERS: Final = ("cpu", "cpuacct", "memory", "pids", "hugetlb")
-ACCOUNTING: Final = ("io", "blkio")
-"""Controllers that only count, in version 2 and in version 1."""
+IO_V1: Final = "blkio"
+IO_V2: Final = "io"
+"""Only counts disk I/O: where it is not delegated to us, limits apply without it."""
 ENDING_S: Final = 2.0
 """How long processes that were killed may take to leave their group."""
 LOOK_S: Final = 0.002
@@ -109,8 +111,11 @@ class V2:
         for name in filter(None, group.split("/")):
             offered = _read(path / "cgroup.controllers").split()
             on = _read(path / "cgroup.subtree_control").split()
-            for controller in {*CONTROLLERS, *ACCOUNTING} & {*offered} - {*on}:
+            for controller in {*CONTROLLERS} & {*offered} - {*on}:
                 (path / "cgroup.subtree_control").write_text(f"+{controller}")
+            if IO_V2 in offered and IO_V2 not in on:
+                with suppress(OSError):
+                    (path / "cgroup.subtree_control").write_text(f"+{IO_V2}")
             path /= name
             path.mkdir(exist_ok=True)
         self.change(group, values)
@@ -176,9 +181,12 @@ class V1:
 
     def make(self, group: str, values: Values) -> None:
         """Make a group with all above it, or bring it up to date."""
-        for controller in (*CONTROLLERS, *ACCOUNTING):
+        for controller in CONTROLLERS:
             if controller in self._mounts:
                 _at(self._mounts[controller], group).mkdir(parents=True, exist_ok=True)
+        if IO_V1 in self._mounts:
+            with suppress(OSError):
+                _at(self._mounts[IO_V1], group).mkdir(parents=True, exist_ok=True)
         self.change(group, values)
 
     def change(self, group: str, values: Values) -> None:
@@ -220,8 +228,9 @@ class V1:
 
     def doors(self, group: str) -> list[str]:
         """Return the files into which a process writes itself to belong to a group."""
-        names = self._mounts.keys() & {*CONTROLLERS, *ACCOUNTING}
-        paths = {_at(self._mounts[name], group) for name in names}
+        paths = {_at(self._mounts[name], group) for name in CONTROLLERS if name in self._mounts}
+        if IO_V1 in self._mounts and (io := _at(self._mounts[IO_V1], group)).is_dir():
+            paths.add(io)
         return sorted(str(path / PROCESSES) for path in paths)
 
     def kills(self, group: str) -> str:

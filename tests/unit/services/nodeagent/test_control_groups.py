@@ -187,3 +187,18 @@ def test_both_versions_report_disk_io_by_device() -> None:
     expected = (DiskIo("8:0", read_bytes=4096, written_bytes=8192, reads=1, writes=2),)
     assert usage_v1(first, 100).disks == usage_v2(second).disks == expected
     assert usage_v1({IO_BYTES_V1: "Total 0\n"}, 100).disks == ()
+
+
+def test_version_1_limits_a_group_that_cannot_join_blkio(tmp_path: Path) -> None:
+    (tmp_path / "blkio").touch()  # no directory can be made in it, even by root
+    hierarchy = V1({name: Mount(tmp_path / name) for name in ("blkio", "pids")})
+    hierarchy.make("/pod", Values(pids=7))
+    assert (tmp_path / "pids/pod/pids.max").read_text() == "7"
+    assert hierarchy.doors("/pod") == [str(tmp_path / "pids/pod/cgroup.procs")]
+
+
+def test_version_2_makes_a_group_where_io_cannot_be_enabled(tmp_path: Path) -> None:
+    (tmp_path / "cgroup.controllers").write_text("io")
+    (tmp_path / "cgroup.subtree_control").symlink_to("/proc/version")  # not writable, even by root
+    V2(Mount(tmp_path)).make("/pod", Values())
+    assert (tmp_path / "pod").is_dir()
