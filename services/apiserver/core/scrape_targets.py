@@ -24,8 +24,7 @@ def agent_address(node: Json) -> str:
     port = trees.count(node, "status.daemonEndpoints.kubeletEndpoint.Port")
     for wanted in ("InternalIP", "Hostname"):
         for address in trees.items(node, "status.addresses"):
-            if address.get("type") == wanted and port:
-                host = address["address"]
+            if address.get("type") == wanted and port and (host := address.get("address")):
                 return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     return ""
 

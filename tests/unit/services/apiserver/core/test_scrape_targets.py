@@ -38,3 +38,12 @@ def test_local_components_are_scraped_directly_and_others_through_their_kubelet(
 def test_a_malformed_target_is_refused(setting: str) -> None:
     with pytest.raises(ValueError, match="--metrics-targets: Invalid value"):
         metrics_targets.parse([setting])
+
+
+def test_a_node_address_without_a_value_is_no_target() -> None:
+    incomplete = node("one", "", "")
+    incomplete["status"]["addresses"] = [
+        {"type": "InternalIP"},
+        {"type": "Hostname", "address": ""},
+    ]
+    assert list(groups([], [incomplete])) == []
