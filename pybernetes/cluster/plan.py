@@ -319,7 +319,8 @@ def store_endpoints(spec: ClusterSpec) -> str:
 def store_metrics_addresses(spec: ClusterSpec) -> dict[str, str]:
     """Return where this machine's store members serve /metrics over plain HTTP, by process.
 
-    A cluster that an older version started has no such ports until its next `up`.
+    There are none if the user has set PYBERNETES_STORE_METRICS_LISTEN, or until the next `up` of a
+    cluster that an older version started.
     """
     names = {f"store-{i}": f"store-{i}{METRICS_SUFFIX}" for i in _count(spec.stores)}
     return {name: _address(spec, port) for name, port in names.items() if port in spec.ports}

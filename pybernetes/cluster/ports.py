@@ -9,7 +9,7 @@ import math
 import os
 import random
 import socket
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from functools import cache
 from itertools import count, islice
 from pathlib import Path
@@ -36,19 +36,21 @@ XDIST_SHARES = 8
 def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]:
     """Return the port of every listener, by name: the one that it had, or a free one.
 
-    Those that are `listening` keep theirs.
+    Those that are `listening` keep theirs, and a running store stays without a metrics port.
 
     Stores and the Machines service keep theirs in any case: others know them by it.
     Nodes listen where kubelets do, if nobody else does at their addresses.
     """
-    found = {}
+    found, assigned = {}, {spec.api_port, *spec.ports.values()}
     for name in listeners(spec):
         had = spec.ports.get(name, 0)
+        if not had and name in listening and name.endswith(METRICS_SUFFIX):
+            continue
         is_fixed = name.startswith(("store-", MACHINE)) and not name.endswith(METRICS_SUFFIX)
         is_kept = had and (name in listening or is_fixed or is_free(had))
         usual = WELL_KNOWN.get(name, 0) if spec.machine else 0
         if not is_kept:
-            had = usual if usual and is_free(usual, spec.api_address) else free_port()
+            had = usual if usual and is_free(usual, spec.api_address) else free_port(assigned)
         found[name] = had
     for number in range(1, spec.nodes + 1):
         name = f"node-{number}"
@@ -57,17 +59,24 @@ def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]
         if is_free(KUBELET_PORT, spec.node_ip(number)):
             found[name] = KUBELET_PORT
         elif found[name] == KUBELET_PORT:
-            found[name] = free_port()
+            found[name] = free_port(assigned)
     return {**spec.ports, **found}
 
 
-def free_port() -> int:
-    """Return a port of ours that nobody on this machine listens on now.
+def without_store_metrics(ports: Mapping[str, int]) -> dict[str, int]:
+    """Return the ports, except the store members' metrics ports."""
+    return {name: port for name, port in ports.items() if not name.endswith(METRICS_SUFFIX)}
+
+
+def free_port(assigned: Collection[int] = ()) -> int:
+    """Return a port of ours that is not `assigned`, and that nobody on this machine listens on now.
 
     A process is not told the same one twice, so it may ask for several before it uses the first.
     Raises LookupError when none is free.
     """
     for port in islice(_way_through_ours(), len(OUR_PORTS)):
+        if port in assigned:
+            continue
         with socket.socket() as probe:
             try:
                 probe.bind(("", port))

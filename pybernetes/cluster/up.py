@@ -55,6 +55,8 @@ TAKEOVER_GRACE_S = 3.0
 """How long the services of a previous supervisor may drain."""
 FLAGS = {"tls_sans": "tls-san"}
 """Those that are not named like their field of ClusterSpec."""
+STORE_METRICS_VARIABLE = "PYBERNETES_STORE_METRICS_LISTEN"
+"""If it is set, the store gets no metrics port from us: that flag would override it."""
 ATTEMPTS_MAX = 3
 """`up` gives up when a process exits so often, even if it was ready in between."""
 
@@ -242,6 +244,8 @@ def prepare(
     elif saved is None and "api_port" not in given:
         spec = replace(spec, api_port=ports.free_port())
     spec = replace(spec, ports=ports.choose(spec, listening))
+    if STORE_METRICS_VARIABLE in os.environ:
+        spec = replace(spec, ports=ports.without_store_metrics(spec.ports))
     preflight.check(spec, listening)
     for name in launch.overridden(spec, os.environ):
         print(f"Warning: {name} is ignored: `pybernetes up` sets this flag", file=sys.stderr)

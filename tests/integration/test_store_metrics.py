@@ -1,13 +1,16 @@
 """What monitoring asks of the store: metrics under etcd's names, health, readiness."""
 
 import json
+import os
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from pybernetes.testing.local_cluster import LocalCluster, run
 from pybernetes.testing.local_store import LocalStore, local_store
 from pybernetes.testing.ports import free_port
 
@@ -150,3 +153,17 @@ def test_a_member_alone_lives_but_is_not_ready(store: LocalStore) -> None:
     assert "[-]linearizable_read failed: etcdserver: no leader" in text
     assert ask(store, 0, "/readyz?exclude=linearizable_read") == (200, "ok\n")
     assert metrics(store)["etcd_server_has_leader"] == 0
+
+
+def test_up_keeps_the_address_from_the_environment_also_when_it_adds_a_node(tmp_path: Path) -> None:
+    cluster, address = LocalCluster(tmp_path / "c", runtime="fake"), f"127.0.0.1:{free_port()}"
+    environment = {**os.environ, "PYBERNETES_STORE_METRICS_LISTEN": address}
+    try:
+        run(*cluster.up_command, env=environment)
+        pid = cluster.processes()["store-1"]["pid"]
+        replace(cluster, nodes=2).up()
+        assert cluster.processes()["store-1"]["pid"] == pid
+        with urllib.request.urlopen(f"http://{address}/livez", timeout=CALL_S) as answer:
+            assert answer.read() == b"ok\n"
+    finally:
+        cluster.down(purge=True)

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster import ports
+from pybernetes.cluster.plan import listeners
 from pybernetes.cluster.spec import ClusterSpec
 
 
@@ -74,3 +75,17 @@ def test_a_port_that_somebody_took_meanwhile_is_given_up_unless_it_is_a_stores(
             now = ports.choose(replace(shape, ports=before))
         assert (now[name] == before[name]) is stays
         assert {**now, name: 0} == {**before, name: 0}
+
+
+def test_a_new_listener_does_not_get_the_port_of_another_that_is_down(tmp_path: Path) -> None:
+    shape = ClusterSpec(tmp_path, privileged=False, pod_cidr="127.251.0.0/16")
+    older = {name: port for name, port in ports.choose(shape).items() if name != "store-1-metrics"}
+    spare = {ports.free_port() for _ in range(20)}
+    others = {f"other-{port}": port for port in ports.OUR_PORTS if port not in spare}
+    assert ports.choose(replace(shape, ports=older | others))["store-1-metrics"] in spare
+
+
+def test_a_store_that_runs_without_a_metrics_port_gets_none(tmp_path: Path) -> None:
+    shape = ClusterSpec(tmp_path, privileged=False, pod_cidr="127.251.0.0/16")
+    had = {name: port for name, port in ports.choose(shape).items() if name != "store-1-metrics"}
+    assert ports.choose(replace(shape, ports=had), listeners(shape)) == had
