@@ -6,7 +6,7 @@ Source: https://kubernetes.io/docs/concepts/configuration/organize-cluster-acces
 import base64
 import binascii
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -38,6 +38,7 @@ _UNSUPPORTED = {
     ),
 }
 _CERTIFICATE = ("client-certificate", "client-certificate-data", "client-key", "client-key-data")
+_FILE_NAMES = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
 
 
 class KubeconfigError(ValueError):
@@ -80,21 +81,26 @@ def load(
 ) -> Access:
     """Return the connection settings of a kubeconfig context, by default the current one.
 
-    Without `path`, it reads the first file in $KUBECONFIG, or ~/.kube/config. Embedded certificates
-    are written under `scratch`, readable only by this user; the caller removes that directory.
+    Without `path`, it merges the files in $KUBECONFIG, or reads ~/.kube/config. Embedded
+    certificates are written under `scratch`, readable only by this user; the caller removes it.
     A client certificate takes precedence over a token, as it does in the API server.
 
-    Exec plugins, impersonation and proxies are not supported. Unless `strict`, they are ignored
-    for a user with a client certificate and for an http server, as in earlier releases.
+    Exec plugins, impersonation, proxies and a path in the server's URL are not supported. Unless
+    `strict`, they are ignored for a user with a client certificate and for an http server, as in
+    earlier releases.
     Raises KubeconfigError.
     """
-    path = path or _default_path()
-    found, cluster, user = _chosen(path, context)
+    path, *others = [path] if path else _present(default_paths())
+    tree = _merged([path, *others]) if others else _tree(path)
+    found, cluster, user = _chosen(path, tree, context)
     server = _server(path, found, cluster)
     is_secure = server.scheme == "https"
     has_certificate = any(user.get(key) for key in _CERTIFICATE)
     if strict or (is_secure and not has_certificate):
         _refuse_unsupported(path, found, {"cluster": cluster, "user": user})
+        if server.path.strip("/"):  # it may choose one of several clusters behind a gateway
+            field = f"clusters[{found.get('cluster')}].cluster.server"
+            raise KubeconfigError(f"{path}: {field}: a path is not supported")
     if strict and not is_secure and (has_certificate or user.get("token") or user.get("tokenFile")):
         raise KubeconfigError(f"{path}: credentials require an https server")
     tls: TlsFiles | Path | None = None
@@ -142,7 +148,7 @@ def _token(path: Path, field: str, user: Mapping[str, Any]) -> Token:
 
 def load_token(scratch: Path, path: Path, context: str = "") -> TokenAccess:
     """Like `load`, for a kubeconfig whose user has a bearer token."""
-    found, cluster, user = _chosen(path, context)
+    found, cluster, user = _chosen(path, _tree(path), context)
     server, token = _server(path, found, cluster), user.get("token")
     if server.scheme != "https":
         raise KubeconfigError(f"{path}: a token requires an https server")
@@ -175,7 +181,7 @@ def replace_certificate(path: Path, user: str, cert: bytes, key: bytes, ca: byte
 
 def node_settings(path: Path) -> Mapping[str, str]:
     """Return the flags that a kubeconfig has for node agents. Raises KubeconfigError."""
-    return _node_settings(_chosen(path, "")[1])
+    return _node_settings(_chosen(path, _tree(path), "")[1])
 
 
 def _node_settings(cluster: Mapping[str, Any]) -> Mapping[str, str]:
@@ -195,9 +201,23 @@ def _tree(path: Path) -> Mapping[str, Any]:
     return tree
 
 
-def _chosen(path: Path, context: str) -> tuple[Mapping[str, Any], ...]:
+def _merged(paths: Sequence[Path]) -> Mapping[str, Any]:
+    """As in kubectl, the first value wins, and a file name is relative to its own kubeconfig."""
+    merged: dict[str, Any] = {"clusters": [], "users": [], "contexts": []}
+    for path in paths:
+        tree = _tree(path)
+        merged["current-context"] = merged.get("current-context") or tree.get("current-context")
+        for kind in ("cluster", "user", "context"):
+            for each in tree.get(f"{kind}s") or ():
+                if isinstance(each, Mapping) and isinstance(entry := each.get(kind), dict):
+                    for key in filter(entry.get, _FILE_NAMES):
+                        entry[key] = path.parent.absolute() / str(entry[key])
+                merged[f"{kind}s"].append(each)
+    return merged
+
+
+def _chosen(path: Path, tree: Mapping[str, Any], context: str) -> tuple[Mapping[str, Any], ...]:
     """Return a context, its cluster and its user."""
-    tree = _tree(path)
     chosen = context or str(tree.get("current-context") or "")
     if not chosen:
         raise KubeconfigError(f"{path}: current-context: Required value")
@@ -214,9 +234,15 @@ def _server(path: Path, found: Mapping[str, Any], cluster: Mapping[str, Any]) ->
     raise KubeconfigError(f"{path}: clusters[{found.get('cluster')}].cluster.server: not a URL")
 
 
-def _default_path() -> Path:
-    listed = os.environ.get(VARIABLE, "").split(os.pathsep)[0]
-    return Path(listed) if listed else Path.home() / DEFAULT_PATH
+def default_paths() -> list[Path]:
+    """Return the files that kubectl reads: those in $KUBECONFIG, else ~/.kube/config."""
+    listed = os.environ.get(VARIABLE, "").split(os.pathsep)
+    return [Path(each) for each in dict.fromkeys(listed) if each] or [Path.home() / DEFAULT_PATH]
+
+
+def _present(paths: list[Path]) -> list[Path]:
+    """Skip missing and empty files, unless there is no other: reading it then names the error."""
+    return [each for each in paths if os.path.exists(each) and each.stat().st_size] or paths[:1]
 
 
 def _entry(path: Path, tree: Mapping[str, Any], kind: str, name: str) -> Mapping[str, Any]:

@@ -115,22 +115,6 @@ class Rest:
             async for chunk in response.content.iter_any():
                 yield chunk
 
-    async def watch(
-        self, path: str, query: Mapping[str, str], *, accept: str = JSON
-    ) -> AsyncGenerator[Json, None]:
-        """Yield the events of a watch; an ERROR event is raised. Close it with `aclosing`."""
-        chunks = self.stream(path, {**query, "watch": "true"}, accept=accept)
-        rest = b""
-        try:
-            async for chunk in chunks:
-                *lines, rest = (rest + chunk).split(b"\n")
-                for event in map(orjson.loads, filter(None, lines)):
-                    if event["type"] == "ERROR":
-                        raise errors.from_status(event["object"])
-                    yield event
-        finally:
-            await chunks.aclose()
-
     @asynccontextmanager
     async def websocket(
         self, path: str, query: Query, protocol: str

@@ -1,6 +1,9 @@
 """One kubeconfig gives a gRPC and a REST client, with a certificate or with a token."""
 
 import asyncio
+import base64
+import json
+import os
 from collections.abc import Iterator
 from contextlib import aclosing
 from pathlib import Path
@@ -88,6 +91,35 @@ async def test_a_server_that_is_no_url_is_refused(admin, tmp_path, server) -> No
             pass
 
 
+async def test_a_server_with_a_path_is_refused(admin, tmp_path) -> None:
+    with pytest.raises(KubeconfigError, match="server: a path is not supported"):
+        async with open_connection(changed(admin, tmp_path, server="https://127.0.0.1/clusters/a")):
+            pass
+
+
+async def test_the_files_in_the_variable_are_merged(admin, tmp_path, monkeypatch) -> None:
+    tree = yaml.safe_load(admin.read_text())
+    cluster, user = tree["clusters"][0]["cluster"], tree["users"][0]["name"]
+    (other := tmp_path / "other").mkdir()
+    ca = cluster.pop("certificate-authority-data", None)
+    pem = base64.b64decode(ca) if ca else Path(cluster["certificate-authority"]).read_bytes()
+    (other / "ca").write_bytes(pem)
+    cluster["certificate-authority"] = "ca"
+    first = {
+        "current-context": tree["current-context"],
+        "users": [{"name": user, "user": {"token": BOB_TOKEN}}],
+    }
+    (tmp_path / "first").write_text(yaml.safe_dump(first))
+    (tmp_path / "empty").touch()
+    (other / "second").write_text(yaml.safe_dump(tree | {"current-context": "unused"}))
+    files = (str(tmp_path / each) for each in ("absent", "empty", "first", "other/second"))
+    monkeypatch.setenv("KUBECONFIG", os.pathsep.join(("", *files)))
+    monkeypatch.setenv("HOME", str(tmp_path))
+    async with connect() as client:
+        with pytest.raises(errors.Forbidden, match='User "bob"'):
+            await client.list(ConfigMap)
+
+
 async def test_only_connect_ignores_impersonation_beside_a_certificate(admin, tmp_path) -> None:
     user = yaml.safe_load(admin.read_text())["users"][0]["user"] | {"as": "eve"}
     path = changed(admin, tmp_path, user)
@@ -98,7 +130,7 @@ async def test_only_connect_ignores_impersonation_beside_a_certificate(admin, tm
             pass
 
 
-async def test_rest_writes_watches_and_reports_warnings(admin) -> None:
+async def test_rest_writes_streams_and_reports_warnings(admin) -> None:
     async with open_connection(admin) as connection, asyncio.timeout(60):
         rest, large = connection.rest, {"a": "x" * 900_000}
         body = {"metadata": {"name": "large"}, "data": large, "typo": 1}
@@ -106,9 +138,8 @@ async def test_rest_writes_watches_and_reports_warnings(admin) -> None:
         assert response.warnings == ('unknown field "typo"',)
         with pytest.raises(errors.AlreadyExists):
             await rest.request("POST", CONFIG_MAPS, body=body)
-        watch = rest.watch(CONFIG_MAPS, {"fieldSelector": "metadata.name=large"})
-        async with aclosing(watch):
-            assert (await anext(watch))["object"]["data"] == large
+        chunks = [each async for each in rest.stream(f"{CONFIG_MAPS}/large")]
+        assert json.loads(b"".join(chunks))["data"] == large
 
 
 async def test_a_server_that_is_down_is_unavailable(admin, tmp_path) -> None:

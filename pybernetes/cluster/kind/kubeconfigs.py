@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from pybernetes.client.kubeconfig import DEFAULT_PATH, VARIABLE
+from pybernetes.client.kubeconfig import default_paths
 from pybernetes.component import yaml_text
 from pybernetes.component.files import replace_file
 from pybernetes.machinery import yaml_values
@@ -22,8 +22,7 @@ LOCK_POLL_S = 0.02
 
 def paths(explicit: str) -> list[Path]:
     """Return the files that kubectl reads: the flag, else $KUBECONFIG, else ~/.kube/config."""
-    listed = [explicit] if explicit else os.environ.get(VARIABLE, "").split(os.pathsep)
-    return [Path(each) for each in dict.fromkeys(listed) if each] or [Path.home() / DEFAULT_PATH]
+    return [Path(explicit)] if explicit else default_paths()
 
 
 def target(explicit: str) -> Path:
