@@ -7,10 +7,10 @@ from pybernetes.client.connection import Connection
 from pybernetes.client.rest import Response, path_of
 from pybernetes.component.clock import SystemClock
 from pybernetes.diagnosis.evidence import Addresses
-from pybernetes.machinery.errors import BadRequest, NotFound
+from pybernetes.machinery.errors import ApiError, BadRequest, NotFound
 from pybernetes.machinery.resource import Json
 
-from .connection import ConnectionState
+from .connection import ConnectionState, is_transient
 from .core import kinds
 from .core.kinds import Kind
 from .core.params import Ref
@@ -29,15 +29,12 @@ class Cluster:
     def __init__(
         self, clients: Connection, user: str, components: Addresses, tasks: asyncio.TaskGroup
     ) -> None:
+        """`tasks` is for work that outlives a channel. A task that fails ends the console."""
         self.rest = clients.rest
-        self.client = clients.client
-        self.access = clients.access
         self.server = clients.access.url
         self.namespace = clients.access.namespace
         self.user = user
         self.clock = SystemClock()
-        self.tasks = tasks
-        """For work that outlives a channel. A task that fails ends the console."""
         self.connection = ConnectionState(self.rest)
         self.mirrors = Mirrors(self.rest, self.connection, tasks)
         sources = Sources(clients, components, self.connection, self.kinds, self.clock)
@@ -47,21 +44,26 @@ class Cluster:
 
     async def kinds(self) -> dict[str, Kind]:
         """Discover the server's resources. During an outage, wait for its end."""
+        return await self.connection.retrying(self._discover)
 
-        async def discover() -> dict[str, Kind]:
-            return kinds.parse(
-                [await self.rest.get(it, accept=DISCOVERY) for it in ("/api", "/apis")]
-            )
-
-        self._kinds = await self.connection.retrying(discover)
+    async def _discover(self) -> dict[str, Kind]:
+        documents = [await self.rest.get(it, accept=DISCOVERY) for it in ("/api", "/apis")]
+        self._kinds = kinds.parse(documents)
         self._discovered_s = self.clock.monotonic_s()
         return self._kinds
 
     async def kind(self, resource: str) -> Kind:
         """Return a resource such as `deployments.apps`. Raises NotFound."""
         is_old = self.clock.monotonic_s() - self._discovered_s > DISCOVERY_LIFETIME_S
-        if resource not in self._kinds or (is_old and self.connection.connected):
+        if resource not in self._kinds:
             await self.kinds()
+        elif is_old and self.connection.connected:
+            try:  # only once: an action must not wait for the end of an outage, and run then
+                async with self.connection.guard():
+                    await self._discover()
+            except ApiError as error:
+                if not is_transient(error):
+                    raise
         if resource not in self._kinds:
             raise NotFound(f'the server doesn\'t have a resource type "{resource}"')
         return self._kinds[resource]

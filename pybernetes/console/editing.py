@@ -16,28 +16,31 @@ ATTEMPTS_MAX = 10
 
 async def source(cluster: Cluster, ref: Ref) -> Json:
     """Return the YAML to edit."""
-    _, path = await cluster.locate(ref)
-    return {"yaml": await asyncio.to_thread(edits.source, await cluster.rest.get(path))}
+    kind, path = await cluster.locate(ref)
+    obj, with_status = await cluster.rest.get(path), "status" not in kind.subresources
+    return {"yaml": await asyncio.to_thread(edits.source, obj, with_status=with_status)}
 
 
 async def save(cluster: Cluster, params: Save) -> Json:
     """Apply the user's changes, or try them with a dry run; return what they change."""
-    _, path = await cluster.locate(params)
+    kind, path = await cluster.locate(params)
+    with_status = "status" not in kind.subresources
     edited = await asyncio.to_thread(parse, params.yaml)
     original = await asyncio.to_thread(parse, params.original)
     query = {"fieldValidation": "Strict", **({"dryRun": "All"} if params.dry_run else {})}
     attempts = 0
     while True:
         current = await cluster.rest.get(path)
-        warnings = edits.check(original, edited, current)
-        patch = edits.patch(original, edited, current)
+        warnings = edits.check(original, edited, current, with_status=with_status)
+        patch = edits.patch(original, edited, current, with_status=with_status)
         try:
             response = await cluster.patch(path, patch, query)
         except Conflict:
             if (attempts := attempts + 1) >= ATTEMPTS_MAX:
                 raise
         else:
-            diff = await asyncio.to_thread(edits.diff, current, response.json())
+            saved = response.json()
+            diff = await asyncio.to_thread(edits.diff, current, saved, with_status=with_status)
             return {"diff": diff, "warnings": [*warnings, *response.warnings]}
 
 

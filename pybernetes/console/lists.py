@@ -12,8 +12,6 @@ from .core.params import Listing, Nothing
 from .core.rows import Rows
 from .mirror import Selection
 
-_EVENTS = ("events", "events.events.k8s.io")
-
 
 async def kinds(cluster: Cluster, params: Nothing) -> Json:
     """Return the kinds that can be listed."""
@@ -38,7 +36,7 @@ async def table(cluster: Cluster, params: Listing) -> AsyncGenerator[Json, None]
         raise MethodNotAllowed(f"{kind.name} cannot be listed")
     resource = kind.resource
     selection = Selection(kind, params.namespace if resource.namespaced else "")
-    with cluster.mirrors.shared(selection, partial(Rows, of_events=kind.name in _EVENTS)) as mirror:
+    with cluster.mirrors.shared(selection, partial(Rows, kind.name)) as mirror:
         async for rows in mirror.updates(partial=True):
             about = {"kind": resource.kind, "namespaced": resource.namespaced}
             yield {**about, **rows.page(params), "complete": mirror.is_complete}

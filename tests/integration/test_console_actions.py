@@ -79,10 +79,12 @@ async def test_a_custom_resource_is_scaled_and_edited(cluster, page) -> None:
     original = (await page.call("source", **ref))["yaml"]
     await page.call("scale", **ref, replicas=4)
     await view.until(lambda it: it["replicas"] == 4)
-    edited = original.replace("flag: 1", "flag: true")
+    edited = original.replace("flag: 1", "flag: true") + "status: {phase: Full}\n"
     await page.call("save", **ref, original=original, yaml=edited, dryRun=False)
-    spec = cluster.kubectl_json("get", "pool", "p")["spec"]
-    assert json.dumps(spec, sort_keys=True) == '{"flag": true, "size": 4}'
+    pool = cluster.kubectl_json("get", "pool", "p")
+    assert json.dumps(pool["spec"], sort_keys=True) == '{"flag": true, "size": 4}'
+    assert pool["status"] == {"phase": "Full"}  # the CRD has no status subresource
+    assert "phase: Full" in (await page.call("source", **ref))["yaml"]
 
 
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet"])

@@ -17,11 +17,11 @@ import pytest
 from yarl import URL
 
 from pybernetes.client.connection import open_connection
+from pybernetes.console import actions, server
 from pybernetes.console import page as pages
-from pybernetes.console import server
 from pybernetes.console.channels import CHANNELS, Call
 from pybernetes.console.cluster import Cluster
-from pybernetes.console.core.params import Nothing
+from pybernetes.console.core.params import Nothing, Ref
 from pybernetes.console.core.sessions import Sessions
 from pybernetes.machinery import errors
 from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
@@ -187,6 +187,22 @@ async def test_a_list_is_read_again_when_its_watch_is_too_old(api, console) -> N
         finally:
             console.process.send_signal(signal.SIGCONT)
         await view.until(lambda it: it["matched"] == 0)
+
+
+async def test_an_action_fails_in_an_outage_instead_of_running_after_it(
+    api, kubeconfig, monkeypatch
+) -> None:
+    monkeypatch.setattr("pybernetes.console.cluster.DISCOVERY_LIFETIME_S", 0.0)
+    async with open_connection(kubeconfig) as clients, asyncio.TaskGroup() as tasks:
+        cluster = Cluster(clients, "me", {}, tasks)
+        await cluster.kinds()
+        api.kill("apiserver")
+        try:
+            with pytest.raises(errors.Unavailable):
+                async with asyncio.timeout(20):
+                    await actions.delete(cluster, Ref(resource="nodes", name="a"))
+        finally:
+            api.start_apiserver()
 
 
 async def test_a_bug_ends_only_its_channel(kubeconfig, monkeypatch, capsys) -> None:

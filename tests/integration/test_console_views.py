@@ -83,7 +83,7 @@ async def test_every_kind_can_be_listed(page: Page) -> None:
         **{"namespaced": True, "shortNames": ["deploy"]},
     }
     tables = {name: await page.view("list", resource=name) for name in kinds}
-    assert tables["pods"]["columns"] == ["Ready", "Status", "Restarts"]
+    assert tables["pods"]["columns"] == ["Ready", "Status", "Restarts", "Node"]
     assert tables["events"]["columns"] == ["Type", "Reason", "Object", "Message"]
     assert names(tables["nodes"]) == names(tables["nodes.metrics.k8s.io"]) == ["node-1"]
     with pytest.raises(errors.NotFound, match='resource type "nothings"'):
@@ -153,6 +153,7 @@ async def test_a_pod_has_details_events_and_usage_from_before_it_exists(cluster,
     apply(cluster, python_pod("busy", "time.sleep(900)", resources=limits))
     details = await view.until(lambda it: ["Status", "Running"] in it["facts"])
     assert dict(details["facts"])["Node"] == "node-1"
+    await page.view("list", lambda it: "busy" in names(it), resource="pods", search="node-1")
     assert (details["containers"], details["actions"]) == (["main"], ["edit", "delete"])
     assert (details["hasUsage"], details["replicas"]) == (True, None)
     assert "managedFields" not in yaml.safe_load(details["yaml"])["metadata"]
@@ -227,6 +228,7 @@ async def test_a_limited_user_sees_and_does_only_what_rbac_allows(cluster, tmp_p
     cluster.kubectl("create", "namespace", "team")
     apply(cluster, core("ConfigMap", "mine", "team"), core("Secret", "key", "team"))
     rules = {"pods": "get,list,watch,delete", "configmaps": "get", "serviceaccounts": "list"}
+    rules["namespaces"] = "get,patch"  # a Role applies to its own Namespace object
     kubeconfig = token_kubeconfig(cluster, tmp_path, "team", rules)
     with running_console("--kubeconfig", kubeconfig) as console:
         async with console.page() as page:
@@ -235,6 +237,9 @@ async def test_a_limited_user_sees_and_does_only_what_rbac_allows(cluster, tmp_p
             assert (await page.view("list", resource="pods", namespace="team"))["complete"]
             accounts = await page.view("list", resource="serviceaccounts", namespace="team")
             assert "limited" in names(accounts)
+            assert (await page.view("object", **ref("namespaces", "team", "")))["actions"] == [
+                "edit"
+            ]
             view = await page.open("object", **ref("configmaps", "mine", "team"))
             assert (await view.until())["actions"] == []
             cluster.kubectl("label", "-n", "team", "configmap/mine", "seen=yes")

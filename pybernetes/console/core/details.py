@@ -35,7 +35,8 @@ class Permission(NamedTuple):
 
 def needs(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ...]]:
     """Return the actions that apply to a kind, each with the permissions that it needs."""
-    get = Permission("get", kind.resource.group, kind.resource.plural, ref.namespace, ref.name)
+    namespace = ref.name if kind.name == "namespaces" else ref.namespace  # as in its requests
+    get = Permission("get", kind.resource.group, kind.resource.plural, namespace, ref.name)
     patch = get._replace(verb="patch")
     found: dict[str, tuple[Permission, ...]] = {}
     if "scale" in kind.subresources:

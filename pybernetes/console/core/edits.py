@@ -2,6 +2,8 @@
 
 Differs: `kubectl edit` overwrites a field that someone else changed meanwhile. Here that is a
 Conflict, while changes to other fields, and to other items of a list, are kept.
+
+`with_status` is for a resource without a status subresource, where status is an ordinary field.
 """
 
 import difflib
@@ -21,14 +23,14 @@ _ITEM_KEYS = ("name", "mountPath", "containerPort", "port", "key", "type")
 _MISSING: Any = object()
 
 
-def source(obj: Json) -> str:
+def source(obj: Json, *, with_status: bool = False) -> str:
     """Return the YAML to edit. It keeps the UID, by which a replaced object is noticed."""
-    tree = _editable(obj)
+    tree = _editable(obj, with_status)
     tree["metadata"]["uid"] = obj["metadata"].get("uid", "")
     return _dump(tree)
 
 
-def check(original: Json, edited: Json, current: Json) -> list[str]:
+def check(original: Json, edited: Json, current: Json, *, with_status: bool = False) -> list[str]:
     """Return warnings about changes that are not sent. Raises BadRequest, Conflict."""
     for path in _IDENTITY:
         was, given = _at(current, path), _at(edited, path)
@@ -36,24 +38,25 @@ def check(original: Json, edited: Json, current: Json) -> list[str]:
             raise BadRequest(f'{path} cannot be changed: it must be "{was or ""}"')
     if _at(original, "metadata.uid") not in (None, _at(current, "metadata.uid")):
         raise Conflict("the object was deleted and created again while you edited it")
+    ignored = [] if with_status else ["status"]
     return [
         f"{path} is set by the server; your value is ignored"
-        for path in ("status", *(f"metadata.{key}" for key in _SERVER_METADATA))
+        for path in (*ignored, *(f"metadata.{key}" for key in _SERVER_METADATA))
         if _at(edited, path) not in (None, _at(original, path), _at(current, path))
     ]
 
 
-def patch(original: Json, edited: Json, current: Json) -> Json:
+def patch(original: Json, edited: Json, current: Json, *, with_status: bool = False) -> Json:
     """Return the merge patch with the user's changes, valid for this version. Raises Conflict."""
-    theirs = _editable(current)
-    changes = _changes(theirs, _merge(_editable(original), _editable(edited), theirs, ""))
+    base, mine, theirs = (_editable(each, with_status) for each in (original, edited, current))
+    changes = _changes(theirs, _merge(base, mine, theirs, ""))
     version = current["metadata"]["resourceVersion"]
     return {**changes, "metadata": {**changes.get("metadata", {}), "resourceVersion": version}}
 
 
-def diff(before: Json, after: Json) -> list[str]:
+def diff(before: Json, after: Json, *, with_status: bool = False) -> list[str]:
     """Return the lines of a unified diff, without its file names."""
-    old, new = (_dump(_editable(each)).split("\n")[:-1] for each in (before, after))
+    old, new = (_dump(_editable(each, with_status)).split("\n")[:-1] for each in (before, after))
     return list(difflib.unified_diff(old, new, lineterm=""))[2:]
 
 
@@ -66,9 +69,10 @@ def _at(obj: Json, path: str) -> Any:
     return (obj[above] if above else obj).get(key)
 
 
-def _editable(obj: Json) -> Json:
+def _editable(obj: Json, with_status: bool) -> Json:
     metadata = {key: it for key, it in obj["metadata"].items() if key not in _SERVER_METADATA}
-    return {**{key: it for key, it in obj.items() if key != "status"}, "metadata": metadata}
+    fields = {key: it for key, it in obj.items() if with_status or key != "status"}
+    return {**fields, "metadata": metadata}
 
 
 def _same(one: Any, other: Any) -> bool:

@@ -1,19 +1,16 @@
 """The nodes of the map, with totals of their pods that each event updates in O(1)."""
 
-import re
 from collections import Counter
-from typing import Final
 
 from pybernetes.api.core_v1 import Node, Pod, PodSpec
 from pybernetes.machinery import pod_resources, quantity
 
 from . import states
 from .pod_states import State
+from .rows import natural
 
 Row = tuple[str, State, int, int, int, int]
 """A `MapNode` of static/protocol.d.ts."""
-
-_NUMBER: Final = re.compile(r"([0-9]+)")
 
 
 class Nodes:
@@ -83,12 +80,6 @@ class Nodes:
             self._last_spec = spec
             self._last_requests = requested.get("cpu", 0), requested.get("memory", 0)
         return self._last_requests
-
-
-def natural(name: str) -> tuple[list[str | int], str]:
-    """Return a sort key that puts `node-2` before `node-10`."""
-    parts = _NUMBER.split(name)
-    return [int(each) if index % 2 else each for index, each in enumerate(parts)], name
 
 
 def is_heartbeat(old: Node, new: Node) -> bool:

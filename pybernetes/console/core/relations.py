@@ -17,9 +17,9 @@ from . import references
 from .cards import Cards, key_of
 from .health import FINDINGS_MAX
 from .model import Model
-from .nodes import natural
 from .pod_states import RANK
 from .routes import GATEWAY_GROUP
+from .rows import natural
 from .workloads import Key, Workload
 
 RELATED_MAX: Final = 100

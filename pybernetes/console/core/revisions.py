@@ -21,12 +21,12 @@ HISTORY = {
 JSON_PATCH = "application/json-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
-_REVISION = "deployment.kubernetes.io/revision"
+DEPLOYMENT_REVISION = "deployment.kubernetes.io/revision"
 _RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 _CAUSE = "kubernetes.io/change-cause"
 _NOT_ROLLED_BACK = (
     *("kubectl.kubernetes.io/last-applied-configuration", "deprecated.deployment.rollback.to"),
-    *(_REVISION, "deployment.kubernetes.io/revision-history"),
+    *(DEPLOYMENT_REVISION, "deployment.kubernetes.io/revision-history"),
     *("deployment.kubernetes.io/desired-replicas", "deployment.kubernetes.io/max-replicas"),
 )
 
@@ -35,7 +35,7 @@ def numbered(workload: Json, candidates: Iterable[Json]) -> dict[int, Json]:
     """Return a workload's ReplicaSets or ControllerRevisions by revision, newest first."""
     found = {}
     for each in candidates:
-        number = str(each.get("revision") or _annotations(each).get(_REVISION, ""))
+        number = str(each.get("revision") or _annotations(each).get(DEPLOYMENT_REVISION, ""))
         if number.isdecimal() and owners.is_controlled_by(each, workload["metadata"]["uid"]):
             found[int(number)] = each
     return dict(sorted(found.items(), reverse=True))

@@ -31,6 +31,9 @@ _DURATION = re.compile(r"([0-9]{1,9}[ydhms]){1,3}")
 _UNIT_S = {"y": 365 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
 _QUANTITY = re.compile(r"-?[0-9]{1,19}(\.[0-9]{1,19})?([KMGTPE]i|[numkMGTPE])?")
 _TIME_COLUMNS = ("Age", "Created At", "First Seen", "Last Seen")
+_EVENTS = ("events", "events.events.k8s.io")
+_WIDE_COLUMNS = {"pods": ("Node",)}
+"""The columns of `kubectl get -o wide` that a list has too."""
 
 
 class Row(Struct, frozen=True, gc=False):
@@ -97,16 +100,21 @@ def is_shown(column: Column) -> bool:
 class Rows:
     """A Store for the view `list`. The age of an Event is the time since it was last seen."""
 
-    def __init__(self, *, of_events: bool = False) -> None:
-        self.include = "Object" if of_events else "Metadata"
-        self._of_events = of_events
+    def __init__(self, resource: str = "") -> None:
+        self._of_events = resource in _EVENTS
+        self._wide = _WIDE_COLUMNS.get(resource, ())
+        self.include = "Object" if self._of_events else "Metadata"
         self._columns: list[tuple[int, Column]] = []
         self._rows: dict[Key, Row] = {}
         self._orders: dict[str, Any] = {}
 
     def set_columns(self, columns: tuple[Column, ...]) -> None:
         """Take the columns of the rows that follow; rows with other columns are dropped."""
-        shown = [(at, it) for at, it in enumerate(columns) if not it.priority and is_shown(it)]
+        shown = [
+            (at, it)
+            for at, it in enumerate(columns)
+            if is_shown(it) and (not it.priority or it.name in self._wide)
+        ]
         if shown != self._columns:
             self._columns, self._rows, self._orders = shown, {}, {}
 

@@ -11,9 +11,9 @@ from pybernetes.diagnosis.core.snapshot import controller_reference, template_of
 
 from . import states
 from .pod_states import State
+from .revisions import DEPLOYMENT_REVISION
 from .states import Summary
 
-DEPLOYMENT_REVISION: Final = "deployment.kubernetes.io/revision"
 DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
 POD_GENERATION: Final = "pod-template-generation"
 POD_REVISION: Final = "controller-revision-hash"

@@ -131,7 +131,7 @@ export interface ListParams {
 export interface Table {
   kind: string;
   namespaced: boolean;
-  /** The columns of `kubectl get`, without Name and Age, which the page adds. */
+  /** The columns of `kubectl get`, without Name and Age, which the page adds. Pods also have Node. */
   columns: string[];
   /** At most 100, from `offset`. `created` is in RFC 3339. */
   rows: { namespace: string; name: string; created: string; cells: string[] }[];
