@@ -276,11 +276,12 @@ def test_a_tab_of_a_restarted_console_recovers_when_another_signs_in(
         page = profile.new_page()
         with running_console(where) as first:
             page.goto(first.link)
-            page.get_by_role("link", name="Map").click()
-            expect(page.get_by_role("heading", name="Map")).to_be_visible()
+            expect(page.get_by_role("heading", name="Health")).to_be_visible()
         expect(page.get_by_role("banner")).to_contain_text(
             "connection to pybernetes console is lost"
         )
+        page.get_by_role("link", name="Map").click()
+        expect(page.get_by_role("heading", name="This page could not be loaded")).to_be_visible()
         with running_console(where, f"--port={first.origin.rpartition(':')[2]}") as second:
             expect(page.get_by_role("heading", name="Sign in")).to_be_visible()
             profile.new_page().goto(second.link)

@@ -20,6 +20,8 @@ CARDS_MAX: Final = 50
 """Of routes, of Services, and of workloads."""
 PODS_MAX: Final = 60
 """Of each workload."""
+PODS_IN_ALL_MAX: Final = 600
+"""Shared equally between the workloads. A browser takes long to lay out thousands of squares."""
 
 DRAWN: Final = frozenset(
     {
@@ -71,6 +73,7 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
     shown_workloads = _choose(workloads, {}, {})
     shown_services = _choose(services, backends, shown_workloads)
     shown_routes = _choose(routes, targets, shown_services)
+    room = min(PODS_MAX, PODS_IN_ALL_MAX // max(1, len(shown_workloads)))
     return {
         "routes": [
             cards.card(key, model.routes[key].summary) | _to(targets[key], shown_services)
@@ -81,7 +84,7 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
             | _to(backends[key], shown_workloads)
             for key in shown_services
         ],
-        "workloads": [_workload(cards, roots[key]) for key in shown_workloads],
+        "workloads": [_workload(cards, roots[key], room) for key in shown_workloads],
         "moreRoutes": len(routes) - len(shown_routes),
         "moreServices": len(services) - len(shown_services),
         "moreWorkloads": len(workloads) - len(shown_workloads),
@@ -124,7 +127,7 @@ def _to(keys: list[Key], shown: Mapping[Key, int]) -> Json:
     return {"to": sorted(shown[each] for each in keys if each in shown)}
 
 
-def _workload(cards: Cards, workload: Workload) -> Json:
+def _workload(cards: Cards, workload: Workload, room: int) -> Json:
     batches = list(workload.batches())
     pods: list[Json] = [
         {
@@ -134,7 +137,7 @@ def _workload(cards: Cards, workload: Workload) -> Json:
             "status": pod_states.status(pod),
             "outdated": batch.is_outdated,
         }
-        for batch, pod in _sample(batches)
+        for batch, pod in _sample(batches, room)
     ]
     pods.sort(key=lambda pod: str(pod["name"]))
     if workload.key in cards.severities:
@@ -156,9 +159,8 @@ def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
             pod["state"] = stuck.get(pod["status"], "busy")
 
 
-def _sample(batches: list[Batch]) -> Iterator[tuple[Batch, Pod]]:
+def _sample(batches: list[Batch], room: int) -> Iterator[tuple[Batch, Pod]]:
     """Yield the pods to show: those that are not ok, then a share of each revision's others."""
-    room = PODS_MAX
     left = sum(len(each.pods) for each in batches if each.state == "ok")
     for batch in sorted(batches, key=lambda it: (it.state == "ok", RANK[it.state], it.is_outdated)):
         count = min(room, len(batch.pods))

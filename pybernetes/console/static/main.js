@@ -28,6 +28,8 @@ const main = find("main");
 const menu = /** @type {HTMLSelectElement} */ (find("#namespace"));
 /** @type {AbortController | undefined} Set while signed in. */
 let session;
+/** A browser does not retry a module that failed to load, so only a reload recovers. */
+let needsReload = false;
 let namespaces = { names: /** @type {string[]} */ ([]), all: true };
 
 function showNamespaces() {
@@ -63,6 +65,7 @@ async function showRoute(signal) {
     if (view) view.show(main, route, signal);
     else main.append(h("h1", {}, "There is no such page"));
   } catch (error) {
+    needsReload = true;
     main.replaceChildren(h("h1", {}, "This page could not be loaded"), failure(/** @type {Error} */ (error)));
   }
   document.title = `${main.querySelector("h1")?.textContent} · Pybernetes`;
@@ -71,6 +74,7 @@ async function showRoute(signal) {
 
 /** @param {Welcome} welcome */
 function signedIn(welcome) {
+  if (needsReload) return location.reload();
   render(find("#user"), h("span", { title: welcome.server }, welcome.user));
   if (session) return;
   session = new AbortController();

@@ -95,7 +95,7 @@ export interface MapPod {
   outdated: boolean;
 }
 export interface MapWorkload extends Card {
-  /** At most 60, sorted by name; those that are not ok are always among them if they fit. */
+  /** At most 60 (600 in all), sorted by name; those that are not ok are always among them if they fit. */
   pods: MapPod[];
   morePods: number;
 }

@@ -80,6 +80,12 @@ def test_a_rollout_shows_both_revisions_in_proportion() -> None:
     assert (found["state"], found["morePods"]) == ("busy", 201 - PODS_MAX)
 
 
+def test_many_workloads_share_the_pods_that_a_map_has_room_for() -> None:
+    objects = [each for number in range(20) for each in application(f"web-{number}", 40)]
+    workloads = drawn(model_of(*objects))["workloads"]
+    assert [(len(each["pods"]), each["morePods"]) for each in workloads] == [(30, 10)] * 20
+
+
 def test_an_update_of_a_pod_does_not_change_which_pods_are_shown() -> None:
     objects = list(application("web", 2 * PODS_MAX))
     model = model_of(*objects)
