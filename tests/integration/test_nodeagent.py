@@ -224,7 +224,7 @@ async def test_pods_that_are_done_take_no_address_from_others(agent: Agent) -> N
 
 
 async def test_a_container_that_ends_is_started_again(agent: Agent) -> None:
-    agent.run("web", ["sh", "-c", "echo run; exit 1"])
+    agent.run("web", ["sh", "-c", "cat /proc/sys/kernel/random/uuid; exit 1"])
     await until(lambda: any(s.restart_count == 1 for s in agent.pod().status.container_statuses))
 
     def rests() -> bool:
@@ -232,7 +232,19 @@ async def test_a_container_that_ends_is_started_again(agent: Agent) -> None:
         return each.state.waiting is not None and each.state.waiting.reason == "CrashLoopBackOff"
 
     await until(rests)
-    assert await agent.log(previous=True) == b"run\n"
+    last_crash = await agent.log()
+    assert last_crash
+    assert await agent.log(previous=True) == last_crash
+
+
+async def test_a_probe_that_fails_without_output_is_an_event(agent: Agent) -> None:
+    agent.run("web", SLEEP, readinessProbe={"exec": {"command": ["false"]}, "timeoutSeconds": 20})
+
+    def messages() -> set[str]:
+        return {it.message.strip() for it in agent.api.list(Event) if it.reason == "Unhealthy"}
+
+    await until(lambda: bool(messages()))
+    assert messages() == {"Readiness probe failed:"}
 
 
 async def test_a_missing_configmap_is_explained_and_waited_for(agent: Agent) -> None:

@@ -25,11 +25,13 @@ OUTPUT = b"one\ntwo\nthree"
 
 
 class Pods:
-    """One pod of two containers; the first one has spoken."""
+    """One pod: container a has written a log, b has not started, and the run of gone is lost."""
 
     def __init__(self) -> None:
-        containers = [{"name": name, "image": "app"} for name in ("a", "b")]
-        self._pod = msgspec.convert(pod_tree(uid="u", containers=containers), Pod)
+        containers = [{"name": name, "image": "app"} for name in ("a", "b", "gone")]
+        status = {"containerStatuses": [{"name": "gone", "state": {"terminated": {"exitCode": 1}}}]}
+        tree = pod_tree(uid="u", containers=containers) | {"status": status}
+        self._pod = msgspec.convert(tree, Pod)
         self.known, self.asked = asyncio.Event(), asyncio.Event()
         self.known.set()
 
@@ -94,10 +96,15 @@ async def test_logs_are_chosen(agent: Any, options: dict[str, Any], expected: by
 @pytest.mark.parametrize(
     ("container", "options", "said"),
     [
-        (ref(""), {}, "a container name must be specified for pod web, choose one of: [a b]"),
+        (ref(""), {}, "a container name must be specified for pod web, choose one of: [a b gone]"),
         (ref("c"), {}, "container c is not valid for pod web"),
         (ref(pod="no"), {}, 'pod "no" in namespace "default" is not on this node'),
         (ref("b"), {}, 'container "b" in pod "web" is waiting to start: ContainerCreating'),
+        (
+            ref("gone"),
+            {},
+            'container "gone" in pod "web" is terminated, and its log is no longer on the node',
+        ),
         (
             ref("a"),
             {"previous": True},

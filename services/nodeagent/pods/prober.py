@@ -112,10 +112,10 @@ async def probe_for_ever(
     probe: Probe,
     ip: str,
     known: Verdict,
-    tell: Callable[[Kind, Verdict, str], None],
+    tell: Callable[[Kind, Verdict, str | None], None],
     warn: Callable[[Kind, str], None] = lambda _kind, _text: None,
 ) -> None:
-    """Probe again and again; `tell` each verdict, with what a failure said.
+    """Probe again and again; `tell` each verdict, with a failure's output or else None.
 
     A startup probe ends when it has passed.
     """
@@ -128,7 +128,7 @@ async def probe_for_ever(
             good, said = await prober.perform(uid, container, probe, ip, timeout_s)
             counts.probed(which, uid, perf_counter() - began_s, good=good)
             verdict = verdict.seen(probe, success=good)
-            tell(kind, verdict, "" if good else said)
+            tell(kind, verdict, None if good else said)
             if good and said and probe.http_get is not None:
                 warn(kind, said)
             if kind is Kind.STARTUP and verdict.good:

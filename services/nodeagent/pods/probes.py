@@ -99,11 +99,11 @@ class PodProbes:
         if pod.metadata.deletion_timestamp is not None:
             return known  # as the kubelet: a pod that ends is not probed
 
-        def tell(kind: Kind, verdict: Verdict, said: str) -> None:
+        def tell(kind: Kind, verdict: Verdict, said: str | None) -> None:
             turned = verdict.good != known.verdicts.get(kind, initial(kind)).good
             known.verdicts[kind] = verdict
             probe = of(container)[kind]
-            if said:
+            if said is not None:
                 self._warn(pod, container, "Unhealthy", f"{kind.value} probe failed: {said}")
             if turned or (kind is Kind.STARTUP and verdict.has_failed(probe)):
                 self._changed()
@@ -126,7 +126,7 @@ class PodProbes:
         container: Container,
         kind: Kind,
         ip: str,
-        tell: Callable[[Kind, Verdict, str], None],
+        tell: Callable[[Kind, Verdict, str | None], None],
     ) -> None:
         """Probe for ever; liveness and readiness begin once startup has passed."""
         if kind is not Kind.STARTUP and container.startup_probe is not None:

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 import grpc
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import ContainerStatus, Pod
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.rpc_server import peer_identity
 from pybernetes.machinery import timestamps
@@ -199,19 +199,25 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         """Return the run whose output is asked for. Raises BadRequest when there is none."""
         observed = await self._runtime.inspect(pod.metadata.uid)
         runs = observed.runs.get(name, ())
+        status = _status(pod, name)
         if previous:
-            ended = [run for run in runs[:-1] if run.phase is Phase.EXITED]
+            # The run in lastState. While the container waits to restart, that is the newest.
+            last = status.last_state.terminated
+            if not (runs and last and last.container_id == runs[-1].id):
+                runs = runs[:-1]
+            ended = [run for run in runs if run.phase is Phase.EXITED]
             if not ended:
                 raise BadRequest(
                     f'previous terminated container "{name}" in pod "{pod.metadata.name}" not found'
                 )
             return ended[-1]
-        if not runs:
-            raise BadRequest(
-                f'container "{name}" in pod "{pod.metadata.name}" is waiting to start:'
-                f" {_waiting_reason(pod, name)}"
-            )
-        return runs[-1]
+        if runs:
+            return runs[-1]
+        subject, waiting = f'container "{name}" in pod "{pod.metadata.name}"', status.state.waiting
+        if status.state.terminated is not None:
+            raise BadRequest(f"{subject} is terminated, and its log is no longer on the node")
+        reason = waiting.reason if waiting else "ContainerCreating"
+        raise BadRequest(f"{subject} is waiting to start: {reason}")
 
     def _selection(self, request: pb.LogsRequest) -> Selection:
         since = None
@@ -310,17 +316,14 @@ async def _carry_input(requests: AsyncIterator[pb.ExecInput], session: ExecSessi
                     session.resize(message.resize.width, message.resize.height)
 
 
-def _waiting_reason(pod: Pod, name: str) -> str:
+def _status(pod: Pod, name: str) -> ContainerStatus:
     status = pod.status
     every = (
         *status.init_container_statuses,
         *status.container_statuses,
         *status.ephemeral_container_statuses,
     )
-    for each in every:
-        if each.name == name and each.state.waiting is not None:
-            return each.state.waiting.reason
-    return "ContainerCreating"
+    return next((each for each in every if each.name == name), ContainerStatus(name=name))
 
 
 def authorize(context: Caller) -> None:
