@@ -53,7 +53,7 @@ async def wait(
 ) -> Json:
     """Return the object once it passes the test; for a deleted one, its final state.
 
-    Raises AssertionError with the result of `diagnose`, the last state seen and the events.
+    Raises AssertionError with the timeout, the result of `diagnose`, the last state and the events.
     """
     selector = f"metadata.name={name}"
     last: Json | None = None
@@ -88,8 +88,8 @@ async def wait(
         diagnosis = await _bounded(diagnose(), "No diagnosis") if diagnose else ""
     where = f" in namespace {namespace}" if resource.namespaced else ""
     parts = (
-        diagnosis,
         f"{resource.kind} {name}{where}: not {described} after {timeout_s:g} s",
+        diagnosis,
         _seen(last),
         f"Events in its namespace:\n{events_read.result()}",
     )

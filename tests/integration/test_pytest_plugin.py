@@ -136,7 +136,8 @@ def test_tests_have_clusters_without_root(pytester: pytest.Pytester) -> None:
     run.assert_outcomes(passed=13, failed=1)
     run.stdout.fnmatch_lines(
         [
-            "E*Deployment web in namespace test-what-never-comes-*: not Available after 2 s",
+            "*AssertionError: Deployment web in namespace test-what-never-comes-*:"
+            " not Available after 2 s",
             "*  - type: Available",
             "*  Warning Failed Pod/web-*: Error: failed to start container: *no-such-program*",
             "Objects, events and logs: left/*",

@@ -1,4 +1,4 @@
-"""A failed `pyb.wait` starts with the diagnosis."""
+"""A failed `pyb.wait` gives the diagnosis after its first line."""
 
 import asyncio
 
@@ -31,20 +31,21 @@ def is_backing_off(pod: dict) -> bool:
     return any(it["restartCount"] and "waiting" in it["state"] for it in statuses)
 
 
-def test_the_message_starts_with_the_cause_and_the_log(pyb):
+def test_the_cause_and_the_log_follow_the_timeout(pyb):
     pyb.apply(CRASHING)
     pyb.wait("pod", "web", is_backing_off)
     with pytest.raises(AssertionError) as failed:
         pyb.wait("pod", "web", "delete", timeout_s=1)
-    diagnosis, timeout, *_ = str(failed.value).split("\n\n")
+    timeout, diagnosis, *_ = str(failed.value).split("\n\n")
     assert diagnosis.startswith("ERROR CrashLoopBackOff: ")
     assert "| no database" in diagnosis
     assert timeout == f"Pod web in namespace {pyb.namespace}: not delete after 1 s"
 
 
 @pytest.mark.parametrize("name", ["kube-root-ca.crt", "absent"])
-def test_without_findings_the_message_starts_with_the_timeout(pyb, name):
-    timeout = pytest.raises(AssertionError, match=f"^ConfigMap {name} in namespace")
+def test_without_findings_the_state_follows_the_timeout(pyb, name):
+    expected = f"^ConfigMap {name} in namespace .*\n\n(Last observed|The object does not exist)"
+    timeout = pytest.raises(AssertionError, match=expected)
     with pyb.cluster.namespace() as healthy, timeout:
         healthy.wait(ConfigMap, name, "Ready", timeout_s=0.2)
 
@@ -70,5 +71,5 @@ def test_a_failed_diagnosis_does_not_hide_the_timeout(pyb, monkeypatch, diagnose
             client, ConfigMap.resource, name, pyb.namespace, never, "Ready", 0.2, diagnose
         )
 
-    with pytest.raises(AssertionError, match=f"^No diagnosis: {problem}\n\n.*not Ready after"):
+    with pytest.raises(AssertionError, match=f"^ConfigMap .* 0.2 s\n\nNo diagnosis: {problem}\n"):
         pyb.cluster.run(wait())
