@@ -153,7 +153,7 @@ class _Inquiry:
             )
         except errors.NotFound as error:
             raise _missing(ref) from error
-        except _UNREACHABLE as error:
+        except errors.ApiError as error:
             if reply is None:
                 raise
             found = Report([], [Gap.of("API server", error)])

@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
+from itertools import groupby
 from typing import Final, NamedTuple, TypeVar
 
 import grpc
@@ -75,7 +76,7 @@ async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Findi
 
 
 async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:
-    """Return the last lines of a container's log; long ones are truncated. Raises ApiError."""
+    """Return the end of a log, with long lines cut and repeats collapsed. Raises ApiError."""
     query = {
         "container": request.container,
         "previous": str(request.previous).lower(),
@@ -85,10 +86,12 @@ async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:
     path = path_of(Pod.resource, request.namespace, request.pod, "log")
     body = (await rest.request("GET", path, query, timeout_s=TIMEOUT_S)).body
     lines = (each.decode(errors="replace") for each in body.splitlines()[-LOG_LINES:])
-    return tuple(
-        each if len(each) <= LOG_LINE_CHARS_MAX else f"{each[:LOG_LINE_CHARS_MAX]}..."
-        for each in lines
-    )
+    return tuple(_shown(line, len([*repeats])) for line, repeats in groupby(lines))
+
+
+def _shown(line: str, count: int) -> str:
+    cut = line if len(line) <= LOG_LINE_CHARS_MAX else f"{line[:LOG_LINE_CHARS_MAX]}..."
+    return cut if count == 1 else f"{cut} [{count} times]"
 
 
 async def read_reports(

@@ -87,7 +87,13 @@ async def test_a_user_who_may_list_namespaces_reads_each_that_is_allowed(cluster
 
 async def test_logs_are_bounded_in_number_and_length(cluster):
     pyb = cluster.namespace()
-    pyb.apply(pod("noisy", "node-1", r"seq 100; printf '\377\n'; printf '%010000d\n' 0"))
+    pyb.apply(
+        pod(
+            "noisy",
+            "node-1",
+            r"seq 100; yes same | head -3; printf '\377\n'; printf '%010000d\n' 0",
+        )
+    )
     pyb.wait(Pod, "noisy", lambda found: found.status.phase == "Succeeded")
     pods = ["noisy", *["absent"] * evidence.LOGS_MAX]
     requests = [LogRequest(pyb.namespace, it, f"c{at}", False) for at, it in enumerate(pods)]
@@ -96,7 +102,12 @@ async def test_logs_are_bounded_in_number_and_length(cluster):
     findings = [Finding(ERROR, "Test", "", chain, wants_log=each) for each in requests]
     async with open_connection(cluster.kubeconfig) as connection:
         found, gaps = await evidence.with_logs(connection.rest, findings)
-    assert found[0].log == (*map(str, range(93, 101)), "\ufffd", "0" * 500 + "...")
+    assert found[0].log == (
+        *map(str, range(96, 101)),
+        "same [3 times]",
+        "\ufffd",
+        "0" * 500 + "...",
+    )
     assert [each.reason for each in gaps] == [
         "only the first 20 logs are read",
         'pods "absent" not found',

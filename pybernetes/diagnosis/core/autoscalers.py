@@ -29,26 +29,33 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
     workload = target and inquiry.snapshot.find(target)
     able, active = condition(hpa, "AbleToScale"), condition(hpa, "ScalingActive")
     if target and workload is None and inquiry.snapshot.is_absent(target):
-        summary = f'The HPA\'s target, {target.kind} "{target.name}", does not exist.'
-        step = f"Create it, or correct scaleTargetRef: {kubectl('edit', ref)}"
+        summary = f"{target.title}, the target of an HPA, does not exist."
+        step = f"Create the {target.kind}, or correct scaleTargetRef: {kubectl('edit', ref)}"
         yield Cause("ScaleTargetNotFound", summary, (ref, target), (), step, due=due)
     elif target and workload and (missing := _missing_request(inquiry, hpa, workload)):
         container, resource = missing
-        summary = f'The HPA has no utilization: container "{container}" has no {resource} request.'
+        summary = (
+            f'HPA "{ref.name}" cannot compute utilization: container "{container}" has no'
+            f" {resource} request."
+        )
         amount = f"--requests={resource}={'100m' if resource == 'cpu' else '128Mi'}"
-        step = f"Request what it needs: {kubectl('set resources', target, '-c', container, amount)}"
+        change = kubectl("set resources", target, "-c", container, amount)
+        step = f"Give the container a {resource} request, for example: {change}"
         yield Cause("MissingResourceRequest", summary, (ref, target), (), step, WARNING, due)
     elif able is not None and able.status == "False":
         if not (workload and able.message.endswith("not found")):
-            step, due = f"Check it: {kubectl('describe', ref)}", changed(able) + CONTROLLER_GRACE
-            summary = "The HPA cannot scale its target."
+            summary, due = (
+                f'HPA "{ref.name}" cannot scale its target.',
+                changed(able) + CONTROLLER_GRACE,
+            )
+            step = f"Check the HPA's conditions and events: {kubectl('describe', ref)}"
             yield Cause(able.reason, summary, (ref,), [able.message], step, due=due)
     elif active is not None and active.status == "False" and active.reason != "ScalingDisabled":
         is_resource = active.reason.endswith("ResourceMetric")
         is_early = is_resource and (workload or "missing request" not in active.message)
         due = changed(active) + (METRICS_GRACE if is_early else CONTROLLER_GRACE)
-        summary, evidence = "The HPA gets no metrics.", [active.message]
-        step = f"Check its metrics, and the API that serves them: {kubectl('describe', ref)}"
+        summary, evidence = f'HPA "{ref.name}" cannot read its metrics.', [active.message]
+        step = f"Check the HPA's metrics and the API that serves them: {kubectl('describe', ref)}"
         unless = target if is_resource else None
         yield Cause(active.reason, summary, (ref,), evidence, step, WARNING, due, unless=unless)
 

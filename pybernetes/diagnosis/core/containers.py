@@ -7,9 +7,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import (
     ConfigMap,
-    Container,
     ContainerStateTerminated,
-    ContainerStatus,
     Event,
     Pod,
     Secret,
@@ -18,7 +16,7 @@ from pybernetes.machinery import names
 
 from . import probes
 from .findings import LogRequest, Ref, command, kubectl
-from .inquiry import APPLY_GRACE, LONG_AGO, Cause, Inquiry, counted, created, message_of
+from .inquiry import APPLY_GRACE, Cause, Inquiry, counted, created, message_of, moment
 from .probes import Run
 
 RECOVERY_MIN: Final = timedelta(seconds=10)
@@ -27,6 +25,8 @@ RECOVERY_FACTOR: Final = 1.5
 """A container has recovered when it has outlived its last run by this factor and RECOVERY_MIN."""
 LOOP_RESTARTS_MIN: Final = 2
 """The first restart has no back-off, and makes no loop."""
+LOOP_RUN_MAX: Final = timedelta(minutes=10)
+"""A run this long resets the back-off."""
 SIGNAL_EXIT_CODE: Final = 128
 """Plus the number of the signal."""
 
@@ -40,21 +40,20 @@ _EXIT_CODES: Final = {126: "the command is not executable", 127: "a command was 
 _SIGNALS: Final = {SIGNAL_EXIT_CODE + each: f"signal {each.name}" for each in signal.Signals}
 
 
-def check(
-    inquiry: Inquiry, pod: Pod, container: Container, status: ContainerStatus
-) -> Cause | None:
+def check(inquiry: Inquiry, run: Run) -> Cause | None:
     """Return what is wrong with one container of a pod that is not finished."""
-    is_init = any(each is container for each in pod.spec.init_containers)
-    run = Run(pod, container, status, is_init)
+    status = run.status
     held, end = status.state.waiting, status.state.terminated
     if held is not None and held.reason != "CrashLoopBackOff" and held.message:
         return _cannot_start(inquiry, run, held.reason, held.message)
-    if end is not None and end.exit_code == 0 and not _always_restarts(run):
+    if end is not None and end.exit_code == 0 and run.restart_policy != "Always":
         return None
+    if end is not None and _is_final(run):
+        return ended(inquiry, run, end)._replace(due=moment(end.finished_at) + APPLY_GRACE)
     end = end or status.last_state.terminated
     if end is not None and not _has_recovered(inquiry, run, end):
         is_failed = end.reason in ("OOMKilled", *_START_REASONS)
-        if is_failed or _is_looping(inquiry, run) or probes.killed(inquiry, run, end):
+        if is_failed or _is_looping(inquiry, run, end) or probes.killed(inquiry, run, end):
             return ended(inquiry, run, end)
     return probes.check(inquiry, run)
 
@@ -66,9 +65,8 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
         return _cannot_start(inquiry, run, "RunContainerError", end.message)
     ref, is_running = Ref.of(pod), status.state.running is not None
     log = LogRequest(ref.namespace, ref.name, container.name, previous=is_running)
-    restarts = [f"It has restarted {counted(status.restart_count, 'time')}."][
-        : status.restart_count
-    ]
+    count = status.restart_count
+    restarts = [f"It has restarted {counted(count, 'time')}."] if count else []
     if end.reason == "OOMKilled":
         return _out_of_memory(inquiry, run)._replace(evidence=restarts, log=log)
     if killed := probes.killed(inquiry, run, end):
@@ -78,8 +76,8 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     how = f"with code {code}" + (f" ({meaning})" if meaning else "")
     evidence = [*restarts, *([f"Termination message: {end.message.strip()}"] * bool(end.message))]
     logs = kubectl("logs", ref, "-c", container.name, *(["--previous"] * is_running))
-    step = f"Fix the error in its log: {logs}"
-    if pod.status.phase == "Failed":
+    step = f"Look for the error in the container's log: {logs}"
+    if _is_final(run):
         return Cause(
             "ContainerFailed", f"{run.title} exited {how}.", (ref,), evidence, step, log=log
         )
@@ -89,10 +87,10 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
         probe := container.liveness_probe or container.startup_probe
     ):
         # Only a Normal event, which is not read, says so for certain.
-        evidence.append(f"A failing probe would stop it in this way: {probes.describe(probe)}")
+        evidence.append(f"It may have been killed for failing its probe: {probes.describe(probe)}")
         step = f"Look for a Killing event: {kubectl('describe', ref)}"
     elif code == 0:
-        step = "Keep its command running in the foreground, or run it as a Job."
+        step = "Keep the container's command running in the foreground, or run it as a Job."
     summary = f"{run.title} keeps exiting {how}."
     return Cause("CrashLoopBackOff", summary, (ref,), evidence, step, log=log)
 
@@ -110,13 +108,13 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
     is_secret = kind.lower() == "secret"
     root = Ref.to((Secret if is_secret else ConfigMap).resource, pod.metadata.namespace, name)
     if key:
-        reason, summary = f"{root.kind}KeyNotFound", f'{root.kind} "{name}" has no key "{key}".'
+        reason, summary = f"{root.kind}KeyNotFound", f'{root.title} has no key "{key}".'
         step = f"Add the key, or correct the reference to it: {kubectl('edit', root)}"
     else:
-        reason, summary = f"{root.kind}NotFound", f'{root.kind} "{name}" does not exist.'
+        reason, summary = f"{root.kind}NotFound", f"{root.title} does not exist."
         what = ["secret", "generic"] if is_secret else ["configmap"]
         create = command(root.namespace, ["create", *what, name, "--from-literal=KEY=VALUE"])
-        step = f"Correct the reference, or create it: {create}"
+        step = f"Correct the reference, or create the {root.kind}: {create}"
         if names.dns1123_subdomain(name):  # kubectl could take it for an option
             step = "Correct the reference, which is not a valid name."
     chain = (Ref.of(pod), root)
@@ -151,7 +149,8 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
         return missing
     if reason == "ContainerCreating":
         step = f"Check the volume and its source: {kubectl('describe', ref)}"
-        return Cause("FailedMount", "A volume cannot be mounted.", (ref,), [message], step, due=due)
+        summary = f"{inquiry.subject(pod)} cannot mount a volume."
+        return Cause("FailedMount", summary, (ref,), [message], step, due=due)
     what = "command" if reason == "RunContainerError" else "settings"
     step = f"Correct the container's {what}: {edit}"
     return Cause(reason, f"{run.title} cannot start.", (ref,), [message], step, due=due)
@@ -163,16 +162,17 @@ def _out_of_memory(inquiry: Inquiry, run: Run) -> Cause:
     edit = kubectl("edit", inquiry.top(pod))
     if limit := container.resources.limits.get("memory") or whole.get("memory"):
         summary = f"{run.title} was OOM-killed; its memory limit is {limit}."
-        step = f"Raise resources.limits.memory, or make it use less: {edit}"
+        step = f"Raise resources.limits.memory, or reduce the container's memory use: {edit}"
     else:
         summary = f"{run.title} was OOM-killed; it has no memory limit."
-        step = f"Set resources.requests.memory to what it needs: {edit}"
+        step = f"Set resources.requests.memory to the amount that the container needs: {edit}"
     return Cause("OOMKilled", summary, (Ref.of(pod),), (), step)
 
 
-def _always_restarts(run: Run) -> bool:
-    inherited = "" if run.is_init else run.pod.spec.restart_policy or "Always"
-    return (run.container.restart_policy or inherited) == "Always"
+def _is_final(run: Run) -> bool:
+    """Return whether a container that has failed stays that way."""
+    never_restarts = run.restart_policy == "Never" and not run.container.restart_policy_rules
+    return never_restarts or run.pod.status.phase == "Failed"
 
 
 def _has_recovered(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> bool:
@@ -180,13 +180,15 @@ def _has_recovered(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) ->
         return False
     lasted = probes.duration(end)
     needed = min(lasted * RECOVERY_FACTOR + RECOVERY_MIN, RECOVERY_MAX)
-    return inquiry.now >= (running.started_at or LONG_AGO) + needed
+    return inquiry.now >= moment(running.started_at) + needed
 
 
-def _is_looping(inquiry: Inquiry, run: Run) -> bool:
+def _is_looping(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> bool:
     state, restarts = run.status.state, run.status.restart_count
     if state.waiting is not None:
         return state.waiting.reason == "CrashLoopBackOff"
+    if probes.duration(end) >= LOOP_RUN_MAX:
+        return False
     if state.terminated is not None:
         return restarts > 0
     if restarts < LOOP_RESTARTS_MIN:

@@ -10,7 +10,7 @@ from pybernetes.api.meta_v1 import ObjectMeta
 
 from . import nodes
 from .findings import WARNING, Ref, kubectl
-from .inquiry import CONTROLLER_GRACE, LONG_AGO, Cause, Inquiry, some
+from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, moment, some
 
 TERMINATION_GRACE: Final = timedelta(minutes=1)
 """For what waits for pods to stop, and for a node to confirm that after a pod's grace period."""
@@ -31,9 +31,9 @@ def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
             return
         is_unfinished = obj.spec.node_name and obj.status.phase not in ("Succeeded", "Failed")
         if is_unfinished and (meta.deletion_grace_period_seconds or not meta.finalizers):
-            summary = "The pod is terminating, and its node has not stopped it yet."
-            step = f"Check its preStop hook, volumes and node: {kubectl('describe', ref)}"
-            due = (meta.deletion_timestamp or LONG_AGO) + TERMINATION_GRACE
+            summary = f"{inquiry.subject(obj)} is terminating, and its node has not stopped it yet."
+            step = f"Check the pod's preStop hook, volumes and node: {kubectl('describe', ref)}"
+            due = moment(meta.deletion_timestamp) + TERMINATION_GRACE
             yield Cause("Terminating", summary, (ref,), (), step, WARNING, due)
             return
     if isinstance(obj, Namespace):
@@ -45,7 +45,8 @@ def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
 
 def finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
     """Yield the finalizers that hold a deleted object."""
-    since = meta.deletion_timestamp or LONG_AGO
+    since, obj = moment(meta.deletion_timestamp), inquiry.snapshot.find(ref)
+    subject = inquiry.subject(obj) if isinstance(obj, Pod) else ref.title
     # A PV's other finalizers are not removed before its PVC is gone either.
     is_protected = ref.kind == "PersistentVolume" and _WAITING_FOR_OTHERS.keys() & meta.finalizers
     if not is_protected and (
@@ -56,34 +57,48 @@ def finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
         remove = kubectl(
             "patch", ref, "--type=json", "-p", json.dumps(patch, separators=(",", ":"))
         )
-        summary = f"The {ref.kind} is deleted, but finalizer {some(held)} has not been removed."
-        step = f"Check the finalizer's controller. If that is gone, skip its cleanup: {remove}"
+        summary = f"{subject} is being deleted, but finalizer {some(held)} has not been removed."
+        step = (
+            "Check the finalizer's controller. Only if it is gone for good, remove the finalizer,"
+            f" which skips its cleanup: {remove}"
+        )
         yield Cause("StuckFinalizer", summary, (ref,), (), step, WARNING, since + CONTROLLER_GRACE)
     elif awaited := [
         _WAITING_FOR_OTHERS[it] for it in meta.finalizers if it in _WAITING_FOR_OTHERS
     ]:
-        summary = f"The {ref.kind} is deleted, and remains until {awaited[0]}."
-        step, due = f"See what is left: {kubectl('describe', ref)}", since + TERMINATION_GRACE
+        summary = f"{subject} is being deleted, and remains until {awaited[0]}."
+        if isinstance(obj, PersistentVolumeClaim):  # its pods may have long grace periods
+            users = inquiry.snapshot.pods_using(ref.namespace, ref.name)
+            since = max([since, *(moment(each.metadata.deletion_timestamp) for each in users)])
+        step, due = (
+            f"Check what it is waiting for: {kubectl('describe', ref)}",
+            since + TERMINATION_GRACE,
+        )
         yield Cause("Terminating", summary, (ref,), (), step, WARNING, due, unless=ref)
     elif inquiry.is_explaining:
-        summary, due = f"The {ref.kind} is being deleted.", inquiry.now + TERMINATION_GRACE
+        summary, due = f"{subject} is being deleted.", inquiry.now + TERMINATION_GRACE
         yield Cause("Terminating", summary, (ref,), (), "", WARNING, due, unless=ref)
 
 
 def _claim_in_use(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
     users = inquiry.snapshot.pods_using(ref.namespace, ref.name)
     if staying := [
-        Ref.of(it) for it in users if it.metadata.deletion_timestamp is None and it.spec.node_name
+        it.metadata.name
+        for it in users
+        if it.metadata.deletion_timestamp is None and it.spec.node_name
     ]:
-        summary = f'PVC "{ref.name}" is deleted, but remains while pods use it.'
-        evidence = [f"It is used by {some(each.name for each in staying)}."]
-        step = f"Delete those pods, or their workload: {kubectl('delete', min(staying))}"
-        due = (meta.deletion_timestamp or LONG_AGO) + CONTROLLER_GRACE
+        summary = f'PVC "{ref.name}" is being deleted, but remains while pods use it.'
+        evidence = [f"It is used by {some(staying)}."]
+        step = (
+            "Back up any data that you need first. The PVC is deleted, usually with its data,"
+            f" as soon as those pods are gone: {kubectl('describe', ref)}"
+        )
+        due = moment(meta.deletion_timestamp) + CONTROLLER_GRACE
         yield Cause("PersistentVolumeClaimInUse", summary, (ref,), evidence, step, WARNING, due)
 
 
 def _namespace(inquiry: Inquiry, namespace: Namespace) -> Iterator[Cause]:
-    ref, since = Ref.of(namespace), namespace.metadata.deletion_timestamp or LONG_AGO
+    ref, since = Ref.of(namespace), moment(namespace.metadata.deletion_timestamp)
     true = {
         each.type: each.message for each in namespace.status.conditions if each.status == "True"
     }
@@ -91,7 +106,7 @@ def _namespace(inquiry: Inquiry, namespace: Namespace) -> Iterator[Cause]:
     summary = f'Namespace "{ref.name}" is terminating'
     if "NamespaceDeletionDiscoveryFailure" in true:
         step = "Repair or delete the unavailable APIService: kubectl get apiservices"
-        summary += ", but an API that may have content in it does not respond."
+        summary += ", but its content cannot be listed because an API is unavailable."
         yield Cause("NamespaceStuck", summary, (ref,), evidence, step, WARNING, due)
         return
     if others := [each for each in namespace.spec.finalizers if each != "kubernetes"]:
@@ -101,6 +116,6 @@ def _namespace(inquiry: Inquiry, namespace: Namespace) -> Iterator[Cause]:
     elif namespace.spec.finalizers:
         if "NamespaceFinalizersRemaining" not in true:
             due = since + TERMINATION_GRACE
-        step = f"Delete what remains, or remove its finalizers: {kubectl('describe', ref)}"
+        step = f"Check the remaining objects and their finalizers: {kubectl('describe', ref)}"
         summary += ", and waits for its content to be deleted."
         yield Cause("NamespaceStuck", summary, (ref,), evidence, step, WARNING, due, unless=ref)

@@ -50,6 +50,11 @@ class Ref(NamedTuple):
             resource_name(resource), resource.kind, namespace if resource.namespaced else "", name
         )
 
+    @property
+    def title(self) -> str:
+        """The subject of a sentence about it."""
+        return f'{self.kind} "{self.name}"'
+
     def __str__(self) -> str:
         return f"{self.kind} {self.namespace}{'/' if self.namespace else ''}{self.name}"
 

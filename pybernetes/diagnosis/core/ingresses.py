@@ -21,8 +21,10 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     if has_classes and name != CLASS and any(served.missing_class(ingress, classes)):
         root = Ref.to(IngressClass.resource, "", name)
         known = some([CLASS, *(each.metadata.name for each in classes)])
-        summary = f'IngressClass "{name}" does not exist, so no controller serves the Ingress.'
-        step = f"Create it, or set ingressClassName to one of {known}: {kubectl('edit', ref)}"
+        summary = f'IngressClass "{name}" does not exist, so no controller serves {ref.title}.'
+        step = (
+            f"Create the class, or set ingressClassName to one of {known}: {kubectl('edit', ref)}"
+        )
         yield Cause("IngressClassNotFound", summary, (ref, root), (), step, due=due)
     # Another controller's pods are clients like any other.
     is_ours = (has_classes or name == CLASS) and served.is_ours(ingress, classes)
@@ -30,8 +32,8 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         for cause in _backend(inquiry, ref, backend, is_ours=is_ours):
             yield cause._replace(due=max(due, cause.due))
     if inquiry.is_explaining and not ingress.status.load_balancer.ingress:
-        step = f"See its events: {kubectl('describe', ref)}"
-        yield waiting(ref, "No controller has given the Ingress an address yet.", (), step)
+        step = f"Check the Ingress's events: {kubectl('describe', ref)}"
+        yield waiting(ref, f"{ref.title} has no address yet.", (), step)
 
 
 def _backend(
@@ -42,14 +44,16 @@ def _backend(
     if service is None:
         if inquiry.snapshot.is_absent(root):
             listing = command(ref.namespace, ["get", "services"])
-            step = f"Create it, or correct the Ingress's backend: {listing}"
+            step = f"Create the Service, or correct the Ingress's backend: {listing}"
             yield Cause(
                 "ServiceNotFound", f'Service "{root.name}" does not exist.', (ref, root), (), step
             )
         return
     if service.spec.type == "ExternalName":
         if is_ours:
-            summary = f'Service "{root.name}" is of type ExternalName, which is no valid backend.'
+            summary = (
+                f'Service "{root.name}" is of type ExternalName, which is not a valid backend.'
+            )
             step = "Use a Service without a selector, and give it an EndpointSlice."
             yield Cause("InvalidBackend", summary, (ref, root), (), step)
         return
@@ -60,8 +64,12 @@ def _backend(
             yield from (each.through(ref) for each in denials)
             return
     ports = some(f"{it.port} ({it.name})" if it.name else str(it.port) for it in service.spec.ports)
-    summary = f'Service "{root.name}" has no TCP port {wanted}, to which the Ingress routes.'
+    summary = f"An Ingress routes to TCP port {wanted}, which {root.title} does not have."
     step = f"Correct the backend's port: {kubectl('edit', ref)}"
     yield Cause(
-        "ServicePortNotFound", summary, (ref, root), [f"Its ports: {ports or 'none'}."], step
+        "ServicePortNotFound",
+        summary,
+        (ref, root),
+        [f"The Service's ports: {ports or 'none'}."],
+        step,
     )

@@ -19,6 +19,8 @@ EVENT_LIFETIME: Final = timedelta(minutes=20)
 """A retry that keeps failing renews its event within this time, despite backoff and rate limits."""
 LONG_AGO: Final = datetime(1970, 1, 1, tzinfo=UTC)
 """Stands for a time that is not set."""
+_FAR_OFF: Final = datetime(9000, 1, 1, tzinfo=UTC)
+_SECONDS_MAX: Final = 1 << 31
 NAMES_SHOWN: Final = 3
 WAITING: Final = "Waiting"
 """The reason of what is no fault. Only `explain` reports it."""
@@ -82,6 +84,10 @@ class Inquiry:
         owners = self.owners(obj)
         return owners[0] if owners else Ref.of(obj)
 
+    def subject(self, pod: Object) -> str:
+        """Return how a sentence names a pod; it is the same for all pods of a workload."""
+        return f"A pod of {self.top(pod).title}" if self.owners(pod) else Ref.of(pod).title
+
     def warnings(self, obj: Object, *reasons: str) -> list[Event]:
         """Return the Warning events of this very object, the newest first."""
         found = [
@@ -100,9 +106,19 @@ class Inquiry:
         return tuple(reversed(found))
 
 
+def moment(time: datetime | None) -> datetime:
+    """Return a time of an object, limited so that adding `seconds` cannot overflow."""
+    return LONG_AGO if time is None else min(max(time, LONG_AGO), _FAR_OFF)
+
+
+def seconds(number: int) -> timedelta:
+    """Return a duration of an object, limited like `moment`."""
+    return timedelta(seconds=min(number, _SECONDS_MAX))
+
+
 def created(obj: Object) -> datetime:
     """Return when an object was created."""
-    return obj.metadata.creation_timestamp or LONG_AGO
+    return moment(obj.metadata.creation_timestamp)
 
 
 def condition(obj: Any, type_: str) -> Any:
@@ -115,18 +131,18 @@ def condition(obj: Any, type_: str) -> Any:
 
 def changed(found: Any) -> datetime:
     """Return when a condition, which may be None, last changed."""
-    return (found and found.last_transition_time) or LONG_AGO
+    return moment(found.last_transition_time if found else None)
 
 
 def first_seen(event: Event) -> datetime:
     """Return when an event first occurred."""
-    return event.first_timestamp or event.event_time or created(event)
+    return moment(event.first_timestamp or event.event_time or created(event))
 
 
 def last_seen(event: Event) -> datetime:
     """Return when an event last occurred."""
     series = event.series and event.series.last_observed_time
-    return series or event.last_timestamp or first_seen(event)
+    return moment(series or event.last_timestamp or first_seen(event))
 
 
 def message_of(event: Event) -> str:

@@ -27,7 +27,7 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
     if job.spec.suspend:
         if inquiry.is_explaining:
             resume = kubectl("patch", ref, "-p", '{"spec":{"suspend":false}}')
-            yield waiting(ref, "The Job is suspended.", (), f"Resume it: {resume}")
+            yield waiting(ref, f"{ref.title} is suspended.", (), f"Resume the Job: {resume}")
         return
     if status.active < _wanted(job):
         yield from workloads.refused(inquiry, job)
@@ -41,8 +41,8 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
         evidence = [*cause.evidence, f"The Job is retrying. {counts}"]
         yield cause._replace(evidence=evidence, severity=WARNING)
     if inquiry.is_explaining:
-        step = f"Follow its log: {kubectl('logs', ref, '-f')}"
-        yield waiting(ref, "The Job has not finished yet.", [counts], step)
+        step = f"Follow the Job's log: {kubectl('logs', ref, '-f')}"
+        yield waiting(ref, f"{ref.title} has not finished yet.", [counts], step)
 
 
 def check_cron_job(inquiry: Inquiry, cron_job: CronJob) -> Iterator[Cause]:
@@ -60,10 +60,13 @@ def failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
     if pod is None or found.reason == "DeadlineExceeded":
         evidence = [said, f"It has {counted(job.status.failed, 'failed pod')}."]
         step = f"Fix the cause and create the Job again: {kubectl('describe', ref)}"
-        yield Cause("JobFailed", f"The Job has failed ({found.reason}).", (ref,), evidence, step)
+        yield Cause(
+            "JobFailed", f"{ref.title} has failed ({found.reason}).", (ref,), evidence, step
+        )
         return
     cause = pods.failure(inquiry, pod)
-    summary = f"The Job has failed: {cause.summary[0].lower()}{cause.summary[1:]}"
+    why = cause.summary.replace(inquiry.subject(pod), "a pod")
+    summary = f"{ref.title} has failed: {why[0].lower()}{why[1:]}"
     yield Cause(
         "JobFailed", summary, cause.chain, [said, *cause.evidence], cause.next, log=cause.log
     )

@@ -22,10 +22,8 @@ def of_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield the policy that admits no client to any port of a Service."""
     if found := _denial(inquiry, service, service.spec.ports, lambda _: True):
         cause, policy = found
-        summary = (
-            f'NetworkPolicy "{policy.name}" admits no client to Service "{cause.chain[0].name}".'
-        )
-        step = f"Add an ingress rule for its clients and target port: {kubectl('edit', policy)}"
+        summary = f"{policy.title} blocks all traffic to {Ref.of(service).title}."
+        step = f"Add an ingress rule for the clients and the target port: {kubectl('edit', policy)}"
         yield cause._replace(summary=summary, next=step)
 
 
@@ -42,12 +40,11 @@ def of_backend(inquiry: Inquiry, service: Service, port: ServicePort) -> Iterato
     found = _denial(inquiry, service, [port], may_admit)
     if found and not any(of_service(inquiry, service)):
         cause, policy = found
-        name = service.metadata.name
-        summary = (
-            f'NetworkPolicy "{policy.name}" keeps the Ingress controller from Service "{name}".'
-        )
+        summary = f"{policy.title} blocks the Ingress controller from {Ref.of(service).title}."
         peer = f"pods labelled k8s-app={GATEWAY.labels['k8s-app']} in {GATEWAY.namespace}"
-        yield cause._replace(summary=summary, next=f"Admit {peer}: {kubectl('edit', policy)}")
+        yield cause._replace(
+            summary=summary, next=f"Allow ingress from {peer}: {kubectl('edit', policy)}"
+        )
 
 
 def _denial(

@@ -10,9 +10,9 @@ from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, condition, counted, creat
 
 _PRESSURES: Final = {
     "MemoryPressure": ("is low on memory", "Free memory, or set the pods' memory requests"),
-    "DiskPressure": ("is low on disk space", "Free disk space on it"),
+    "DiskPressure": ("is low on disk space", "Free disk space on the node"),
     "PIDPressure": ("is low on process IDs", "Find the pod that starts too many processes"),
-    "NetworkUnavailable": ("has no pod network", "Check its network and routes"),
+    "NetworkUnavailable": ("has no pod network", "Check the node's network and routes"),
 }
 
 
@@ -65,6 +65,6 @@ def _down(inquiry: Inquiry, node: Node) -> Cause:
     pods = inquiry.snapshot.pods_on(ref.name)
     if count := sum(each.status.phase not in ("Succeeded", "Failed") for each in pods):
         evidence.append(f"It has {counted(count, 'pod')}.")
-    step = f"Check its machine and its node agent (kubelet): {kubectl('describe', ref)}"
+    step = f"Check the machine and its node agent (kubelet): {kubectl('describe', ref)}"
     summary, due = f'Node "{ref.name}" is not ready.', created(node) + CONTROLLER_GRACE
     return Cause("NodeNotReady", summary, (ref,), evidence, step, due=due)

@@ -40,14 +40,14 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
         and last_seen(each) >= inquiry.now - EVENT_RECENCY
     ][:NAMES_SHOWN]
     evidence = [f"{each.reason}: {message_of(each)}" for each in events]
-    step, conditions = f"See its status: {kubectl('describe', ref)}", _conditions(obj)
+    step, conditions = f"Check its status: {kubectl('describe', ref)}", _conditions(obj)
     for each in (each for each in conditions if each.get("status") != "True"):
-        summary = f"The {ref.kind}'s condition {each['type']} is {each.get('status')}."
+        summary = f"Condition {each['type']} of {ref.title} is {each.get('status')}."
         said = [str(each["message"])] if each.get("message") else []
         reason = str(each.get("reason") or f"Not{each['type']}")
         yield Cause(reason, summary, (ref,), [*said, *evidence], step)
     if events and not conditions:
-        summary = f"The {ref.kind} has recent Warning events."
+        summary = f"{ref.title} has recent Warning events."
         yield Cause(events[0].reason, summary, (ref,), evidence, step, WARNING)
 
 
@@ -70,6 +70,6 @@ def sync_errors(inquiry: Inquiry) -> Iterator[Cause]:
         found = inquiry.snapshot.get(kind, namespace, name) if kind else None
         if found and error.time >= inquiry.now - SYNC_ERROR_RECENCY:
             ref = Ref.of(found)
-            summary = f"The {error.controller} controller fails to sync the {ref.kind}."
+            summary = f"The {error.controller} controller cannot sync {ref.title}."
             step = "Read logs/controller.log in the cluster's data directory."
             yield Cause("SyncError", summary, (ref,), [error.message], step, WARNING, unless=ref)

@@ -68,12 +68,14 @@ def failure(inquiry: Inquiry, pod: Pod) -> Cause:
     """Return why a pod has failed."""
     ref, status = Ref.of(pod), pod.status
     if not status.reason:
-        for run in _runs(pod):
+        # A sidecar is stopped because the pod has failed, not the other way round.
+        for run in sorted(_runs(pod), key=lambda each: each.container.restart_policy == "Always"):
             if (end := run.status.state.terminated) is not None and end.exit_code:
                 return containers.ended(inquiry, run, end)
     reason = status.reason or "PodFailed"
-    summary = "The pod was evicted." if reason == "Evicted" else f"The pod has failed ({reason})."
-    step = f"A failed pod never restarts. Fix the cause and replace it: {kubectl('delete', ref)}"
+    what = "was evicted" if reason == "Evicted" else f"has failed ({reason})"
+    summary = f"{inquiry.subject(pod)} {what}."
+    step = f"A failed pod never restarts. Check the cause in its events: {kubectl('describe', ref)}"
     return Cause(reason, summary, (ref,), [status.message.strip()] * bool(status.message), step)
 
 
@@ -85,7 +87,8 @@ def _blocks_rollout(inquiry: Inquiry, pod: Pod) -> bool:
     rolling = owner.spec.update_strategy.rolling_update
     revision = pod.metadata.labels.get("controller-revision-hash", "")
     is_outdated = owner.status.update_revision not in ("", revision)
-    return is_outdated and not (rolling and rolling.partition)
+    is_manual = owner.spec.update_strategy.type == "OnDelete" or (rolling and rolling.partition)
+    return is_outdated and not is_manual
 
 
 def _unfinished(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
@@ -93,7 +96,7 @@ def _unfinished(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         yield from causes
     elif not pod.spec.node_name:
         yield _unscheduled(inquiry, pod)
-    elif causes := [it for run in _runs(pod) if (it := containers.check(inquiry, *run[:3]))]:
+    elif causes := [it for run in _runs(pod) if (it := containers.check(inquiry, run))]:
         yield from causes
     elif not is_ready(pod):
         yield from _starting(inquiry, pod)
@@ -109,14 +112,15 @@ def _runs(pod: Pod) -> Iterator[Run]:
 
 
 def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
-    ref, scheduled = Ref.of(pod), condition(pod, "PodScheduled")
+    ref, scheduled, subject = Ref.of(pod), condition(pod, "PodScheduled"), inquiry.subject(pod)
     if gates := some(each.name for each in pod.spec.scheduling_gates):
         remove = kubectl("patch", ref, "--type=merge", "-p", '{"spec":{"schedulingGates":null}}')
-        step = f"Check the controller that should remove the gate, or do so yourself: {remove}"
-        summary, due = f"Scheduling gate {gates} holds the pod.", created(pod) + CONTROLLER_GRACE
+        step = f"Check the controller that should remove the gate, or remove it yourself: {remove}"
+        summary = f"{subject} is waiting for scheduling gate {gates}."
+        due = created(pod) + CONTROLLER_GRACE
         return Cause("SchedulingGated", summary, (ref,), (), step, WARNING, due)
     if scheduled is None or scheduled.status != "False":
-        summary = f'Scheduler "{pod.spec.scheduler_name}" has not yet tried to schedule the pod.'
+        summary = f'{subject} is still waiting for scheduler "{pod.spec.scheduler_name}".'
         step = "Check the pod's schedulerName, and that this scheduler is running."
         is_default = pod.spec.scheduler_name in ("", "default-scheduler")
         due = created(pod) + (SCHEDULER_GRACE if is_default else CONTROLLER_GRACE)
@@ -125,11 +129,11 @@ def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
         return down.through(ref)
     message = scheduled.message
     reasons = inquiry.once(("unschedulable", message), lambda: _reasons(message))
-    advice = next((step for word, step in _SCHEDULING_STEPS if word in reasons), "Compare nodes")
+    advice = next((step for word, step in _SCHEDULING_STEPS if word in reasons), "Check the nodes")
     # Preempted pods, or the old pods of a rollout, are about to make room.
     is_making_room = pod.status.nominated_node_name or inquiry.top(pod) in _shrinking(inquiry)
     due = changed(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
-    summary = f"No node can run the pod: {reasons}."
+    summary = f"{subject} cannot be scheduled: {reasons}."
     step = f"{advice}: {command('', ['describe', Node.resource.plural])}"
     return Cause("Unschedulable", summary, (ref,), [message], step, due=due)
 
@@ -151,28 +155,36 @@ def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     sandbox = condition(pod, "PodReadyToStartContainers")
     if sandbox is None or sandbox.status != "True":
         for event in inquiry.warnings(pod, "FailedCreatePodSandBox")[:1]:
-            summary, due = "The pod's sandbox cannot be created.", created(pod) + CONTROLLER_GRACE
+            summary = f"{inquiry.subject(pod)} cannot start: its sandbox cannot be created."
+            due = created(pod) + CONTROLLER_GRACE
             step = f"Check the node's runtime and network: {kubectl('describe', ref)}"
             yield Cause(event.reason, summary, (ref,), [message_of(event)], step, due=due)
             return
     if ready is not None and ready.reason == "ReadinessGatesNotReady":
         step = "Check the controller that should set the gate's condition."
-        summary, due = "A readiness gate keeps the pod unready.", changed(ready) + CONTROLLER_GRACE
+        summary = f"{inquiry.subject(pod)} is not ready because of a readiness gate."
+        due = changed(ready) + CONTROLLER_GRACE
         yield Cause(ready.reason, summary, (ref,), [ready.message], step, WARNING, due)
         return
     is_late = inquiry.now >= max(created(pod), changed(ready), changed(sandbox)) + START_GRACE
-    is_stuck = is_late and pod.status.phase != "Running"  # a startup probe has its own deadline
-    if (is_stuck or inquiry.is_explaining) and (found := _awaited(pod)):
+    has_deadline = any(
+        it.container.startup_probe and it.status.state.running
+        for it in _runs(pod)
+        if not it.status.started
+    )
+    is_stuck = is_late and pod.status.phase != "Running" and not has_deadline
+    if (is_stuck or inquiry.is_explaining) and (found := _awaited(inquiry, pod)):
         yield found._replace(reason="StuckStarting", unless=None) if is_stuck else found
 
 
-def _awaited(pod: Pod) -> Cause | None:
+def _awaited(inquiry: Inquiry, pod: Pod) -> Cause | None:
     """Return what a pod that shows no error waits for. None: only finished containers."""
     ref, runs = Ref.of(pod), [*_runs(pod)]
-    describe = f"See its events: {kubectl('describe', ref)}"
+    describe = f"Check the pod's events: {kubectl('describe', ref)}"
     if not runs:
         node = [f"It is on node {pod.spec.node_name}."]
-        return waiting(ref, "The node has not started the pod yet.", node, describe)
+        summary = f"{inquiry.subject(pod)} has not been started by its node yet."
+        return waiting(ref, summary, node, describe)
     for run in runs:
         status, container = run.status, run.container
         if status.ready or status.state.terminated is not None:
@@ -184,8 +196,8 @@ def _awaited(pod: Pod) -> Cause | None:
         if status.started is False and container.startup_probe:
             kind, probe = "startup", container.startup_probe
         summary = f"has not passed its {kind} probe yet" if probe else "has not finished yet"
-        evidence = [f"The probe: {probes.describe(probe)}"] if probe else []
-        step = f"Follow its log: {kubectl('logs', ref, '-c', container.name, '-f')}"
+        evidence = [f"Probe: {probes.describe(probe)}"] if probe else []
+        step = f"Follow the container's log: {kubectl('logs', ref, '-c', container.name, '-f')}"
         log = LogRequest(ref.namespace, ref.name, container.name, previous=False)
         return waiting(ref, f"{run.title} {summary}.", evidence, step)._replace(log=log)
     return None

@@ -15,7 +15,7 @@ from pybernetes.api.core_v1 import (
 
 from .findings import LogRequest, Ref, kubectl
 from .inquiry import (
-    LONG_AGO,
+    EVENT_LIFETIME,
     Cause,
     Inquiry,
     changed,
@@ -23,6 +23,8 @@ from .inquiry import (
     first_seen,
     last_seen,
     message_of,
+    moment,
+    seconds,
 )
 
 READINESS_GRACE_S: Final = 10
@@ -48,32 +50,42 @@ class Run(NamedTuple):
         """The subject of a sentence about it."""
         return f'{"Init container" if self.is_init else "Container"} "{self.container.name}"'
 
+    @property
+    def restart_policy(self) -> str:
+        """The container's own policy, or else the one that follows from the pod's."""
+        inherited = self.pod.spec.restart_policy or "Always"
+        if self.is_init and inherited == "Always":
+            inherited = "OnFailure"
+        return self.container.restart_policy or inherited
+
 
 def check(inquiry: Inquiry, run: Run) -> Cause | None:
     """Return the probe that a running container fails."""
     running, container = run.status.state.running, run.container
     if running is None or run.status.started is False:
         return None
-    started = running.started_at or LONG_AGO
+    started = moment(running.started_at)
     if probe := container.liveness_probe:
         # A container that ignores SIGTERM runs on for its whole termination grace period.
         stopping_s = run.pod.spec.termination_grace_period_seconds or 0
-        since = max(started, inquiry.now - timedelta(seconds=stopping_s + SLACK_S))
+        since = max(started, inquiry.now - seconds(stopping_s + SLACK_S))
         event = _failure(inquiry, run, "Liveness")
         is_current = event and first_seen(event) >= started and last_seen(event) >= since
         if event and is_current and _is_consecutive(event, probe):
             return _cause(inquiry, run, "Liveness", probe, event)
     if run.status.ready or (probe := container.readiness_probe) is None:
         return None
-    first = started + timedelta(seconds=probe.initial_delay_seconds)
+    first = started + seconds(probe.initial_delay_seconds)
     if inquiry.now < first:
         return None
     event = _failure(inquiry, run, "Readiness")
-    if container.startup_probe and event:  # the status does not say when startup ended
-        first = max(first, first_seen(event))
+    if startup := container.startup_probe:  # the status does not say when startup ended
+        is_of_run = event is not None and last_seen(event) >= started
+        latest = first + seconds(_last_attempt_s(startup))
+        first = max(first, first_seen(event)) if event and is_of_run else latest
     attempts_s = (probe.period_seconds or _PERIOD_S) * max(probe.success_threshold, 1) + SLACK_S
     due = max(first, changed(condition(run.pod, "Ready")))
-    due += timedelta(seconds=max(READINESS_GRACE_S, attempts_s))
+    due += seconds(max(READINESS_GRACE_S, attempts_s))
     if event is None and inquiry.now < due:
         return None
     return _cause(inquiry, run, "Readiness", probe, event)._replace(due=due)
@@ -85,13 +97,15 @@ def killed(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause |
     for kind, probe in ("Liveness", container.liveness_probe), ("Startup", container.startup_probe):
         if probe is None or (event := _failure(inquiry, run, kind)) is None:
             continue
-        period_s, failures = probe.period_seconds or _PERIOD_S, probe.failure_threshold or _FAILURES
-        earliest_s = probe.initial_delay_seconds + (failures - 1) * period_s
+        stopping = seconds(run.pod.spec.termination_grace_period_seconds or 0)
+        if last_seen(event) + EVENT_LIFETIME + stopping < moment(end.finished_at):
+            continue
         # Events are rate-limited, so those of a later run may be missing.
-        is_of_run = last_seen(event) >= (end.started_at or LONG_AGO)
+        is_of_run = last_seen(event) >= moment(end.started_at)
         is_stopped = end.exit_code in (0, *SIGNALLED_EXIT_CODES) and run.status.restart_count > 1
-        is_possible = duration(end).total_seconds() >= earliest_s and _count(event) >= failures
-        if is_possible and (is_of_run or is_stopped):
+        is_long_enough = duration(end).total_seconds() >= _last_attempt_s(probe)
+        is_enough = _count(event) >= (probe.failure_threshold or _FAILURES)
+        if is_long_enough and is_enough and (is_of_run or is_stopped):
             return _cause(inquiry, run, kind, probe, event)
     return None
 
@@ -120,6 +134,12 @@ def _failure(inquiry: Inquiry, run: Run, kind: str) -> Event | None:
     return None
 
 
+def _last_attempt_s(probe: Probe) -> int:
+    """Return when a probe that never passes reaches its failure threshold."""
+    retries = (probe.failure_threshold or _FAILURES) - 1
+    return probe.initial_delay_seconds + retries * (probe.period_seconds or _PERIOD_S)
+
+
 def _count(event: Event) -> int:
     return event.series.count if event.series else event.count
 
@@ -139,7 +159,7 @@ def _cause(inquiry: Inquiry, run: Run, kind: str, probe: Probe, event: Event | N
         f"{kind}ProbeFailed",
         f"{run.title} {effect} because its {kind.lower()} probe fails.",
         (ref,),
-        [f"The probe: {describe(probe)}", *([message_of(event)] if event else [])],
+        [f"Probe: {describe(probe)}", *([message_of(event)] if event else [])],
         f"Fix the application, or correct its {kind.lower()}Probe:"
         f" {kubectl('edit', inquiry.top(run.pod))}",
         log=LogRequest(ref.namespace, ref.name, run.container.name, previous=False),

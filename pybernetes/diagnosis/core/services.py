@@ -5,7 +5,7 @@ from difflib import SequenceMatcher
 from itertools import count, islice
 from typing import Any, Final
 
-from pybernetes.api.apps_v1 import Deployment, StatefulSet
+from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Container, ContainerPort, Pod, Service, ServicePort
 from pybernetes.machinery import labels
 
@@ -19,6 +19,8 @@ CANDIDATES_MAX: Final = 1_000
 SEARCHES_MAX: Final = 10
 """One diagnosis seeks the nearest labels for only so many Services."""
 SIMILARITY_MIN: Final = 0.6
+PODS_SAMPLED: Final = 5
+"""A target port is sought in so many pods of a Service, and in one pod of each workload."""
 _LABELLED: Final[tuple[type[Any], ...]] = (*WORKLOADS, Pod)
 _POD_LABELS: Final = (
     "statefulset.kubernetes.io/pod-name",
@@ -33,7 +35,7 @@ def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     ref, spec = Ref.of(service), service.spec
     routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
     for route in (each for each in routes if each.error):
-        summary = f"The proxy cannot listen on {route.address}."
+        summary = f"The proxy cannot listen on {route.address} for {ref.title}."
         step = f"Free that port, or choose another: {kubectl('edit', ref)}"
         yield Cause("FailedListen", summary, (ref,), [route.error], step)
     if not spec.selector or spec.type == "ExternalName":
@@ -44,7 +46,7 @@ def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     causes = [it for port in spec.ports if (it := _target_port(inquiry, service, port))]
     yield from causes or network_policies.of_service(inquiry, service)
     if inquiry.is_explaining and not any(map(is_ready, inquiry.snapshot.backing(service))):
-        yield waiting(ref, "None of the Service's pods is ready yet.")
+        yield waiting(ref, f"{ref.title} has no ready pod yet.")
 
 
 def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
@@ -62,24 +64,23 @@ def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
 def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     ref, selector = Ref.of(service), service.spec.selector
     # Without the workloads, one that is scaled to zero cannot be told from a wrong selector.
-    needed = (Pod,) if inquiry.is_explaining else (Pod, Deployment, StatefulSet)
+    needed = (Pod,) if inquiry.is_explaining else _LABELLED
     is_known = all(inquiry.snapshot.has_read(each, ref.namespace) for each in needed)
     if not is_known or workloads_of(inquiry, service):
         return
     if next(inquiry.snapshot.selected_by(ref.namespace, selector), None) is not None:
         if inquiry.is_explaining:
-            yield waiting(ref, "All of the Service's pods have finished or are terminating.")
+            yield waiting(ref, f"All pods of {ref.title} have finished or are terminating.")
         return
     show = command(ref.namespace, ["get", "pods", "--show-labels"])
-    evidence, step = [], f"Correct the selector, or create its pods: {show}"
+    evidence, step = [], f"Correct the selector, or create pods that match it: {show}"
     searches = inquiry.once("searches", count)
     if next(searches) < SEARCHES_MAX and (nearest := _nearest(inquiry, service)):
         owner, near = nearest
-        evidence = [
-            f'The nearest labels are {labels.from_map(near)}, of {owner.kind} "{owner.name}".'
-        ]
-        step = f"If that is meant: {kubectl('set selector', ref, str(labels.from_map(near)))}"
-    summary = f"The Service's selector {labels.from_map(selector)} matches no pod."
+        evidence = [f"{owner.title} has similar labels: {labels.from_map(near)}"]
+        change = kubectl("set selector", ref, str(labels.from_map(near)))
+        step = f"If the Service is meant for {owner.title}, change its selector: {change}"
+    summary = f"The selector {labels.from_map(selector)} of {ref.title} matches no pod."
     due = created(service) + APPLY_GRACE
     yield Cause("SelectorMatchesNothing", summary, (ref,), evidence, step, due=due)
 
@@ -122,35 +123,50 @@ def _target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause
     refusing = [each for each in routes if not each.healthy_backend_count]
     pod = next(inquiry.snapshot.backing(service))
     declared = [each for each in _ports(pod) if each.protocol == port.protocol]
-    # Declaring ports is optional, so an undeclared one is suspect only if another is left unused.
-    targets = {each.target_port or each.port for each in service.spec.ports}
-    is_suspect = any(not {each.container_port, each.name} & targets for each in declared)
+    is_suspect = not _serves(pod, port) and _leaves_port_unused(inquiry, pod, declared)
     if not (is_suspect or refusing or isinstance(target, str)):
         return None
-    is_declared = any(_serves(each, port) for each in inquiry.snapshot.backing(service))
+    is_declared = any(_serves(each, port) for each in _sample(inquiry, service))
     if is_declared and not refusing:
         return None
     shown = some(
         f"{it.container_port} ({it.name})" if it.name else str(it.container_port) for it in declared
     )
-    evidence = [f"The pods declare {f'port {shown}' if shown else 'no such ports'}."]
+    evidence = [f"Its pods declare {f'port {shown}' if shown else f'no {port.protocol} port'}."]
     edit, due = kubectl("edit", ref), created(service) + APPLY_GRACE
     step = f"Set targetPort to the port that the pods listen on: {edit}"
     if isinstance(target, str) and not is_declared:
-        summary = f'The Service\'s targetPort "{target}" is not the name of a port of its pods.'
+        summary = f'{ref.title} has targetPort "{target}", but its pods have no port of that name.'
         return Cause("WrongTargetPort", summary, (ref,), evidence, step, due=due)
     severity: Severity = WARNING
     if refusing:
         severity = ERROR
         evidence.append("The proxy's last connection to each of the pods failed.")
     if is_suspect and not is_declared:
-        summary = f"The Service's targetPort {target} is not a port that its pods declare."
+        summary = f"{ref.title} has targetPort {target}, which its pods do not declare."
         return Cause("WrongTargetPort", summary, (ref,), evidence, step, severity, due)
     if not refusing:
         return None
-    summary = f"The Service's pods do not accept connections on targetPort {target}."
+    summary = f"The pods of {ref.title} do not accept connections on targetPort {target}."
     step = f"Make the pods listen on that port at 0.0.0.0, or correct targetPort: {edit}"
     return Cause("ConnectionRefused", summary, (ref,), evidence, step, WARNING, due, unless=ref)
+
+
+def _sample(inquiry: Inquiry, service: Service) -> Iterator[Pod]:
+    """Yield a few pods of a Service, among them one of each revision of a Deployment."""
+    snapshot = inquiry.snapshot
+    yield from islice(snapshot.backing(service), PODS_SAMPLED)
+    for workload in snapshot.workloads_for(service.metadata.namespace, service.spec.selector):
+        yield from islice((it for it in snapshot.owned_by(workload) if isinstance(it, Pod)), 1)
+
+
+def _leaves_port_unused(inquiry: Inquiry, pod: Pod, declared: list[ContainerPort]) -> bool:
+    """Return whether an undeclared target port is suspect, although declaring ports is optional."""
+    if not declared or not all(each.ports for each in pod.spec.containers):
+        return False
+    fronts = inquiry.snapshot.services_of(pod.metadata.namespace, pod.metadata.labels)
+    targets = {port.target_port or port.port for each in fronts for port in each.spec.ports}
+    return any(not {each.container_port, each.name} & targets for each in declared)
 
 
 def _containers(pod: Pod) -> Iterator[Container]:

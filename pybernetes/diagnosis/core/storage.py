@@ -23,7 +23,7 @@ def of_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
             yield from (each.through(Ref.of(pod)) for each in check(inquiry, claim))
         elif snapshot.has_read(PersistentVolumeClaim, namespace):
             chain = (Ref.of(pod), Ref.to(PersistentVolumeClaim.resource, namespace, name))
-            step = f"Create it, or correct the claimName: {command(namespace, ['get', 'pvc'])}"
+            step = f"Create the PVC, or correct claimName: {command(namespace, ['get', 'pvc'])}"
             summary, due = f'PVC "{name}" does not exist.', created(pod) + APPLY_GRACE
             yield Cause("PersistentVolumeClaimNotFound", summary, chain, (), step, due=due)
 
@@ -40,19 +40,19 @@ def _unbound(inquiry: Inquiry, claim: PersistentVolumeClaim) -> Iterator[Cause]:
     volume, class_name = claim.spec.volume_name, volumes.class_of(claim)
     if claim.status.phase == "Lost":
         summary = f'PVC "{ref.name}" has lost its PersistentVolume "{volume}".'
-        step = f"Restore the volume, or give up its data: {kubectl('delete', ref)}"
+        step = f"Restore the PersistentVolume, or replace the PVC: {kubectl('describe', ref)}"
         yield Cause("ClaimLost", summary, (ref,), (), step)
     elif volume and snapshot.is_missing(PersistentVolume, "", volume):
         chain = (ref, Ref.to(PersistentVolume.resource, "", volume))
         summary = f'PersistentVolume "{volume}" does not exist.'
-        step = "Create it, or recreate the PVC without volumeName."
+        step = "Create the PersistentVolume, or recreate the PVC without volumeName."
         yield Cause("PersistentVolumeNotFound", summary, chain, (), step, due=due)
     elif not volume and class_name and _lacks_class(inquiry, claim, class_name):
         chain = (ref, Ref.to(StorageClass.resource, "", class_name))
         known = some(each.metadata.name for each in snapshot.list(StorageClass))
-        evidence = [f"The StorageClasses are: {known}."] * bool(known)
+        evidence = [f"Existing StorageClasses: {known}."] * bool(known)
         summary = f'StorageClass "{class_name}" does not exist.'
-        step = "Create it, or recreate the PVC with another storageClassName."
+        step = "Create the StorageClass, or recreate the PVC with another storageClassName."
         yield Cause("StorageClassNotFound", summary, chain, evidence, step, due=due)
     else:
         yield from _pending(inquiry, claim, snapshot.get(StorageClass, "", class_name))
@@ -77,7 +77,7 @@ def _pending(
         if not (volumes.SELECTED_NODE in claim.metadata.annotations or (failures and users)):
             return
         since = max(since, min(map(created, users), default=since))
-    step = f"See its events: {kubectl('describe', ref)}"
+    step = f"Check the PVC's events: {kubectl('describe', ref)}"
     if failures or claim.spec.volume_name:
         why = "its volume cannot be provisioned or bound"
     elif not class_name:

@@ -44,14 +44,14 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
         if progress.reason == "ReplicaSetCreateError":
             yield admission.refusal(ref, ref, progress.message, changed(progress))
             return
-        summary = "The rollout has made no progress within its deadline."
+        summary = f"The rollout of {ref.title} has exceeded its progress deadline."
         step = (
-            f"Find out why its new pods are not ready, or undo it: {kubectl('rollout undo', ref)}"
+            f"Find out why the new pods are not ready, or roll back: {kubectl('rollout undo', ref)}"
         )
         yield Cause(progress.reason, summary, (ref,), [progress.message, counts], step, unless=ref)
     elif inquiry.is_explaining and deployment.spec.paused:
-        step = f"Resume it: {kubectl('rollout resume', ref)}"
-        yield waiting(ref, "The rollout is paused.", [counts], step)
+        step = f"Resume the rollout: {kubectl('rollout resume', ref)}"
+        yield waiting(ref, f"The rollout of {ref.title} is paused.", [counts], step)
     elif inquiry.is_explaining:
         yield _rolling(deployment, counts)
 
@@ -132,7 +132,7 @@ def _rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
         return found
 
     for pod in inquiry.once("failed pods", by_owner).get(owner.metadata.uid, ()):
-        step = f"Remove the cause, or its replacement fails too: {kubectl('describe', Ref.of(pod))}"
+        step = f"Fix the cause, or the next pod may fail too: {kubectl('describe', Ref.of(pod))}"
         yield pods.failure(inquiry, pod)._replace(severity=WARNING, next=step)
 
 
@@ -151,7 +151,9 @@ def _counts(wanted: int, updated: int, available: int) -> str:
 def _rolling(workload: Any, counts: str) -> Cause:
     ref = Ref.of(workload)
     if not _is_observed(workload):
-        summary = f"The controller has not yet seen the latest change to the {ref.kind}."
-        return waiting(ref, summary, [counts], "If this lasts, check that the controller runs.")
-    step = f"Watch it: {kubectl('get', ref, '--watch')}"
-    return waiting(ref, f"The {ref.kind} is waiting for its pods.", [counts], step)
+        summary = f"The controller has not yet seen the latest change to {ref.title}."
+        return waiting(
+            ref, summary, [counts], "If this persists, check that the controller is running."
+        )
+    step = f"Watch its progress: {kubectl('get', ref, '--watch')}"
+    return waiting(ref, f"{ref.title} is waiting for its pods.", [counts], step)

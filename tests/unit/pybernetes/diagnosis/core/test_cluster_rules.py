@@ -219,7 +219,7 @@ def test_a_finding_as_json_and_as_text_that_is_safe_for_a_terminal():
     scene = Scene()
     scene.pod("web", crashing())
     found = replace(scene.everything()[0], log=("\x1b[2Jgone\nERROR forged",))
-    step = "Fix the error in its log: kubectl -n shop logs pod/web -c main"
+    step = "Look for the error in the container's log: kubectl -n shop logs pod/web -c main"
     assert findings.to_json(found) == {
         "severity": "error",
         "reason": "CrashLoopBackOff",

@@ -21,8 +21,8 @@ def test_a_selector_that_matches_nothing_names_the_nearest_labels():
     scene.service("catalogue", age=1)
     assert scene.everything() == []
     [found] = scene.everything(later=5)
-    assert found.summary == "The Service's selector app=catalogue matches no pod."
-    assert found.evidence == ('The nearest labels are app=catalog, of Deployment "catalog".',)
+    assert found.summary == 'The selector app=catalogue of Service "catalogue" matches no pod.'
+    assert found.evidence == ('Deployment "catalog" has similar labels: app=catalog',)
     assert found.next.endswith("kubectl -n shop set selector service/catalogue app=catalog")
 
 
@@ -35,7 +35,7 @@ def test_only_similar_labels_are_suggested(selector, near):
     scene.pod("web")
     scene.service("web", selector=selector)
     [found] = scene.everything()
-    assert found.evidence == ('The nearest labels are app=web, of Pod "web".',) * near
+    assert found.evidence == ('Pod "web" has similar labels: app=web',) * near
 
 
 def test_services_that_need_no_pods_are_healthy():

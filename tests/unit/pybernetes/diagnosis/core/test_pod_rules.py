@@ -162,7 +162,7 @@ def test_a_readiness_probe_is_reported_after_its_delay_and_a_grace_period():
     assert brief(scene.explain(pod)) == ["warning ReadinessProbeFailed Pod/web"]
     [found] = scene.everything(later=5)
     assert found.severity == "error"
-    assert found.evidence == ("The probe: GET /healthz on port 8080", "Readiness probe failed: 503")
+    assert found.evidence == ("Probe: GET /healthz on port 8080", "Readiness probe failed: 503")
 
 
 def test_a_slow_start_within_the_startup_probe_is_no_fault():
@@ -195,7 +195,7 @@ def test_without_events_a_probe_is_only_named_as_a_possibility():
     [found] = scene.everything()
     assert (found.reason, found.evidence[1]) == (
         "CrashLoopBackOff",
-        "A failing probe would stop it in this way: GET /healthz on port 8080",
+        "It may have been killed for failing its probe: GET /healthz on port 8080",
     )
 
 
@@ -225,8 +225,8 @@ def test_unschedulable_pods_are_one_finding_although_their_counts_differ():
         )
     [found] = scene.everything()
     assert (
-        found.summary
-        == "No node can run the pod: Insufficient cpu, node(s) had untolerated taint(s)."
+        found.summary == 'A pod of Deployment "web" cannot be scheduled:'
+        " Insufficient cpu, node(s) had untolerated taint(s)."
     )
     assert (found.count, found.evidence) == (2, (NO_CPU + PREEMPTION,))
 
@@ -277,7 +277,7 @@ def test_failed_bare_pods_are_reported_and_succeeded_ones_are_not():
     scene.pod("b", {"state": exited(6)}, pod_status={"phase": "Failed"})
     scene.pod("c", {"state": exited(0)}, pod_status={"phase": "Succeeded"})
     assert [(it.reason, it.summary) for it in scene.everything()] == [
-        ("Evicted", "The pod was evicted."),
+        ("Evicted", 'Pod "a" was evicted.'),
         ("ContainerFailed", 'Container "main" exited with code 6.'),
     ]
 

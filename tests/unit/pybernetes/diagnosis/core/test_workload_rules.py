@@ -108,7 +108,9 @@ def test_a_stuck_rollout_is_reported_only_without_a_deeper_cause():
 def test_a_normal_start_is_no_finding_but_explain_says_what_it_waits_for():
     scene = Scene()
     top, owner = scene.deployment("web", 2)
-    assert [it.summary for it in scene.explain(top)] == ["The ReplicaSet is waiting for its pods."]
+    assert [it.summary for it in scene.explain(top)] == [
+        'ReplicaSet "web-1" is waiting for its pods.'
+    ]
     for name in ("web-a", "web-b"):
         scene.pod(name, {"state": held("ContainerCreating")}, owner=owner, age=30)
     assert scene.everything() == []
@@ -126,7 +128,7 @@ def test_a_scaled_down_deployment_is_healthy_while_old_pods_terminate(replicas):
 
 
 @pytest.mark.parametrize(
-    ("revision", "start"), [("new", "Fix the error"), ("old", "Delete the pod")]
+    ("revision", "start"), [("new", "Look for the error"), ("old", "Delete the pod")]
 )
 def test_a_stateful_set_pod_of_a_corrected_revision_must_be_deleted(revision, start):
     scene = Scene()
@@ -148,7 +150,7 @@ def test_a_failed_job_is_explained_by_its_last_pod():
     failed_pod(scene, "sync-a", job)
     failed_pod(scene, "sync-b", job, age=900)
     [found] = scene.everything()
-    assert found.summary == 'The Job has failed: container "main" exited with code 4.'
+    assert found.summary == 'Job "sync" has failed: container "main" exited with code 4.'
     assert found.wants_log.pod == "sync-b"
 
 
@@ -198,7 +200,7 @@ def test_an_hpa_needs_requests_in_the_pods_and_not_only_in_the_template():
     hpa(scene)
     scene.pod("web-a", owner=owner)
     assert [each.next for each in scene.everything()] == [
-        "Request what it needs:"
+        "Give the container a cpu request, for example:"
         " kubectl -n shop set resources deployment/web -c main --requests=cpu=100m"
     ]
     scene.pod("web-a", owner=owner, container={"resources": {"requests": {"cpu": "1"}}})
