@@ -21,6 +21,7 @@ SEARCHES_MAX: Final = 10
 SIMILARITY_MIN: Final = 0.6
 PODS_SAMPLED: Final = 5
 """A target port is sought in so many pods of a Service, and in one pod of each workload."""
+_NOT_PERMITTED: Final = "Permission denied"
 _LABELLED: Final[tuple[type[Any], ...]] = (*WORKLOADS, Pod)
 _POD_LABELS: Final = (
     "statefulset.kubernetes.io/pod-name",
@@ -36,7 +37,12 @@ def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
     for route in (each for each in routes if each.error):
         summary = f"The proxy cannot listen on {route.address} for {ref.title}."
-        step = f"Free that port, or choose another: {kubectl('edit', ref)}"
+        advice = "Free that port, or choose another"
+        if route.error == _NOT_PERMITTED:
+            if not spec.selector:  # every rootless cluster has the Service `kubernetes` on port 443
+                continue
+            advice = "Use root or --rootless-network isolated, or choose a port from 1024"
+        step = f"{advice}: {kubectl('edit', ref)}"
         yield Cause("FailedListen", summary, (ref,), [route.error], step)
     if not spec.selector or spec.type == "ExternalName":
         return
