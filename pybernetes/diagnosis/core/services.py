@@ -34,16 +34,7 @@ _POD_LABELS: Final = (
 def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield what is wrong with a Service itself. Its pods are examined on their own."""
     ref, spec = Ref.of(service), service.spec
-    routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
-    for route in (each for each in routes if each.error):
-        summary = f"The proxy cannot listen on {route.address} for {ref.title}."
-        advice = "Free that port, or choose another"
-        if route.error == _NOT_PERMITTED:
-            if not spec.selector:  # every rootless cluster has the Service `kubernetes` on port 443
-                continue
-            advice = "Use root or --rootless-network isolated, or choose a port from 1024"
-        step = f"{advice}: {kubectl('edit', ref)}"
-        yield Cause("FailedListen", summary, (ref,), [route.error], step)
+    yield from _unbound(inquiry, service)
     if not spec.selector or spec.type == "ExternalName":
         return
     if next(inquiry.snapshot.backing(service), None) is None:
@@ -53,6 +44,27 @@ def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     yield from causes or network_policies.of_service(inquiry, service)
     if inquiry.is_explaining and not any(map(is_ready, inquiry.snapshot.backing(service))):
         yield waiting(ref, f"{ref.title} has no ready pod yet.")
+
+
+def _unbound(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
+    """Yield the addresses on which the proxy cannot listen.
+
+    Without root, a port below 1024 is no fault of the Service `kubernetes`, which has no selector,
+    or of one that its node port still serves.
+    """
+    ref = Ref.of(service)
+    routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
+    served = {each.port_name for each in routes if not each.error}
+    for route in (each for each in routes if each.error):
+        advice = "Free that port, or choose another"
+        if route.error == _NOT_PERMITTED:
+            is_expected = not service.spec.selector or route.port_name in served
+            if is_expected and not inquiry.is_explaining:
+                continue
+            advice = "Use root or --rootless-network isolated, or choose a port from 1024"
+        summary = f"The proxy cannot listen on {route.address} for {ref.title}."
+        step = f"{advice}: {kubectl('edit', ref)}"
+        yield Cause("FailedListen", summary, (ref,), [route.error], step)
 
 
 def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:

@@ -95,7 +95,7 @@ def test_a_target_port_is_compared_with_the_pods_and_the_proxy(target, container
     assert brief(scene.everything()) == [f"{expected} Service/web"] * bool(expected)
 
 
-def test_a_privileged_port_of_a_rootless_cluster_is_reported_only_for_a_service_with_pods():
+def test_a_privileged_port_of_a_rootless_cluster_is_reported_only_if_it_cuts_off_pods():
     scene = Scene()
     scene.pod("web", container=HTTP)
     scene.service("web")
@@ -105,6 +105,8 @@ def test_a_privileged_port_of_a_rootless_cluster_is_reported_only_for_a_service_
     (found,) = scene.everything()
     assert brief([found]) == ["error FailedListen Service/web"]
     assert "--rootless-network isolated" in found.next
+    scene.snapshot.routes = {"shop/web": [*denied, RouteReport("", ":30080", 1, 1)]}
+    assert scene.everything() == []
 
 
 def test_an_undeclared_port_beside_the_declared_ones_is_no_fault():
