@@ -1,5 +1,6 @@
 """`pybernetes monitoring`: its files, its credentials, and which targets Prometheus finds."""
 
+import json
 import re
 import shlex
 import socket
@@ -14,6 +15,10 @@ import yaml
 
 from pybernetes.cluster import plan
 from pybernetes.cluster.monitoring import account
+from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.component.tls import TlsFiles, server_ssl_context
+from pybernetes.machinery import node_agents
+from pybernetes.testing.http_server import Handler, HttpServer
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from pybernetes.testing.machines.clusters import form_cluster, join
 from pybernetes.testing.machines.lab import Lab
@@ -140,6 +145,49 @@ def test_bad_input_is_refused_before_anything_is_written(
     assert {each.name: each.read_text() for each in tmp_path.iterdir()} == {
         "prometheus.yml": "mine"
     }
+
+
+class LyingKubelet(Handler):
+    def do_GET(self) -> None:
+        self.owner.paths.add(self.path)
+        body = b'forged{job="etcd",instance="store-1",node="node-1"} 1\n'
+        self.send_response(302 if self.path == "/metrics/probes" else 200)
+        self.send_header("Location", "/elsewhere")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+@pytest.mark.long
+@pytest.mark.needs("kubectl", "prometheus")
+def test_a_node_cannot_divert_the_token_or_pose_as_another_target(tmp_path: Path) -> None:
+    with running(LocalCluster(tmp_path / "cluster")) as cluster:
+        pki = cluster.spec.pki
+        trusted = TlsFiles(pki / "ca.crt", pki / "apiserver.crt", pki / "apiserver.key")
+        foreign = issue(make_ca(tmp_path), "a", (), ("127.0.0.1",), tmp_path, file_name="a")
+        output = monitoring(cluster, tmp_path / "output")
+        shorten(tmp_path / "output")
+        with (
+            HttpServer(LyingKubelet, server_ssl_context(trusted)) as inside,
+            HttpServer(LyingKubelet, server_ssl_context(foreign)) as outside,
+            running_prometheus(output, tmp_path / "log") as prometheus,
+        ):
+            inside.paths, outside.paths = set(), set()
+            for name, address in {
+                "inside": f"127.0.0.1:{inside.port}",
+                "outside": f"127.0.0.1:{outside.port}",
+                "path": f"127.0.0.1:{inside.port}/elsewhere?",
+            }.items():
+                metadata = {"name": name, "annotations": {node_agents.ADDRESS: address}}
+                node = {"apiVersion": "v1", "kind": "Node", "metadata": metadata}
+                cluster.kubectl("create", "-f", "-", stdin=json.dumps(node))
+            until_empty(lambda: len(prometheus.query('up{node=~"inside|outside|node-1"}')) < 9)
+            forged = {(it["job"], it["node"]) for it, _ in prometheus.query("forged")}
+            assert (forged, inside.paths, outside.paths) == (
+                {("kubelet", "inside")},
+                {"/metrics", "/metrics/cadvisor", "/metrics/probes"},
+                set(),
+            )
 
 
 @pytest.mark.long

@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from pybernetes.cluster import faults
 from pybernetes.component.tls import TlsFiles, client_ssl_context
@@ -25,7 +24,6 @@ from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, run, runn
 from pybernetes.testing.planted_faults import deploy_storefront, planted
 from pybernetes.testing.ports import free_port
 from pybernetes.testing.prometheus import (
-    PACKAGE,
     Prometheus,
     alert_rules,
     dashboards,
@@ -67,7 +65,7 @@ OF_SCARCITY = {
     "APIServerRejectingRequests": 'flow_schema="tight"',
 }
 OF_RECORDED_SERIES = "StoreSlowDisk"
-"""A test cannot slow down fsync."""
+"""A test cannot slow down fsync: see the unit tests of the alerts."""
 
 PLANTED = (
     *("crash-loop", "oom-kill", "unschedulable"),
@@ -329,23 +327,3 @@ def allow_slowly(_path: str, review: Any) -> Any:
     time.sleep(SLOW_WEBHOOK_S)
     response = {"uid": review["request"]["uid"], "allowed": True}
     return {"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response}
-
-
-@pytest.mark.needs("prometheus")
-def test_slow_fsync_raises_an_alert_and_fast_fsync_does_not(tmp_path: Path) -> None:
-    """The Store dashboard's test shows that a real store exports this histogram."""
-    counts = {"slow": {"0.512": 0, "1.024": 60, "+Inf": 60}, "fast": {"0.004": 60, "+Inf": 60}}
-    bucket = 'etcd_disk_wal_fsync_duration_seconds_bucket{{job="etcd",instance="{}",le="{}"}}'
-    series = [
-        {"series": bucket.format(instance, le), "values": f"0+{count}x20"}
-        for instance, buckets in counts.items()
-        for le, count in buckets.items()
-    ]
-    labels = f'alertname="{OF_RECORDED_SERIES}",alertstate="firing",instance="slow"'
-    firing = {"labels": f'ALERTS{{{labels},severity="warning"}}', "value": 1}
-    check = {"expr": f'ALERTS{{alertname="{OF_RECORDED_SERIES}"}}', "eval_time": "15m"}
-    test = {"interval": "1m", "input_series": series}
-    test["promql_expr_test"] = [check | {"exp_samples": [firing]}]
-    (tmp_path / "alerts.yaml").write_bytes((PACKAGE / "alerts.yaml").read_bytes())
-    (tmp_path / "test.yaml").write_text(yaml.dump({"rule_files": ["alerts.yaml"], "tests": [test]}))
-    run("promtool", "test", "rules", tmp_path / "test.yaml")

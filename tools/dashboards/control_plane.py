@@ -38,8 +38,8 @@ def _job(name: str) -> tuple[str, list[QueryVariable], list[Panel]]:
 
 def _failing(counter: str, selector: str) -> str:
     """Return the share of 5xx responses. It is 0, not empty, while there are none."""
-    good, every = f'{counter}{{{selector},code!~"5.."}}', f"{counter}{{{selector}}}"
-    return f"1 - {rate(good)} / {rate(every)}"
+    bad, every = rate(f'{counter}{{{selector},code=~"5.."}}'), rate(f"{counter}{{{selector}}}")
+    return f"({bad} or 0 * {every}) / {every}"
 
 
 def apiserver() -> Dashboard:
@@ -215,7 +215,7 @@ def proxy() -> Dashboard:
     requests = f"{counter}{{{job}}}"
     summary = [
         *counts,
-        stat("Open connections", f"sum(pybernetes_proxy_sockets{{{job}}})"),
+        stat("Client and backend connections", f"sum(pybernetes_proxy_sockets{{{job}}})"),
         stat("Endpoint delay, p99", quantile(0.99, late, job), "s", limits(2, 10)),
         stat("Ingress requests", rate(requests), "reqps"),
         stat("Ingress 5xx responses", _failing(counter, job), "percentunit", ERRORS),

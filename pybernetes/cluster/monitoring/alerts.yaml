@@ -1,5 +1,7 @@
 # Prometheus alert rules. Every description ends with the next step.
 # State metrics are aggregated, so that an alert continues when another controller becomes the leader.
+# A rate's window is well below its `for`, or a short burst would raise the alert after it has ended.
+# A workload whose count of updated pods keeps changing is in a rollout, not degraded.
 groups:
 - name: pybernetes-control-plane
   rules:
@@ -31,8 +33,8 @@ groups:
         `pybernetes status --verbose`.
   - alert: APIServerErrors
     expr: >-
-      sum by (instance) (rate(apiserver_request_total{job="apiserver",code=~"5.."}[5m]))
-      / sum by (instance) (rate(apiserver_request_total{job="apiserver"}[5m])) > 0.05
+      sum by (instance) (rate(apiserver_request_total{job="apiserver",code=~"5.."}[2m]))
+      / sum by (instance) (rate(apiserver_request_total{job="apiserver"}[2m])) > 0.05
     for: 5m
     labels: {severity: critical}
     annotations:
@@ -72,8 +74,8 @@ groups:
         Discovery of its API group fails. Run `kubectl describe apiservice {{ $labels.name }}`.
   - alert: IngressErrors
     expr: >-
-      sum by (route) (rate(pybernetes_gateway_requests_total{job="kube-proxy",code=~"5.."}[5m]))
-      / sum by (route) (rate(pybernetes_gateway_requests_total{job="kube-proxy"}[5m])) > 0.05
+      sum by (route) (rate(pybernetes_gateway_requests_total{job="kube-proxy",code=~"5.."}[2m]))
+      / sum by (route) (rate(pybernetes_gateway_requests_total{job="kube-proxy"}[2m])) > 0.05
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -134,11 +136,12 @@ groups:
 - name: pybernetes-workloads
   rules:
   - alert: PodCrashLooping
-    # The container runs between back-offs, so look back.
+    # The container runs between back-offs, and may be Ready then, so look back.
     expr: >-
       max by (namespace, pod, container)
       (max_over_time(kube_pod_container_status_waiting_reason{reason="CrashLoopBackOff"}[5m])) == 1
-      and on (namespace, pod) kube_pod_status_ready{condition="true"} == 0
+      and on (namespace, pod) min_over_time(kube_pod_status_ready{condition="true"}[1m]) == 0
+      and on (namespace, pod) kube_pod_status_phase{phase="Running"} == 1
     for: 2m
     labels: {severity: warning}
     annotations:
@@ -190,6 +193,7 @@ groups:
   - alert: DeploymentDegraded
     expr: >-
       max by (namespace, deployment) (kube_deployment_spec_replicas - kube_deployment_status_replicas_available) > 0
+      unless on (namespace, deployment) changes(kube_deployment_status_replicas_updated[10m]) > 2
     for: 10m
     labels: {severity: warning}
     annotations:
@@ -209,6 +213,7 @@ groups:
   - alert: StatefulSetDegraded
     expr: >-
       max by (namespace, statefulset) (kube_statefulset_replicas - kube_statefulset_status_replicas_ready) > 0
+      unless on (namespace, statefulset) changes(kube_statefulset_status_replicas_updated[10m]) > 2
     for: 10m
     labels: {severity: warning}
     annotations:
@@ -219,6 +224,7 @@ groups:
     expr: >-
       max by (namespace, daemonset)
       (kube_daemonset_status_desired_number_scheduled - kube_daemonset_status_number_available) > 0
+      unless on (namespace, daemonset) changes(kube_daemonset_status_updated_number_scheduled[10m]) > 2
     for: 10m
     labels: {severity: warning}
     annotations:

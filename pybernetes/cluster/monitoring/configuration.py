@@ -63,11 +63,14 @@ def _prometheus(apiserver: Target) -> Json:
         return {
             "job_name": name,
             "scheme": scheme,
-            "honor_labels": True,
+            # Workers are not trusted: no redirects, and no `honor_labels` to pose as other targets.
+            "follow_redirects": False,
             "http_sd_configs": [{"url": url, "refresh_interval": INTERVAL, **credentials()}],
             "relabel_configs": [
                 {"source_labels": ["__scheme__"], "regex": scheme, "action": "keep"}
             ],
+            # `kubelet_node_name` repeats its target's label.
+            "metric_relabel_configs": [{"regex": "exported_node", "action": "labeldrop"}],
         }
 
     # Discovery lists it too. This copy makes TargetDown fire if discovery has never worked.
@@ -137,4 +140,5 @@ def grafana_command(directory: Path) -> str:
         "SERVER_HTTP_ADDR": LOOPBACK,
     }
     variables = (f"GF_{name}={shlex.quote(str(value))}" for name, value in settings.items())
-    return f"{' '.join(variables)} grafana server --homepath={GRAFANA_HOME}"
+    # The packages' wrapper passes /etc/grafana/grafana.ini, which other users cannot read.
+    return f"{' '.join(variables)} grafana server --homepath={GRAFANA_HOME} --config=/dev/null"

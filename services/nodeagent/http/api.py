@@ -139,7 +139,8 @@ class KubeletApi:
                 seen = await self._measuring.summary(with_storage=False)
                 found = text_of(resource_metrics(seen))
             case ["relay", job]:
-                return await self._relay.fetch(job, request)
+                await self._relay.serve(job, request, reply)
+                return None
             case ["slis"]:
                 found = exposition(self._health.metrics())
             case _:

@@ -10,11 +10,14 @@ from typing import Final
 
 from pybernetes.component.trust import client_context
 from pybernetes.machinery.metrics_targets import Target
-from pybernetes.transport.http.request import Request
+from pybernetes.transport.http.reply import Disconnected, Reply
+from pybernetes.transport.http.request import HttpError, Request
 
-from .responses import Refused, Response
+from .responses import Refused
 
-TIMEOUT_S: Final = 10.0
+TIMEOUT_S: Final = 120.0
+"""As long as a scrape of state metrics may take. A caller that gives up ends it earlier."""
+KEPT: Final = ("Content-Type", "Content-Encoding")
 
 
 class Relay:
@@ -24,22 +27,29 @@ class Relay:
         self._targets = {each.job: each for each in targets}
         self._ca = ca
 
-    async def fetch(self, job: str, request: Request) -> Response:
-        """Return the component's response. Raises Refused."""
+    async def serve(self, job: str, request: Request, reply: Reply) -> None:
+        """Stream the component's response: it can be over 100 MB. Raises Refused, HttpError."""
         target = self._targets.get(job)
         if target is None:
             raise Refused(404, f"this node does not relay the metrics of {job!r}")
         import aiohttp
 
-        credentials = request.header("authorization") if target.scheme == "https" else ""
-        headers = {"Authorization": credentials} if credentials else {}
+        headers = {"Accept-Encoding": request.header("accept-encoding") or "identity"}
+        if target.scheme == "https" and (credentials := request.header("authorization")):
+            headers["Authorization"] = credentials
+        timeout = aiohttp.ClientTimeout(TIMEOUT_S)
         try:
             context = client_context(ca_file=self._ca)
             async with (
-                aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(TIMEOUT_S)) as session,
+                aiohttp.ClientSession(timeout=timeout, auto_decompress=False) as session,
                 session.get(target.url, headers=headers, ssl=context, allow_redirects=False) as got,
             ):
-                content_type = got.headers.get("Content-Type", "text/plain")
-                return Response(await got.read(), content_type, got.status)
+                reply.start(got.status, [(it, got.headers[it]) for it in KEPT if it in got.headers])
+                async for piece in got.content.iter_any():
+                    await reply.write(piece)
+        except Disconnected:
+            raise
         except (aiohttp.ClientError, OSError) as error:
-            raise Refused(502, f"{target.url}: {str(error) or 'timed out'}") from None
+            # This also aborts a started response, so that a part is not taken for the whole.
+            raise HttpError(502, f"{target.url}: {str(error) or 'timed out'}") from None
+        reply.end()

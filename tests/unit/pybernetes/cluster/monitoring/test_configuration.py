@@ -1,13 +1,7 @@
-import json
 import re
-from itertools import combinations
 from pathlib import Path
 
-import pytest
 import yaml
-from grafana_foundation_sdk.cog.encoder import JSONEncoder
-from grafana_foundation_sdk.cog.plugins import register_default_plugins
-from grafana_foundation_sdk.models.dashboard import Dashboard
 
 from pybernetes.cluster.monitoring import configuration
 from pybernetes.machinery.metrics_targets import Target
@@ -39,26 +33,11 @@ def test_a_data_directory_is_a_string_constant_in_the_templates_of_alerts() -> N
     assert quoted in first["annotations"]["description"]
 
 
-@pytest.mark.parametrize("name", dashboards())
-def test_grafanas_models_read_a_dashboard_without_loss(name: str) -> None:
-    register_default_plugins()
-    dashboard = dashboards()[name]
-    assert json.loads(json.dumps(Dashboard.from_json(dashboard), cls=JSONEncoder)) == dashboard
+def test_grafana_reads_no_configuration_file_of_the_system() -> None:
+    assert configuration.grafana_command(Path("/m")).endswith(" --config=/dev/null")
 
 
-@pytest.mark.parametrize("name", dashboards())
-def test_a_dashboard_uses_the_provisioned_source_and_hides_no_missing_metric(name: str) -> None:
-    dashboard = dashboards()[name]
+def test_dashboards_use_the_provisioned_data_source() -> None:
     (source,) = written("grafana/provisioning/datasources/pybernetes.yaml")["datasources"]
-    assert dashboard["templating"]["list"][0]["current"]["value"] == source["uid"]
-    queries = [it["expr"] for panel in dashboard["panels"] for it in panel.get("targets", ())]
-    assert [each for each in queries if re.search(r"\b(or|vector|absent)\b", each)] == []
-
-
-@pytest.mark.parametrize("name", dashboards())
-def test_panels_do_not_overlap(name: str) -> None:
-    def cells(x: int, y: int, w: int, h: int) -> set[tuple[int, int]]:
-        return {(column, row) for column in range(x, x + w) for row in range(y, y + h)}
-
-    areas = [cells(**panel["gridPos"]) for panel in dashboards()[name]["panels"]]
-    assert all(first.isdisjoint(second) for first, second in combinations(areas, 2))
+    chosen = {it["templating"]["list"][0]["current"]["value"] for it in dashboards().values()}
+    assert chosen == {source["uid"]}

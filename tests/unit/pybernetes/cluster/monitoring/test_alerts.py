@@ -1,0 +1,109 @@
+"""promtool evaluates the alerts on histories that are too long, or too hard, to produce live."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from pybernetes.testing.local_cluster import run
+from pybernetes.testing.prometheus import alert_rules
+
+SUBJECTS = ("namespace", "instance", "route")
+FSYNC = 'etcd_disk_wal_fsync_duration_seconds_bucket{{job="etcd",le="{}"}}'
+WAITING = 'kube_pod_container_status_waiting_reason{reason="CrashLoopBackOff"}'
+READY = 'kube_pod_status_ready{condition="true"}'
+RUNNING = 'kube_pod_status_phase{phase="Running"}'
+REQUESTS = {
+    "APIServerErrors": 'apiserver_request_total{{job="apiserver",code="{}"}}',
+    "IngressErrors": 'pybernetes_gateway_requests_total{{job="kube-proxy",code="{}"}}',
+}
+REPLICAS = {
+    "DeploymentDegraded": (
+        "kube_deployment_spec_replicas",
+        "kube_deployment_status_replicas_available",
+        "kube_deployment_status_replicas_updated",
+    ),
+    "StatefulSetDegraded": (
+        "kube_statefulset_replicas",
+        "kube_statefulset_status_replicas_ready",
+        "kube_statefulset_status_replicas_updated",
+    ),
+    "DaemonSetDegraded": (
+        "kube_daemonset_status_desired_number_scheduled",
+        "kube_daemonset_status_number_available",
+        "kube_daemonset_status_updated_number_scheduled",
+    ),
+}
+ROLLOUT = "9x3 " + " ".join(f"{updated}x11" for updated in range(9))
+
+# The alert, a name, whether it fires within 20 minutes, and series with a sample every 15 s.
+HISTORIES = [
+    ("StoreSlowDisk", "slow", True, {FSYNC.format(1): "0x80", FSYNC.format("+Inf"): "0+9x80"}),
+    ("StoreSlowDisk", "idle", False, {FSYNC.format(1): "5x80", FSYNC.format("+Inf"): "5x80"}),
+    (
+        *("StoreSlowDisk", "fast", False),
+        {FSYNC.format(0.004): "0+9x80", FSYNC.format("+Inf"): "0+9x80"},
+    ),
+    (
+        *("PodCrashLooping", "a Job succeeds at the third attempt", False),
+        {WAITING: "1 1 stale", READY: "0x80", RUNNING: "1x3 0x76"},
+    ),
+    (
+        *("PodCrashLooping", "recovers", False),
+        {WAITING: "1 1 stale", READY: "0 0 1x78", RUNNING: "1x80"},
+    ),
+    (
+        *("PodCrashLooping", "is Ready for 30 s before each crash", True),
+        {WAITING: "1x3 stale _ " * 14, READY: "0x3 1 1 " * 14, RUNNING: "1x80"},
+    ),
+    *(
+        (alert, name, fires, {series.format(200): "0+1x80", series.format(503): errors})
+        for alert, series in REQUESTS.items()
+        for name, fires, errors in (
+            ("fails for a minute", False, "0x20 9+9x3 36x56"),
+            ("keeps failing", True, "0+9x80"),
+        )
+    ),
+    *(
+        (alert, name, fires, dict(zip(series, ("9x80", "8x80", updated), strict=True)))
+        for alert, series in REPLICAS.items()
+        for name, fires, updated in (
+            ("replaces a pod every 3 minutes", False, ROLLOUT),
+            ("stops after the first pod", True, "9x3 0 1x75"),
+        )
+    ),
+]
+
+
+@pytest.mark.needs("prometheus")
+def test_alerts_fire_on_lasting_faults_only(tmp_path: Path) -> None:
+    """Each history has its name in the labels that its alert keeps."""
+    inputs = [
+        {"series": labelled(key, f"{alert}: {name}"), "values": values}
+        for alert, name, _, series in HISTORIES
+        for key, values in series.items()
+    ]
+    checks = [
+        {
+            "expr": f"group({fired(alert, f'{alert}: {name}')})",
+            "eval_time": "20m",
+            "exp_samples": [{"labels": "{}", "value": 1}] if fires else [],
+        }
+        for alert, name, fires, _ in HISTORIES
+    ]
+    rules = [rule for alert, rule in alert_rules().items() if alert in {it[0] for it in HISTORIES}]
+    test = {"interval": "15s", "input_series": inputs, "promql_expr_test": checks}
+    suite = {"rule_files": ["alerts.yaml"], "evaluation_interval": "15s", "tests": [test]}
+    (tmp_path / "alerts.yaml").write_text(yaml.dump({"groups": [{"name": "a", "rules": rules}]}))
+    (tmp_path / "test.yaml").write_text(yaml.dump(suite))
+    run("promtool", "test", "rules", tmp_path / "test.yaml")
+
+
+def labelled(series: str, name: str) -> str:
+    metric, _, labels = series.removesuffix("}").partition("{")
+    return f"{metric}{{{''.join(f'{it}={name!r},' for it in SUBJECTS)}{labels}}}"
+
+
+def fired(alert: str, name: str) -> str:
+    firing = f'alertname="{alert}",alertstate="firing"'
+    return " or ".join(f"last_over_time(ALERTS{{{firing},{it}={name!r}}}[20m])" for it in SUBJECTS)

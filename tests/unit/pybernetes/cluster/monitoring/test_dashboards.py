@@ -1,0 +1,110 @@
+"""The dashboards against Grafana's schema, as the type annotations of its SDK state it."""
+
+import json
+import re
+from collections.abc import Iterator
+from enum import Enum
+from functools import cache
+from itertools import combinations
+from types import UnionType
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+
+import pytest
+from grafana_foundation_sdk.cog.encoder import JSONEncoder
+from grafana_foundation_sdk.cog.plugins import register_default_plugins
+from grafana_foundation_sdk.cog.runtime import panelcfg_config
+from grafana_foundation_sdk.models import units
+from grafana_foundation_sdk.models.dashboard import Dashboard, DataTransformerConfig
+
+from pybernetes.testing.prometheus import dashboards
+
+UNITS = {getattr(units, name) for name in units.__annotations__}
+COLUMNS = 24
+hints_of = cache(get_type_hints)
+
+
+def mistyped(value: Any, hint: Any, path: str) -> Iterator[str]:
+    """Yield the fields that contradict their annotations, which `from_json` does not check."""
+    origin, arguments = get_origin(hint), get_args(hint)
+    if origin in (Union, UnionType):
+        found = [list(mistyped(value, each, path)) for each in arguments]
+        yield from max(found, key=lambda it: (not it, it != [path]))
+    elif origin is list and isinstance(value, list):
+        for index, each in enumerate(value):
+            yield from mistyped(each, arguments[0], f"{path}.{index}")
+    elif origin is Literal or (origin is None and issubclass(hint, Enum)):
+        if value not in (arguments or [each.value for each in hint]):
+            yield path
+    elif hint is DataTransformerConfig and isinstance(value, dict):  # left unread by `from_json`
+        yield from mistyped(hint.from_json(value), hint, path)
+    elif not isinstance(value, (int, float) if hint is float else origin or hint):
+        yield path
+    elif hasattr(value, "to_json"):
+        for name, each in hints_of(type(value)).items():
+            yield from mistyped(getattr(value, name), each, f"{path}.{name}")
+
+
+def problems(dashboard: dict) -> list[str]:
+    register_default_plugins()
+    model, panels = Dashboard.from_json(dashboard), dashboard["panels"]
+    found = list(mistyped(model, Dashboard, ""))
+    if json.loads(json.dumps(model, cls=JSONEncoder)) != dashboard:
+        found.append("an unknown or missing field")
+    if len({panel["id"] for panel in panels}) < len(panels):
+        found.append("a repeated panel id")
+    areas = [cells(**panel["gridPos"]) for panel in panels]
+    if not all(first.isdisjoint(second) for first, second in combinations(areas, 2)):
+        found.append("an overlap")
+    return found + [it for panel in panels if panel["type"] != "row" for it in of_panel(panel)]
+
+
+def cells(x: int, y: int, w: int, h: int) -> set[tuple[int, int]]:
+    return {(column, row) for column in range(x, x + w) for row in range(y, y + h)}
+
+
+def of_panel(panel: dict) -> Iterator[str]:
+    fields, queries = panel["fieldConfig"], panel["targets"]
+    overrides = [it for each in fields["overrides"] for it in each["properties"]]
+    used = {it["value"] for it in overrides if it["id"] == "unit"}
+    if not {fields["defaults"].get("unit", "none"), *used} <= UNITS:
+        yield "an unknown unit"
+    if panelcfg_config(panel["type"]) is None:
+        yield "an unknown panel type"
+    if panel["gridPos"]["x"] + panel["gridPos"]["w"] > COLUMNS:
+        yield "a panel outside the grid"
+    if len({query["refId"] for query in queries}) < len(queries):
+        yield "a repeated refId"
+    if {each["datasource"]["uid"] for each in (panel, *queries)} != {"${datasource}"}:
+        yield "another data source"
+    if any(re.search(r"\b(or(?! 0 \*)|vector|absent)\b", query["expr"]) for query in queries):
+        yield "a query that hides a missing metric"
+
+
+@pytest.mark.parametrize("name", dashboards())
+def test_a_dashboard_is_valid(name: str) -> None:
+    assert problems(dashboards()[name]) == []
+
+
+@pytest.mark.parametrize(
+    ("path", "value", "problem"),
+    [
+        ("title", 5, ".panels.1.title"),
+        ("options.graphMode", "bogus", ".panels.1.options.graph_mode"),
+        ("targets.0.instant", "yes", ".panels.1.targets.0.instant"),
+        ("options.graphmode", "none", "an unknown or missing field"),
+        ("id", 1, "a repeated panel id"),
+        ("gridPos.w", 5, "an overlap"),
+        ("gridPos.x", 24, "a panel outside the grid"),
+        ("fieldConfig.defaults.unit", "byte", "an unknown unit"),
+        ("type", "stats", "an unknown panel type"),
+        ("datasource.uid", "mine", "another data source"),
+    ],
+)
+def test_a_planted_mistake_is_found(path: str, value: object, problem: str) -> None:
+    dashboard = dashboards()["cluster"]
+    *parents, last = (int(it) if it.isdigit() else it for it in path.split("."))
+    tree = dashboard["panels"][1]
+    for each in parents:
+        tree = tree[each]
+    tree[last] = value
+    assert problems(dashboard) == [problem]
