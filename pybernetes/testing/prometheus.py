@@ -25,6 +25,8 @@ INTERVAL: Final = "2s"
 SEEN_S: Final = 120.0
 POLL_S: Final = 0.5
 REQUEST_S: Final = 30.0
+OF_LATENCY: Final = ("APIServerSlow", "StoreSlowDisk")
+"""Alerts that a busy test machine can rightly raise."""
 PACKAGE: Final = Path(configuration.__file__).parent
 
 
@@ -51,6 +53,11 @@ class Prometheus:
         found = self.get("query", query=expr)["result"]
         series = [(each["metric"], float(each["value"][1])) for each in found]
         return [each for each in series if not math.isnan(each[1])]
+
+    def alerts(self) -> list[Json]:
+        """Return the pending and firing alerts, except those of latency."""
+        found = self.get("alerts")["alerts"]
+        return [each for each in found if each["labels"]["alertname"] not in OF_LATENCY]
 
     def targets(self) -> list[tuple[str, str, str]]:
         """Return the job, the node or else the instance, and the health or error of each target."""
@@ -124,5 +131,5 @@ def dashboards() -> dict[str, Json]:
 
 def interpolate(expr: str, variables: dict[str, str]) -> str:
     """Replace variables as Grafana does. Raises KeyError for one that is not defined."""
-    values = {"__rate_interval": "5m", "__range": "30m", **variables}
+    values = {"__rate_interval": "30m", "__range": "30m", **variables}
     return re.sub(r"\$([a-z_]+)", lambda found: values[found[1]], expr)

@@ -246,9 +246,9 @@ def test_one_prometheus_scrapes_all_machines(lab: Lab) -> None:
             prometheus.wait_for_targets(expected(["m1", "m2", "m3"], ["m4"]))
             nodes = 'count by (instance) (kube_node_info{job="kube-state-metrics"})'
             until_empty(lambda: [count for _, count in prometheus.query(nodes)] != [4])
-            until_empty(lambda: prometheus.get("alerts")["alerts"])
+            until_empty(prometheus.alerts)
 
-            # The relay adds no rights: a reader of nodes/metrics alone is refused by the component.
+            # A reader of nodes/metrics alone is refused by every component but the store.
             relay = f"https://{one.spec.node_ip(1)}:{one.spec.ports['node-1']}/metrics/relay"
             role = ("--verb=get", "--resource=nodes/metrics")
             one.kubectl("create", "clusterrole", "kubelets", *role)

@@ -24,9 +24,8 @@ async def relayed(component: Handler, tmp_path: Path) -> AsyncIterator[aiohttp.C
         behind = Front(component, tasks, FakeClock())
         await behind.start("127.0.0.1:0")
         make_ca(tmp_path)
-        relay = Relay(
-            [Target("etcd", "a", "http", f"127.0.0.1:{behind.port}")], tmp_path / "ca.crt"
-        )
+        store = Target("etcd", "a", "http", f"127.0.0.1:{behind.port}")
+        relay = Relay([store], tmp_path / "ca.crt")
         front = Front(partial(relay.serve, "etcd"), tasks, FakeClock())
         await front.start("127.0.0.1:0")
         url, headers = f"http://127.0.0.1:{front.port}/a?b=c", {"Authorization": "Bearer secret"}

@@ -9,7 +9,11 @@ from pybernetes.testing.local_cluster import run
 from pybernetes.testing.prometheus import alert_rules
 
 SUBJECTS = ("namespace", "instance", "route")
-FSYNC = 'etcd_disk_wal_fsync_duration_seconds_bucket{{job="etcd",le="{}"}}'
+LATENCIES = {
+    "StoreSlowDisk": 'etcd_disk_wal_fsync_duration_seconds_bucket{{job="etcd",le="{}"}}',
+    "APIServerSlow": "apiserver_request_duration_seconds_bucket"
+    '{{job="apiserver",resource="pods",le="{}"}}',
+}
 WAITING = 'kube_pod_container_status_waiting_reason{reason="CrashLoopBackOff"}'
 READY = 'kube_pod_status_ready{condition="true"}'
 RUNNING = 'kube_pod_status_phase{phase="Running"}'
@@ -38,11 +42,14 @@ ROLLOUT = "9x3 " + " ".join(f"{updated}x11" for updated in range(9))
 
 # The alert, a name, whether it fires within 20 minutes, and series with a sample every 15 s.
 HISTORIES = [
-    ("StoreSlowDisk", "slow", True, {FSYNC.format(1): "0x80", FSYNC.format("+Inf"): "0+9x80"}),
-    ("StoreSlowDisk", "idle", False, {FSYNC.format(1): "5x80", FSYNC.format("+Inf"): "5x80"}),
-    (
-        *("StoreSlowDisk", "fast", False),
-        {FSYNC.format(0.004): "0+9x80", FSYNC.format("+Inf"): "0+9x80"},
+    *(
+        (alert, name, fires, {bucket.format(le): fast, bucket.format("+Inf"): every})
+        for alert, bucket in LATENCIES.items()
+        for name, fires, le, fast, every in (
+            ("slow", True, 2, "0x80", "0+9x80"),
+            ("fast", False, 0.004, "0+9x80", "0+9x80"),
+            ("idle", False, 2, "0x80", "9x80"),
+        )
     ),
     (
         *("PodCrashLooping", "a Job succeeds at the third attempt", False),
