@@ -64,7 +64,7 @@ def test_the_printed_commands_work_in_a_directory_with_odd_characters(
         prometheus.wait_for_targets(LOCAL)
         labels = 'job="kubelet",metrics_path="/metrics/cadvisor",node="node-1"'
         until_empty(lambda: not prometheus.query(f"machine_cpu_cores{{{labels}}}"))
-        assert not prometheus.query('{exported_node!=""}')
+        assert [it for it in prometheus.get("labels") if it.startswith("exported_")] == []
 
     (grafana,) = re.findall(r"(?m)^  (GF_.*) grafana server ", output)
     settings = dict(each.split("=", 1) for each in shlex.split(grafana))
