@@ -6,6 +6,7 @@ The peer is kubectl, for the same question in the same run.
 
 import argparse
 import asyncio
+import json
 import statistics
 import tempfile
 import time
@@ -14,7 +15,7 @@ from pathlib import Path
 
 from bench_apiserver import cpu_s
 from playwright.sync_api import Browser, Page, expect
-from scale_load import NAMESPACE, deployment, restarted, rolled_out
+from scale_load import NAMESPACE, deployment, rolled_out
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.client.connect import connect
@@ -101,9 +102,10 @@ def use(browser: Browser, cluster: LocalCluster) -> None:
         idle("health", page, console.process.pid)
         report("open the map", lambda: click(page, "Map", ".lanes .pod"))
         idle("map", page, console.process.pid)
-        patch = str(restarted("now")).replace("'", '"')
+        slow = {"metadata": {"annotations": {"simulated.pybernetes.io/starts": "5s"}}}
+        patch = json.dumps({"spec": {"template": slow}})
         cluster.kubectl("patch", "deployment", "app-0", "--patch", patch)
-        report("show a rollout", page.locator(".lanes .pod.outdated").first.wait_for)
+        report("show a rollout", page.locator(".lanes .pod.busy").first.wait_for)
         report("open a Deployment", lambda: click(page, "app-0", ".related"))
         report("list pods, first rows", lambda: click(page, "Resources", "tbody a"))
         report("list pods, the rest", lambda: expect(page.get_by_text("loading")).to_have_count(0))
