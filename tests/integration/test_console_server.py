@@ -227,7 +227,9 @@ def test_on_a_terminal_it_opens_a_browser_and_enter_prints_a_new_link(kubeconfig
     (browser := tmp_path / "browser").write_text(f'#!/bin/sh\necho "$1" > {opened}\n')
     browser.chmod(0o755)
     environment = {**os.environ, "BROWSER": str(browser), "SUDO_UID": ""}
-    command = [PYBERNETES, "console", f"--kubeconfig={kubeconfig}", "--port=0"]
+    # If the tests run in the background, SIGINT is ignored, and the console would respect that.
+    program = ["env", "--default-signal=INT", PYBERNETES]
+    command = [*program, "console", f"--kubeconfig={kubeconfig}", "--port=0"]
     with ExitStack() as held:
         keyboard, terminal = (held.enter_context(open(fd, "wb", 0)) for fd in pty.openpty())
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
