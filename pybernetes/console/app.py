@@ -91,7 +91,9 @@ async def _serve(listener: socket.socket, options: Options, say: Callable[[str],
                 shown = user if user.isprintable() else repr(user)
                 say(f"Console for {cluster.server} as {shown}.")
                 _offer_links(new_link, options, say)
-                live.prepare()  # while the browser starts
+                live.prepare()
+                async with cluster.live.watch(""):
+                    pass  # It lingers, and reads the cluster while the browser starts.
                 await cluster.connection.run()
 
 

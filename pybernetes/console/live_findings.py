@@ -21,7 +21,9 @@ from pybernetes.machinery.errors import ApiError
 from .changes import Changes
 
 TICK_S: Final = 5.0
-"""Findings have grace periods, and reports cannot be watched: both are refreshed this often."""
+"""Findings have grace periods, so they are refreshed this often."""
+REPORTS_TICK_S: Final = 15.0
+"""Reports cannot be watched, and each read opens a connection to each component."""
 TICK_MAX_S: Final = 60.0
 IDLE_CPU_SHARE: Final = 0.003
 """On a large cluster each tick slows down, to use at most this share of a core."""
@@ -90,7 +92,7 @@ async def follow_reports(
         if (read.routes, read.sync_errors) != (snapshot.routes, snapshot.sync_errors):
             snapshot.routes, snapshot.sync_errors = read.routes, read.sync_errors
             changes.notify()
-        await asyncio.sleep(_tick_s(time.thread_time() - start_s))
+        await asyncio.sleep(max(REPORTS_TICK_S, _tick_s(time.thread_time() - start_s)))
 
 
 class _Tail(NamedTuple):

@@ -27,17 +27,18 @@ from pybernetes.testing.local_cluster import LocalCluster, memory_mib, running
 REPLICAS = 100
 ROUNDS = 5
 IDLE_S = 30.0
-QUIET_S = 5.0
+QUIET_S = 20.0
+"""Chromium collects garbage for a while after a page has loaded."""
 OBSERVERS = """
 window.longest = 0;
 new PerformanceObserver(list => {
   for (const task of list.getEntries()) window.longest = Math.max(window.longest, task.duration);
 }).observe({type: "longtask"});
-new MutationObserver((_, observer) => {
+window.shown = new Promise(resolve => new MutationObserver((_, observer) => {
   if (!document.querySelector(".verdict")) return;
   observer.disconnect();
-  requestAnimationFrame(() => { window.shown = performance.now(); });
-}).observe(document, {childList: true, subtree: true});
+  requestAnimationFrame(() => resolve(performance.now()));
+}).observe(document, {childList: true, subtree: true}));
 """
 TRANSFERRED = "performance.getEntries().reduce((sum, it) => sum + (it.transferSize ?? 0), 0)"
 
@@ -82,8 +83,7 @@ def first_view(browser: Browser, cluster: LocalCluster, rounds: int) -> None:
             page.add_init_script(OBSERVERS)
             page.on("websocket", lambda ws, frames=frames: ws.on("framereceived", frames.append))
             page.goto(console.link)
-            page.locator(".verdict").wait_for(timeout=120_000)
-            seconds.append(page.wait_for_function("window.shown").json_value() / 1e3)
+            seconds.append(page.evaluate("window.shown") / 1e3)
             kilobytes = (page.evaluate(TRANSFERRED) + sum(map(len, frames))) / 1e3
     peer_s = timed(lambda: cluster.kubectl("get", "nodes,deployments,pods,services", "-A"))
     median_s = statistics.median(seconds)
