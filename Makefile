@@ -173,7 +173,7 @@ bench-machines: clients  ## measure joining, failover beside etcd, upgrades, mem
 	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tests/benchmarks/bench_machines.py
 
 .PHONY: bench-console
-bench-console: clients  ## measure the console in Chromium, with up to 5,000 nodes and 50,000 pods (15 minutes)
+bench-console: clients  ## measure the console in Chromium, with up to 5,000 nodes and 50,000 pods (11 minutes)
 	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tests/benchmarks/bench_console.py
 
 .PHONY: mixin-queries
