@@ -10,9 +10,10 @@ from pybernetes.testing.machines.lab import Lab
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400), pytest.mark.needs("busybox")]
 
 SEED, SECONDS = 13, 12
-ON_ETCD = pytest.param("etcd", marks=[pytest.mark.long, pytest.mark.needs("etcd", "etcdctl")])
+ON_ETCD = pytest.param("etcd", marks=pytest.mark.needs("etcd", "etcdctl"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("store", ["ours", ON_ETCD])
 def test_a_cluster_survives_every_kind_of_fault(lab: Lab, store: str) -> None:
     rounds = schedule(SEED, SECONDS, 3)

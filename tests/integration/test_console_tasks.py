@@ -31,7 +31,7 @@ VIEWS = {
     "yaml": ("#/object/services/shop/catalog?tab=yaml", ".finding"),
 }
 """Each view's URL, and an element that it has once it is loaded."""
-LOOKS = {"light": (1280, "light"), "dark": (1280, "dark"), "narrow": (375, "light")}
+LOOKS = ["light", *(pytest.param(each, marks=pytest.mark.long) for each in ("dark", "narrow"))]
 
 pytestmark = [pytest.mark.needs("root", "ip", "kubectl", "chromium"), pytest.mark.timeout(300)]
 
@@ -110,17 +110,18 @@ def test_the_health_view_has_one_finding_for_each_fault(page: Page) -> None:
 
 @pytest.mark.needs("axe")
 @pytest.mark.parametrize("view", VIEWS)
-def test_a_view_is_accessible_in_both_themes_and_fits_a_phone(page: Page, view: str) -> None:
+@pytest.mark.parametrize("look", LOOKS)
+def test_a_view_is_accessible_and_fits_the_screen(page: Page, view: str, look: str) -> None:
     url, loaded = VIEWS[view]
+    width = 375 if look == "narrow" else 1280
+    page.set_viewport_size({"width": width, "height": 800})
+    page.emulate_media(color_scheme="dark" if look == "dark" else "light", reduced_motion="reduce")
     page.goto(url)
-    for look, (width, scheme) in LOOKS.items():
-        page.set_viewport_size({"width": width, "height": 800})
-        page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
-        expect(page.locator(loaded).first).to_be_attached()
-        if directory := os.environ.get("SCREENSHOTS"):
-            page.screenshot(path=f"{directory}/{view}-{look}.png", full_page=True)
-        assert accessibility_violations(page) == []
-        assert page.evaluate("document.documentElement.scrollWidth") <= width
+    expect(page.locator(loaded).first).to_be_attached()
+    if directory := os.environ.get("SCREENSHOTS"):
+        page.screenshot(path=f"{directory}/{view}-{look}.png", full_page=True)
+    assert accessibility_violations(page) == []
+    assert page.evaluate("document.documentElement.scrollWidth") <= width
 
 
 def test_read_why_a_pod_crashes(page: Page) -> None:

@@ -38,6 +38,7 @@ def states(machine):
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.long
 def test_a_cluster_is_deployed_and_machines_leave_as_documented(lab):
     deploy(lab)
     run(lab, "runbook.md", "leave")

@@ -26,6 +26,7 @@ def test_no_invariant_is_broken_on_grpcio(tmp_path):
     assert result.history.writes
 
 
+@pytest.mark.long
 def test_each_checker_finds_the_bug_that_was_planted_for_it(tmp_path):
     """`make chaos PLANT=I4` plants one of them alone."""
     plan = Plan(seconds=0, converge_s=5, planted=tuple(CHECKERS))

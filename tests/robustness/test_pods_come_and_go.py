@@ -10,6 +10,7 @@ from pybernetes.testing.local_cluster import LocalCluster, running
 from pybernetes.testing.pod_churn import Churn
 
 
+@pytest.mark.any_runtime
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("runtime", ["process", pytest.param("docker", marks=pytest.mark.docker)])
 def test_nothing_is_left_of_pods_that_came_and_went_while_agents_died(
