@@ -146,8 +146,7 @@ class Store:
             with suppress(FileNotFoundError), self.alone():
                 used, content = path.stat().st_mtime, _read(path)
                 if content is not None:
-                    self._replace(path, json.dumps({**content, "boot": None}))
-                    os.utime(path, (used, used))
+                    self._replace(path, json.dumps({**content, "boot": None}), used)
 
     @contextmanager
     def alone(self) -> Iterator[None]:
@@ -264,12 +263,14 @@ class Store:
         path.rename(hidden)
         return hidden
 
-    def _replace(self, path: Path, text: str) -> None:
-        """Put a file in place whole or not at all."""
+    def _replace(self, path: Path, text: str, mtime_s: float | None = None) -> None:
+        """Put a file in place whole or not at all, with its modification time."""
         while True:
             partial = self.path / "making" / f"note-{os.urandom(8).hex()}"
             partial.write_text(text)
             with suppress(FileNotFoundError):  # somebody has just cleared away what was left
+                if mtime_s is not None:
+                    os.utime(partial, (mtime_s, mtime_s))
                 partial.rename(path)
                 return
 
