@@ -139,6 +139,7 @@ async def test_a_deadline_that_has_passed_ends_the_call_at_once(pairing: Pairing
             with pytest.raises(grpc.aio.AioRpcError) as failed:
                 await call(channel, "Unary", timeout=timeout_s)
             assert failed.value.code() is Code.DEADLINE_EXCEEDED
+        await channel.channel_ready()  # asyncio leaks a connection that it accepts as its loop ends
 
 
 @pytest.mark.parametrize("kind", KINDS)
