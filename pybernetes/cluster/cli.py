@@ -34,6 +34,7 @@ from .commands import (
     other_users_cluster,
     require_control_plane,
 )
+from .doctor import command as doctor_command
 from .machines import cli as machines_cli
 from .machines import local
 from .rotation import commands as rotation_commands
@@ -121,6 +122,7 @@ def build_parser() -> argparse.ArgumentParser:
         "-v", "--verbose", action="store_true", help="also show controllers and proxy routes"
     )
     why_command.add_commands(commands)
+    doctor_command.add_commands(commands)
     console_command.add_commands(commands)
     _add_chaos(of_one("chaos", _chaos, "Kill and freeze a cluster's processes; report the impact."))
     _add_monitoring(of_one("monitoring", _monitoring, "Configure Prometheus and Grafana."))

@@ -7,11 +7,12 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from . import external_etcd, leftovers, places, rootless
+from . import external_etcd, leftovers, places
 from .backup.commands import add_schedule_flags
 from .commands import Commands, CommaSeparated, absolute_path, add_timeout, data_dir
+from .doctor import startup
 from .machines import local
-from .spec import BACKUP_SCHEDULE, CONTAINERD, LOOPBACK, ClusterError, ClusterSpec, load
+from .spec import BACKUP_SCHEDULE, CONTAINERD, ISOLATED, LOOPBACK, ClusterError, ClusterSpec, load
 from .up import bring_up, flag_of
 
 SHAPE = (
@@ -21,6 +22,9 @@ SHAPE = (
     *("load_balancer", "load_balancer_cidr", "ingress", "vxlan", "tls_sans", "etcd_servers"),
     *("cloud_provider", "provider_id", *BACKUP_SCHEDULE),
 )
+
+FULL = {"rootless_network": ISOLATED, "images": "always"}
+"""The fields that --full sets."""
 
 CONTROL_PLANE_ONLY = (
     *("stores", "api_port", "scheduler_config", "certificate_lifetime", "context", "ingress"),
@@ -33,6 +37,11 @@ def add_commands(commands: Commands) -> None:
     up = commands.add_for_cluster(
         "up", _up, "Create or start a cluster and wait until it is ready."
     )
+    help = (
+        "run pods as Kubernetes does, each on its image and in its own network with cluster DNS;"
+        " short for --images always --rootless-network isolated"
+    )
+    up.add_argument("--full", action="store_true", help=help)
     _add_shape(up)
     add_schedule_flags(up)
     _add_machines(up)
@@ -158,6 +167,9 @@ def _up(arguments: argparse.Namespace) -> int:
     started_s = time.monotonic()
     given = {name: getattr(arguments, name) for name in SHAPE}
     given = {name: value for name, value in given.items() if value is not None}
+    for field, value in FULL.items() if arguments.full else ():
+        if given.setdefault(field, value) != value:
+            raise ClusterError(f"--full cannot be combined with {flag_of(field)} {given[field]}")
     name = "" if arguments.name == places.DEFAULT else arguments.name or ""
     directory = data_dir(arguments)
     before = load(directory)
@@ -177,7 +189,7 @@ def _up(arguments: argparse.Namespace) -> int:
         from .host_programs import warn_of_pods
 
         warn_of_pods(spec, before.images)
-    if note := rootless.note(spec):
+    for note in startup.notes(spec):
         print(note)
     if spec.worker:
         print(f"The worker {spec.machine} is up ({time.monotonic() - started_s:.2f} s).")
