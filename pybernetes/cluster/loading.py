@@ -9,18 +9,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from pybernetes.api.core_v1 import Node
-from pybernetes.client import KubeconfigError, connect
-from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.rpc_channel import dial
-from pybernetes.component.trust import TlsFiles
-from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.host_restrictions import Restriction
 from pybernetes.services.nodeagent.core.images.manifests import ImageError
 from pybernetes.services.nodeagent.images import archives
 from pybernetes.services.nodeagent.images.store import Listed, Store
-from pybernetes.services.nodeagent.runtime.choose import resolve
+from pybernetes.services.nodeagent.runtime.choice import START_TIMEOUT_S, detect_runtime
+from pybernetes.services.nodeagent.runtime.choose import auto_choice
 
-from . import leftovers
 from .places import expand
 from .spec import ClusterError, ClusterSpec
 
@@ -33,9 +28,9 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
 
     `name` is for an image that has none. Raises ClusterError.
     """
-    runtime = asyncio.run(_runtime_of(spec))
+    runtime = _runtime_of(spec)
     if runtime == "docker":
-        _run("docker", "version")  # says why, if this shell cannot reach the nodes' engine
+        _require_docker()
         if _has("docker", source):
             return _tagged([source], name)
     if runtime == "cri" and name:
@@ -51,9 +46,7 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
                 said = _run("docker", "load", "--quiet", "--input", str(archive))
                 return _tagged([line.partition(": ")[2] for line in said.splitlines()], name)
             case "cri":
-                socket = spec.cri_socket.removeprefix("unix://")
-                said = _run("ctr", "-a", socket, "-n", "k8s.io", "images", "import", str(archive))
-                return [line.split()[1] for line in said.splitlines() if "unpacking" in line]
+                return _import_with_ctr(spec.cri_socket, archive)
             case "process":
                 store = _store(spec)
                 try:
@@ -67,7 +60,7 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
 
 def images_of(spec: ClusterSpec) -> list[Listed]:
     """Return the images that the nodes of a cluster have. Raises ClusterError."""
-    runtime = asyncio.run(_runtime_of(spec))
+    runtime = _runtime_of(spec)
     if runtime != "process":
         raise ClusterError(
             f"the {runtime} runtime manages this cluster's images; use its own tool, such as"
@@ -76,24 +69,27 @@ def images_of(spec: ClusterSpec) -> list[Listed]:
     return list(_store(spec).images())
 
 
-async def _runtime_of(spec: ClusterSpec) -> str:
-    """Return the nodes' runtime. `auto` may mean another one now than when they started."""
-    if spec.runtime != "auto" or not spec.nodes or leftovers.locked_by(spec.run) is None:
-        return await resolve(spec.runtime)
-    try:
-        node = await _first_node(spec)
-    except (ApiError, KubeconfigError) as error:
-        raise ClusterError(f"cannot find out the nodes' runtime: {error}") from error
-    return node.status.node_info.container_runtime_version.partition("://")[0]
+def _runtime_of(spec: ClusterSpec) -> str:
+    """Return the nodes' runtime. If `auto` has not chosen yet, it does so now, also for them."""
+    if spec.runtime != "auto":
+        return spec.runtime
+    return asyncio.run(auto_choice(spec.data_dir / "nodes" / "node-1", spec.image_store)).runtime
 
 
-async def _first_node(spec: ClusterSpec) -> Node:
-    if not spec.worker:
-        async with connect(spec.kubeconfig) as client:
-            return await client.get(Node, spec.node_name(1))
-    tls = TlsFiles(spec.pki / "ca.crt", spec.pki / "node-1.crt", spec.pki / "node-1.key")
-    async with dial(f"file:{spec.api_servers_file}", tls) as channel:
-        return await ObjectsClient(channel, field_manager="pybernetes").get(Node, spec.machine)
+def _require_docker() -> None:
+    """Raise ClusterError unless this shell's engine is one that the nodes can use."""
+    found = asyncio.run(detect_runtime(START_TIMEOUT_S))
+    if found.runtime != "docker":
+        why = Restriction(found.reason, found.fix)
+        raise ClusterError(f"this cluster's images are kept by Docker: {why}")
+
+
+def _import_with_ctr(socket: str, archive: Path) -> list[str]:
+    """Import into containerd. Since 2.0, `ctr` prints whole names only with `--local`."""
+    command = ("ctr", "-a", socket.removeprefix("unix://"), "-n", "k8s.io", "images", "import")
+    flags = ["--local"] if "--local" in _run(*command, "--help") else []  # 1.6 lacks it
+    said = _run(*command, *flags, str(archive))
+    return [line.split()[1] for line in said.splitlines() if "unpacking" in line]
 
 
 def _tagged(images: list[str], name: str) -> list[str]:

@@ -5,7 +5,6 @@ import sys
 
 import pytest
 
-from pybernetes.services.nodeagent.runtime.choose import CHOICE
 from pybernetes.testing.machines.clusters import IMAGE, READY_TIMEOUT, load_busybox
 from pybernetes.testing.machines.endpoints import until
 from pybernetes.testing.machines.lab import Lab, Machine
@@ -121,4 +120,3 @@ def test_pods_run_on_docker_across_a_router_and_leave_removes_them(lab: Lab) -> 
     assert two.run("docker", "ps", "--all", "--quiet") == ""
     assert two.run("ls", "/sys/class/net") == links
     assert "pyb" not in two.run("nft", "list", "ruleset")
-    assert list(two.data_dir.rglob(CHOICE)) == []

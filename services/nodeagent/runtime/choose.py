@@ -1,12 +1,10 @@
 """Selects a node's runtime. Docker's client takes 100 ms to import, so it loads only if used."""
 
-import os
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
 
 from .. import log_links
@@ -14,18 +12,23 @@ from ..cgroups.pods import PodGroups, open_groups
 from ..config import Config
 from ..core.node.settings import Settings
 from ..node.settings import read
+from ..privileges import is_root
 from ..uninterrupted import in_thread
 from ..volumes import files as volumes
+from .choice import (
+    DETECT_TIMEOUT_S,
+    START_TIMEOUT_S,
+    RuntimeChoice,
+    detect_runtime,
+    record_runtime,
+    recorded_runtime,
+)
 from .process import runtime as process
 from .process.runtime import ProcessRuntime
 from .protocol import ContainerRuntime
 
-ENGINES: Final = ("/run/docker.sock", "/var/run/docker.sock", "~/.docker")
-"""Where an engine listens, or where the user has said which one is meant."""
-VARIABLES: Final = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
 CHOICE: Final = "auto-runtime"
-"""In the node's data directory: the boot ID, and the runtime that `auto` chose in that boot."""
-BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+"""Left in a node's data directory by an older release: a boot ID and the runtime of its pods."""
 
 log = get_logger("runtime")
 
@@ -33,10 +36,11 @@ log = get_logger("runtime")
 async def choose(
     config: Config, clock: Clock, settings: Settings | None = None, groups: PodGroups | None = None
 ) -> ContainerRuntime:
-    """Return the runtime that was asked for; `auto`: Docker where an engine answers."""
-    wanted = await settle(config.runtime, config.data_dir)
-    if wanted != config.runtime:
-        log.info("runtime chosen", runtime=wanted)
+    """Return the runtime that was asked for, or that `auto` means for this node."""
+    wanted = config.runtime
+    if wanted == "auto":
+        wanted, reason, *_ = await auto_choice(config.data_dir, _image_store(config))
+        log.info("runtime chosen", runtime=wanted, why=reason)
     match wanted:
         case "docker":
             from .docker.runtime import DockerRuntime
@@ -55,38 +59,27 @@ async def choose(
     raise ValueError(f'--runtime: Unsupported value: "{config.runtime}"')
 
 
-async def settle(runtime: str, data_dir: Path) -> str:
-    """Return the runtime of a starting agent. `auto` keeps its choice until cleanup or a reboot.
+async def auto_choice(data_dir: Path, image_store: Path) -> RuntimeChoice:
+    """Return what `auto` means for a node. It chooses once for all that share an image store.
 
-    Another runtime would not see the node's containers, and would start its pods a second time.
+    Another runtime would see neither the loaded images nor the node's containers.
     """
-    if runtime != "auto":
-        return runtime
-    file, boot = data_dir / CHOICE, BOOT_ID.read_text().strip()
-    with suppress(FileNotFoundError):
-        chosen_in, _, chosen = file.read_text().partition(" ")
-        if chosen_in == boot:
-            return chosen
-    chosen = await resolve(runtime)
-    try:
-        await in_thread(replace_file, file, f"{boot} {chosen}".encode(), fsync=False)
-    except OSError as error:  # a node must start on a full disk, to evict pods
-        log.warning("cannot save the chosen runtime", why=str(error))
-    return chosen
-
-
-async def resolve(runtime: str) -> str:
-    """Return the name of a runtime; what `auto` means here and now."""
-    if runtime != "auto":
-        return runtime
-    return "docker" if await _docker_answers() else "process"
+    inherited = _inherited(data_dir)
+    if (choice := recorded_runtime(image_store)) is None:
+        timeout_s = START_TIMEOUT_S if is_root() else DETECT_TIMEOUT_S
+        choice = inherited or await detect_runtime(timeout_s)
+        try:
+            choice = await in_thread(record_runtime, image_store, choice)
+        except OSError as error:  # a node must start on a full disk, to evict pods
+            log.warning("cannot save the chosen runtime", why=str(error))
+    return inherited or choice
 
 
 async def cleanup(config: Config, clock: Clock) -> None:
     """End and remove all that this node runs, whichever runtime ran it."""
     if (config.data_dir / "pods").is_dir():
         await process.cleanup(config, clock)
-    if config.runtime in ("auto", "docker") and await _docker_answers():
+    if _may_have_used_docker(config) and (await detect_runtime(START_TIMEOUT_S)).engine_answered:
         from .docker import runtime as docker
 
         await docker.cleanup(config)
@@ -100,15 +93,21 @@ async def cleanup(config: Config, clock: Clock) -> None:
     (config.data_dir / CHOICE).unlink(missing_ok=True)
 
 
-async def _docker_answers() -> bool:
-    """Say whether an engine answers; nothing is loaded where there cannot be one."""
-    if not _may_have_docker():
-        return False
-    from .docker.runtime import DockerRuntime
+def _inherited(data_dir: Path) -> RuntimeChoice | None:
+    """Return the choice of an older release, unless it is Docker without root: that never ran."""
+    with suppress(FileNotFoundError):
+        runtime = (data_dir / CHOICE).read_text().partition(" ")[2]
+        if runtime == "process" or (runtime == "docker" and is_root()):
+            return RuntimeChoice(runtime, "the cluster used it before the upgrade")
+    return None
 
-    return await DockerRuntime.answers()
+
+def _may_have_used_docker(config: Config) -> bool:
+    if config.runtime == "docker" or (config.data_dir / "docker").is_dir():
+        return True
+    recorded = recorded_runtime(_image_store(config))
+    return config.runtime == "auto" and (recorded is None or recorded.runtime == "docker")
 
 
-def _may_have_docker() -> bool:
-    is_named = any(os.environ.get(each) for each in VARIABLES)
-    return is_named or any(Path(each).expanduser().exists() for each in ENGINES)
+def _image_store(config: Config) -> Path:
+    return config.image_dir or config.data_dir / "images"

@@ -4,6 +4,7 @@ The only importer of aiodocker.
 """
 
 import asyncio
+import os
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
@@ -12,7 +13,10 @@ import orjson
 from aiodocker import Docker as Docker
 from aiodocker.exceptions import DockerError as DockerError
 
+from pybernetes.machinery.host_restrictions import Restriction
+
 from ...config import Config
+from ..choice import NO_ENGINE, OR_PROCESS
 from .trees import CLUSTER, pairs
 
 BAD_REQUEST, NOT_FOUND, CONFLICT = 400, 404, 409
@@ -20,6 +24,15 @@ API_VERSION = (1, 45)
 """That of Docker 26.1, the newest that we are tested with. Later ones drop fields."""
 NETWORK_LOOKS, NETWORK_LOOK_S = 50, 0.1
 """How long another node may take to make the network."""
+
+
+class UnusableEngine(ConnectionError):
+    """No engine responds, or the Docker runtime cannot work with the one that does."""
+
+    def __init__(self, why: Restriction, *, answered: bool = False) -> None:
+        super().__init__(str(why))
+        self.why = why
+        self.answered = answered
 
 
 def api_version(engine: Mapping[str, Any]) -> str:
@@ -32,13 +45,22 @@ def api_version(engine: Mapping[str, Any]) -> str:
 
 
 def connect() -> Docker:
-    """Return a client of the engine; ConnectionError when there is nothing to connect to."""
+    """Return a client of the engine. Raises UnusableEngine if there is nothing to connect to."""
     try:
-        return Docker()
-    except (AssertionError, ValueError) as error:  # one of its ways to say that it finds no socket
-        raise ConnectionError(
-            "no Docker engine: DOCKER_HOST is not set and /run/docker.sock does not exist"
-        ) from error
+        docker = Docker(os.environ.get("DOCKER_HOST"))  # it overrides a context, as in the CLI
+    except (AssertionError, PermissionError) as error:  # it finds no socket
+        raise UnusableEngine(NO_ENGINE) from error
+    except (DockerError, ImportError, OSError, ValueError) as error:  # ssh:// needs a package
+        cause = f"DOCKER_HOST or the Docker context cannot be used: {error}"
+        raise UnusableEngine(Restriction(cause, f"correct or unset it, {OR_PROCESS}")) from error
+    # Each followed log holds a connection; at the default of 100, all other calls would wait.
+    docker.connector._limit = 0
+    return docker
+
+
+def address_of(docker: Docker) -> str:
+    """Return the engine's address in the form of DOCKER_HOST."""
+    return str(docker._connection_info)
 
 
 async def find(

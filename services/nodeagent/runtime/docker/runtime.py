@@ -26,6 +26,7 @@ from ...core.resources.storage import DiskUsage, Storage
 from ...node.disks import kept_in
 from ...uninterrupted import finish, in_thread
 from .. import localhost
+from ..choice import START_TIMEOUT_S, detect_runtime
 from ..process import network
 from ..protocol import (
     ContainerConfig,
@@ -41,6 +42,7 @@ from ..pulling import ensure_image
 from ..refusals import refuse_apparmor, refuse_root, seccomp_text
 from ..sandbox_files import SandboxFiles
 from .containers import DockerContainers
+from .detection import require_engine
 from .engine import (
     CONFLICT,
     DockerError,
@@ -68,7 +70,6 @@ from .trees import (
     run_of,
 )
 
-ANSWER_TIMEOUT_S = 1.0
 RECONNECT_S = 0.5
 STOP_MARGIN_S = 10.0
 """How long the engine may take beyond the grace to say that a container has ended."""
@@ -97,19 +98,14 @@ class DockerRuntime(ContainerRuntime):
 
     @staticmethod
     async def answers() -> bool:
-        """Say whether an engine answers on the usual socket."""
-        try:
-            async with asyncio.timeout(ANSWER_TIMEOUT_S), connect() as docker:
-                await docker.version()
-        except (DockerError, aiohttp.ClientError, OSError, TimeoutError):
-            return False
-        return True
+        """Say whether an engine responds that this runtime can use."""
+        return (await detect_runtime()).runtime == "docker"
 
     async def start(self, on_change: OnChange) -> None:
-        """Make the network and the sandbox image, unless they are there."""
+        """Make the network and the sandbox image, unless they are there. Raises UnusableEngine."""
         self._on_change = on_change
-        self._docker.api_version = api_version(await self._docker.version())
-        engine = await self._docker.system.info()
+        version, engine = await require_engine(self._docker, START_TIMEOUT_S)
+        self._docker.api_version = api_version(version)
         self.version = str(engine["ServerVersion"])
         has_users = any(each.startswith("name=userns") for each in engine["SecurityOptions"] or ())
         names = ("", *sorted(engine["Runtimes"]))

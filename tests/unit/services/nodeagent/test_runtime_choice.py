@@ -1,30 +1,103 @@
-"""What `--runtime=auto` means when a node agent starts again."""
+"""What `--runtime=auto` picks, and that a cluster keeps it."""
 
-from pathlib import Path
+import asyncio
+import socket
+from contextlib import asynccontextmanager
 
 import pytest
+from aiohttp import web
 
-from pybernetes.services.nodeagent.runtime.choose import BOOT_ID, CHOICE, settle
+from pybernetes.services.nodeagent.runtime.choice import (
+    RECORD,
+    RuntimeChoice,
+    detect_runtime,
+    record_runtime,
+    recorded_runtime,
+)
+from pybernetes.services.nodeagent.runtime.choose import CHOICE, auto_choice
+
+DOCKER = RuntimeChoice("docker", "Docker runs", engine_answered=True)
+PATIENT_S = 60
 
 
 @pytest.fixture(autouse=True)
-def no_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delenv("DOCKER_CONTEXT", raising=False)
-    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/docker.sock")
+def engine_socket(tmp_path_factory, monkeypatch):
+    path = tmp_path_factory.mktemp("engine") / "s"
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{path}")
+    return path
 
 
-async def test_a_node_stays_with_docker_while_the_engine_is_away(tmp_path: Path) -> None:
-    (tmp_path / CHOICE).write_text(f"{BOOT_ID.read_text().strip()} docker")
-    assert await settle("auto", tmp_path) == "docker"
-    assert await settle("cri", tmp_path) == "cri"
+@asynccontextmanager
+async def engine(path, response):
+    """Serve one JSON document as both /version and /info."""
+
+    async def respond(_request):
+        return web.json_response(response)
+
+    runner = web.ServerRunner(web.Server(respond))
+    await runner.setup()
+    await web.UnixSite(runner, path).start()
+    try:
+        yield
+    finally:
+        await runner.cleanup()
 
 
-@pytest.mark.parametrize("saved", ["earlier-boot docker", ""])
-async def test_it_chooses_again_after_a_reboot(saved: str, tmp_path: Path) -> None:
-    (tmp_path / CHOICE).write_text(saved)
-    assert await settle("auto", tmp_path) == "process"
-    assert (tmp_path / CHOICE).read_text() == f"{BOOT_ID.read_text().strip()} process"
+@pytest.mark.parametrize(
+    ("response", "reason"),
+    [
+        ({"Components": [{"Name": "Podman Engine"}]}, "is Podman, not Docker"),
+        ({"SecurityOptions": ["name=seccomp", "name=rootless"]}, "is rootless Docker"),
+        ({"Name": "docker-desktop"}, 'runs on another host, "docker-desktop"'),
+    ],
+)
+async def test_an_unusable_engine_is_passed_over(response, reason, engine_socket):
+    async with engine(engine_socket, {"Name": socket.gethostname(), **response}):
+        found = await detect_runtime(PATIENT_S)
+    assert found[:3] == ("process", f"the engine at unix://{engine_socket} {reason}", True)
 
 
-async def test_it_starts_if_the_choice_cannot_be_saved(tmp_path: Path) -> None:
-    assert await settle("auto", tmp_path / "missing") == "process"
+async def test_a_server_that_hangs_or_is_no_engine_is_passed_over(engine_socket):
+    with socket.socket(socket.AF_UNIX) as silent:
+        silent.bind(str(engine_socket))
+        silent.listen()
+        found = await detect_runtime(0.05)
+    assert (found.runtime, found.engine_answered) == ("process", False)
+    assert found.reason.endswith("did not respond within 0.05 s")
+    async with engine(engine_socket, "hello"):
+        assert "does not respond like a Docker engine" in (await detect_runtime(PATIENT_S)).reason
+
+
+async def test_a_malformed_docker_host_is_named(monkeypatch):
+    monkeypatch.setenv("DOCKER_HOST", "nonsense")
+    assert (await detect_runtime()).reason.startswith("DOCKER_HOST or the Docker context cannot")
+
+
+async def test_all_nodes_keep_docker_while_the_engine_is_away(tmp_path):
+    record_runtime(tmp_path / "images", DOCKER)
+    assert await auto_choice(tmp_path / "new-node", tmp_path / "images") == DOCKER
+
+
+async def test_nodes_that_start_together_agree(tmp_path):
+    choices = [RuntimeChoice("process", str(number)) for number in range(8)]
+    kept = await asyncio.gather(*(asyncio.to_thread(record_runtime, tmp_path, c) for c in choices))
+    assert set(kept) == {recorded_runtime(tmp_path)}
+
+
+@pytest.mark.needs("root")
+async def test_the_choice_of_an_older_release_becomes_the_clusters(tmp_path):
+    (tmp_path / CHOICE).write_text("earlier-boot docker")
+    assert (await auto_choice(tmp_path, tmp_path / "images")).runtime == "docker"
+    assert (await auto_choice(tmp_path / "new-node", tmp_path / "images")).runtime == "docker"
+
+
+async def test_files_emptied_by_a_power_failure_are_ignored(tmp_path):
+    (tmp_path / CHOICE).touch()
+    (tmp_path / RECORD).touch()
+    assert await auto_choice(tmp_path, tmp_path) == recorded_runtime(tmp_path)
+
+
+async def test_a_node_starts_if_the_choice_cannot_be_saved(tmp_path):
+    (tmp_path / f"{RECORD}.partial").symlink_to("/dev/full")
+    assert (await auto_choice(tmp_path, tmp_path)).runtime == "process"
+    assert recorded_runtime(tmp_path) is None
