@@ -9,6 +9,7 @@ The fixtures are `pyb`, `pyb_cluster` and `pyb_factory`. Their classes are expor
 annotations. docs/testing.md has an example of everything.
 """
 
+import sys
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -28,10 +29,19 @@ _MODULES = {
 __all__ = [*_MODULES]
 
 
+def require_unix() -> None:
+    """Fail the test on Windows, before an import fails for lack of fcntl or uvloop."""
+    if sys.platform == "win32":
+        import pytest
+
+        pytest.fail("Pybernetes does not run on Windows; run pytest in WSL 2", pytrace=False)
+
+
 def __getattr__(name: str) -> Any:
     """Import a class on first use, because every pytest run imports this package."""
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    require_unix()
     from importlib import import_module
 
     return getattr(import_module(f".{_MODULES[name]}", __name__), name)

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, suppress
 from itertools import count
@@ -9,8 +10,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
+import pytest
+
 from pybernetes.cluster import faults, places
-from pybernetes.cluster.in_process import running
 from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import (
     CONTEXT,
@@ -22,7 +24,6 @@ from pybernetes.cluster.spec import (
     load,
 )
 from pybernetes.machinery.errors import AlreadyExists, ApiError
-from pybernetes.services.nodeagent.images.folders import remove
 
 from .access import Access
 from .background import Background
@@ -233,6 +234,7 @@ class Clusters:
         KubeSchedulerConfiguration file. `simulated_config` is a file that configures the
         `simulated_nodes` and their pods.
         """
+        _require_linux()
         if not 0 <= nodes <= NODES_MAX:
             raise ValueError(f"nodes: Invalid value: {nodes}: must be 0 to {NODES_MAX}")
         if runtime not in RUNTIMES:
@@ -255,6 +257,8 @@ class Clusters:
         return self._keep(self._background.run(self._begin(shape)))
 
     async def _begin(self, shape: ClusterSpec) -> Cluster:
+        from pybernetes.cluster.in_process import running  # Linux only
+
         up: asyncio.Future[ClusterSpec] = asyncio.get_running_loop().create_future()
         stop = asyncio.Event()
 
@@ -295,6 +299,7 @@ class Clusters:
         settings, and stays up. `rootless_network="isolated"` gives pods their own network without
         root too. Raises ClusterError with the output of `pybernetes up`.
         """
+        _require_linux()
         data_dir = places.directory_of(keep) if keep else self._next_directory()
         where = f"--name={keep}" if keep else f"--data-dir={data_dir}"
         more = [] if keep else [f"--owner={os.getpid()}"]
@@ -338,8 +343,19 @@ class Clusters:
         return cluster
 
 
+def _require_linux() -> None:
+    if sys.platform != "linux":
+        pytest.fail(
+            "only Linux can start a cluster for a test. Here, start the shared one with"
+            " `pybernetes up --in-docker`, and pass its kubeconfig with --pyb-kubeconfig=FILE",
+            pytrace=False,
+        )
+
+
 def _forget(spec: ClusterSpec) -> None:
     """Remove the data of a cluster that has ended well; its logs stay."""
+    from pybernetes.services.nodeagent.images.folders import remove  # Linux only
+
     for each in spec.data_dir.iterdir():
         if each.is_dir() and not each.is_symlink():
             if each != spec.logs:

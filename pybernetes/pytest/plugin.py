@@ -1,15 +1,21 @@
 """The pytest entry point: options, the marker, the fixtures and failure artifacts.
 
 Every run of pytest in an environment with pybernetes imports this, so it imports nothing else of
-ours until a fixture is used.
+ours until a fixture is used. It also keeps to the API that pytest 6.2 and pluggy 0.12 have: no
+stash, no new-style hook wrapper, and no annotation is evaluated.
 """
+
+from __future__ import annotations
 
 import re
 from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary, WeakSet
 
 import pytest
+
+from . import require_unix
 
 if TYPE_CHECKING:
     from .clusters import Cluster, Clusters
@@ -24,9 +30,10 @@ SHAPE = ("nodes", "controllers", "runtime", "images", "simulated_nodes", "simula
 NAME_MAX = 40
 """The longest namespace prefix, before the server adds its suffix."""
 
-_PYB = pytest.StashKey["Pyb"]()
-_FAILED = pytest.StashKey[bool]()
-_KEPT = pytest.StashKey[list[str]]()
+_namespaces: WeakKeyDictionary[pytest.Item, Pyb] = WeakKeyDictionary()
+_failed: WeakSet[pytest.Item] = WeakSet()
+_kept: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
+"""The kubeconfigs of the clusters that stay up."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -60,12 +67,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Declare our marker."""
     config.addinivalue_line("markers", MARKER)
-    config.stash[_KEPT] = []
+    _kept[config] = []
 
 
 @pytest.fixture(scope="session")
-def pyb_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator["Clusters"]:
+def pyb_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
     """Create more clusters, quickly; each stops with its `with` block or with the session."""
+    require_unix()
     from pybernetes.services.nodeagent.node import private_dirs
 
     from .clusters import Clusters
@@ -78,7 +86,7 @@ def pyb_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator["Clusters"
 
 
 @pytest.fixture(scope="session")
-def pyb_cluster(pyb_factory: "Clusters", pytestconfig: pytest.Config) -> "Cluster":
+def pyb_cluster(pyb_factory: Clusters, pytestconfig: pytest.Config) -> Cluster:
     """The cluster that tests share: one for the session, or one for each xdist worker."""
     kubeconfig = pytestconfig.getoption("--pyb-kubeconfig")
     if kubeconfig:
@@ -89,23 +97,23 @@ def pyb_cluster(pyb_factory: "Clusters", pytestconfig: pytest.Config) -> "Cluste
     worker = getattr(pytestconfig, "workerinput", {}).get("workerid", "")
     name = "-".join(filter(None, ("pytest", worker)))
     cluster = pyb_factory.in_processes(keep=name, rootless_network=network)
-    pytestconfig.stash[_KEPT].append(str(cluster.kubeconfig))
+    _kept[pytestconfig].append(str(cluster.kubeconfig))
     return cluster
 
 
 @pytest.fixture
-def pyb(request: pytest.FixtureRequest) -> Iterator["Pyb"]:
+def pyb(request: pytest.FixtureRequest) -> Iterator[Pyb]:
     """A fresh namespace, with methods to apply, get and wait for objects."""
     shape = _shape(request.node.get_closest_marker("pybernetes"))
     own = None if shape is None else request.getfixturevalue("pyb_factory")(**shape)
     cluster = own or request.getfixturevalue("pyb_cluster")
     words = re.findall("[a-z0-9]+", request.node.name.lower().removeprefix("test_"))
     namespace = cluster.namespace("-".join(("test", *words))[:NAME_MAX].rstrip("-"))
-    request.node.stash[_PYB] = namespace
+    _namespaces[request.node] = namespace
     yield namespace
     if own is not None:
         own.close()
-    elif not (request.node.stash.get(_FAILED, False) and request.config.getoption("--pyb-keep")):
+    elif not (request.node in _failed and request.config.getoption("--pyb-keep")):
         namespace.close()
 
 
@@ -127,17 +135,19 @@ def _shape(marker: pytest.Mark | None) -> dict[str, Any] | None:
     return given if isolation == "cluster" else None
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+) -> Generator[None, Any, None]:
     """Save the artifacts of a failed test's namespace, and name them in the report."""
-    report = yield
-    namespace = item.stash.get(_PYB, None)
-    if namespace is not None and report.failed and call.when != "teardown":
+    outcome = yield
+    namespace = _namespaces.get(item)
+    if namespace is None or outcome.excinfo or call.when == "teardown":
+        return
+    if (report := outcome.get_result()).failed:
         from . import evidence
 
-        item.stash[_FAILED] = True
+        _failed.add(item)
         chosen = item.config.getoption("--pyb-failures")
         parent = Path(chosen) if chosen else namespace.cluster.directory / "failures"
         directory = parent / re.sub(r"[^\w.\[\]-]+", "-", item.nodeid)
@@ -147,25 +157,24 @@ def pytest_runtest_makereport(
                 evidence.leave(namespace, directory, str(call.excinfo and call.excinfo.value)),
             )
         )
-    return report
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
     """Tell the main process which clusters an xdist worker keeps."""
     output = getattr(session.config, "workeroutput", None)
     if output is not None:
-        output["pybernetes_kept"] = session.config.stash[_KEPT]
+        output["pybernetes_kept"] = _kept[session.config]
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
     """Collect the clusters that an xdist worker keeps."""
-    node.config.stash[_KEPT].extend(getattr(node, "workeroutput", {}).get("pybernetes_kept", ()))
+    _kept[node.config].extend(getattr(node, "workeroutput", {}).get("pybernetes_kept", ()))
 
 
 def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> None:
     """Print the locations of the clusters that were kept."""
-    for kubeconfig in config.stash[_KEPT]:
+    for kubeconfig in _kept[config]:
         terminalreporter.write_line(f"A cluster is still up: export KUBECONFIG={kubeconfig}")

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from .log import get_logger
-from .memory_files import memory_file
+from .memory_files import path_to
 
 CHECK_S: Final = 1.0
 """Between two checks for a changed bundle, where no new connection prompts one."""
@@ -118,6 +118,5 @@ def _distinct(pem: bytes) -> set[bytes]:
 
 def trust(context: ssl.SSLContext, pem: bytes) -> None:
     """Add CAs to a context. Raises OSError, of which ssl.SSLError is one."""
-    with open(memory_file("ca"), "wb", 0) as file:  # `cadata` refuses comments that are not ASCII
-        file.write(pem)
-        context.load_verify_locations(f"/proc/self/fd/{file.fileno()}")
+    with path_to(pem) as path:  # `cadata` refuses comments that are not ASCII
+        context.load_verify_locations(path)

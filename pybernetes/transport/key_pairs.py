@@ -8,7 +8,7 @@ from typing import Any
 
 from .ca_bundles import CaBundle, trust
 from .log import get_logger
-from .memory_files import memory_file
+from .memory_files import path_to
 
 _SETTINGS = (
     *("check_hostname", "verify_mode", "verify_flags"),
@@ -53,11 +53,8 @@ class KeyPair:
 
 def load(context: ssl.SSLContext, pem: tuple[bytes, bytes]) -> None:
     """Give a context a certificate and its key. Raises OSError, of which ssl.SSLError is one."""
-    with open(memory_file("cert"), "wb", 0) as cert, open(memory_file("key"), "wb", 0) as key:
-        cert.write(pem[0])
-        key.write(pem[1])
-        paths = [f"/proc/self/fd/{each.fileno()}" for each in (cert, key)]
-        context.load_cert_chain(paths[0], paths[1], password="")
+    with path_to(pem[0]) as cert, path_to(pem[1]) as key:
+        context.load_cert_chain(cert, key, password="")
 
 
 class ReloadingContext(ssl.SSLContext):

@@ -1,6 +1,8 @@
 """In-memory files, for libraries that read only from files."""
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 
 def memory_file(name: str) -> int:
@@ -19,3 +21,21 @@ def memory_file(name: str) -> int:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
     return descriptor
+
+
+@contextmanager
+def path_to(content: bytes) -> Iterator[str]:
+    """Yield the path of a private file with this content. Raises OSError.
+
+    Without /proc, as for a client on macOS, it is a temporary file.
+    """
+    if os.path.isdir("/proc/self/fd"):
+        with open(memory_file("content"), "wb", 0) as file:
+            file.write(content)
+            yield f"/proc/self/fd/{file.fileno()}"
+    else:
+        import tempfile
+
+        with tempfile.NamedTemporaryFile(buffering=0) as temporary:
+            temporary.write(content)
+            yield temporary.name

@@ -10,10 +10,10 @@ def end_when_unacknowledged(
 ) -> None:
     """End a connection when data stays unacknowledged. `probes` checks an idle one too.
 
-    The time during which a live peer's receive window is full counts as well.
+    The time during which a live peer's receive window is full counts as well. Linux only.
     """
     connection = transport.get_extra_info("socket")
-    if connection is not None:
+    if connection is not None and hasattr(socket, "TCP_USER_TIMEOUT"):
         with suppress(OSError, ValueError):  # it has closed already, and its protocol is told
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, probes)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)

@@ -181,3 +181,66 @@ def test_who_uses_no_fixture_loads_nothing_of_ours() -> None:
     loaded = [name for name in done.stdout.split() if name.startswith("pybernetes")]
     assert loaded == ["pybernetes", "pybernetes.pytest", "pybernetes.pytest.plugin"]
     assert "asyncio" not in done.stdout.split()
+
+
+OLD_PYTEST_ON_WINDOWS = """
+import sys, pytest
+new = pytest.hookimpl
+pytest.hookimpl = lambda hookwrapper=False, optionalhook=False: new(
+    hookwrapper=hookwrapper, optionalhook=optionalhook
+)
+for name in "CallInfo Config Mark Parser StashKey TerminalReporter TestReport".split():
+    delattr(pytest, name)
+sys.modules.update(fcntl=None, resource=None, uvloop=None)
+
+def pytest_runtest_setup():
+    sys.platform = "win32"
+
+def pytest_runtest_teardown():
+    sys.platform = "linux"
+"""
+
+
+def test_an_old_pytest_on_windows_fails_only_tests_with_fixtures(
+    pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    pytester.makepyfile(
+        old=OLD_PYTEST_ON_WINDOWS, test_it="def test_a(): ...\ndef test_b(pyb): ..."
+    )
+    run = pytester.runpytest_subprocess("-pold", "-ppybernetes.pytest.plugin", "-Werror")
+    run.assert_outcomes(passed=1, errors=1)
+    run.stdout.fnmatch_lines(["Pybernetes does not run on Windows; run pytest in WSL 2"])
+
+
+ON_MACOS = """
+import pytest
+from pybernetes.pytest import Pyb
+
+
+def test_the_shared_cluster(pyb: Pyb):
+    pyb.apply(WEB)
+    pyb.wait("deployment", "web", "Available")
+    name = pyb.list("pods")[0]["metadata"]["name"]
+    assert pyb.exec(name, "cat", stdin="said") == "said"
+    assert "Serving HTTP" in pyb.logs(name)
+    assert pyb.kubeconfig_of("reader").exists()
+
+
+def test_a_failed_wait(pyb: Pyb):
+    pyb.wait("pod", "none", "create", timeout_s=0.1)
+
+
+@pytest.mark.pybernetes(isolation="cluster")
+def test_a_dedicated_cluster(pyb: Pyb): ...
+"""
+
+
+def test_a_kubeconfig_is_enough_without_linux(pytester: pytest.Pytester, pyb_cluster) -> None:
+    (pytester.path / "test_it.py").write_text(WEB + ON_MACOS)
+    (pytester.path / "kubeconfig").write_text(pyb_cluster.kubeconfig.read_text())
+    command = (sys.executable, "-m", "pybernetes.testing.without_linux", "pytest")
+    run = pytester.run(*command, "--pyb-kubeconfig=kubeconfig")
+    run.assert_outcomes(passed=1, failed=1, errors=1)
+    run.stdout.fnmatch_lines(["only Linux can start a cluster*", "Objects, events and logs: *"])
+    run.stdout.no_fnmatch_line("*No diagnosis*")

@@ -5,7 +5,6 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/webhook/webhook.go.
 
 import base64
 import binascii
-import os
 import ssl
 from pathlib import Path
 from typing import Any
@@ -14,7 +13,7 @@ from pybernetes.component import yaml_text
 from pybernetes.component.remote import Remote
 from pybernetes.component.trust import client_context
 from pybernetes.machinery.resource import Json
-from pybernetes.transport.memory_files import memory_file
+from pybernetes.transport.key_pairs import load
 
 from ..core import trees
 
@@ -46,12 +45,7 @@ def _context(file: Path, cluster: Json, user: Json) -> ssl.SSLContext:
         context.verify_mode = ssl.CERT_NONE
     certificate, key = _pem(file, user, "client-certificate"), _pem(file, user, "client-key")
     if certificate and key:
-        both = memory_file("client")  # Python reads keys from files only
-        try:
-            os.write(both, certificate + b"\n" + key)
-            context.load_cert_chain(f"/proc/self/fd/{both}")
-        finally:
-            os.close(both)
+        load(context, (certificate, key))
     return context
 
 
