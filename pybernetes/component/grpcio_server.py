@@ -125,6 +125,7 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
             except (grpc.RpcError, grpc.aio.AbortError):
                 raise
             except Exception as error:
+                self._streams.pop(revocation, None)  # it cannot be rescheduled any more
                 if revocation.expired():  # like a closed connection: the client may reconnect
                     await context.abort(grpc.StatusCode.UNAVAILABLE, REVOKED)
                 await context.abort(*self._failure(error, method))

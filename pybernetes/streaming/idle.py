@@ -17,20 +17,23 @@ class Idle:
 
     def __init__(self, limit_s: float = IDLE_S) -> None:
         self._limit_s = limit_s
-        self._timeout = asyncio.timeout(limit_s)
+        self._timeout: asyncio.Timeout | None = None
 
     @asynccontextmanager
     async def limited(self) -> AsyncGenerator[None, None]:
         """End what is done here once nothing has moved for too long. Raises Disconnected then."""
+        timeout = asyncio.timeout(self._limit_s)
         try:
-            async with self._timeout:
+            async with timeout as self._timeout:
                 yield
         except TimeoutError:
-            if not self._timeout.expired():
+            if not timeout.expired():
                 raise
             raise Disconnected("idle timeout") from None
+        finally:
+            self._timeout = None
 
     def moved(self) -> None:
         """Say that something has moved."""
-        if not self._timeout.expired():
+        if self._timeout is not None and not self._timeout.expired():
             self._timeout.reschedule(asyncio.get_running_loop().time() + self._limit_s)

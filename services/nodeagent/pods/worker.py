@@ -169,7 +169,8 @@ class PodWorker:
         self._poked.set()
 
     def _interrupt(self) -> None:
-        if self._converging is not None:
+        """Cancel the pass in flight, unless that has begun: cancellation takes several turns."""
+        if self._converging is not None and not self._converging.expired():
             self._converging.reschedule(asyncio.get_running_loop().time())
 
     async def run(self) -> None:
