@@ -1,4 +1,4 @@
-"""Requirements of tests, and the order in which test files run.
+"""Requirements of tests, the order in which test files run, and crashes of services.
 
 Programs that `make clients` fetches come before the PATH's.
 """
@@ -6,13 +6,16 @@ Programs that `make clients` fetches come before the PATH's.
 import gc
 import json
 import os
+import re
 from collections import Counter
-from collections.abc import Generator
+from collections.abc import Callable, Generator
+from contextlib import ExitStack
 from pathlib import Path
 
 import hypothesis
 import pytest
 
+from pybernetes.component import crashes
 from pybernetes.testing.requirements import SKIP_PREFIX, remedy, require
 
 TESTS = Path(__file__).parent
@@ -32,6 +35,7 @@ UNKNOWN_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
 """What a file may take that is not in there, by its folder."""
 SHARED = frozenset({"pyb_cluster", "transport_clusters"})
 """Session fixtures that keep a cluster running."""
+CRASH_REPORTS = pytest.StashKey[Callable[[], list[str]]]()
 
 _with_clusters: set[str] = set()
 _seconds: Counter[str] = Counter()
@@ -43,6 +47,28 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     """Declare how the order is learnt."""
     text = f"write how long each file took into {DURATIONS.relative_to(TESTS.parent)}"
     parser.addoption("--note-durations", action="store_true", help=text)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Collect the crash reports of all processes that this lane starts."""
+    text = "crashes(pattern): services may exit with a traceback that matches"
+    config.addinivalue_line("markers", text)
+    held = ExitStack()
+    config.add_cleanup(held.close)
+    config.stash[CRASH_REPORTS] = held.enter_context(crashes.collecting())
+
+
+@pytest.hookimpl(wrapper=True, specname="pytest_runtest_teardown")
+def pytest_fail_after_crashes(item: pytest.Item) -> Generator[None, None, None]:
+    """Fail a test if a service crashed between the previous test and the end of its fixtures."""
+    try:
+        yield
+    finally:
+        reports = item.config.stash[CRASH_REPORTS]()
+        for marker in item.iter_markers("crashes"):
+            reports = [each for each in reports if not re.search(marker.args[0], each)]
+        if reports:
+            pytest.fail("\n".join(reports), pytrace=False)
 
 
 @pytest.hookimpl(wrapper=True)

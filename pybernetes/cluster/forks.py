@@ -4,6 +4,8 @@ import os
 import sys
 from collections.abc import Callable
 
+from pybernetes.component import crashes
+
 TOO_MANY = "cannot fork: too many processes; see `ulimit -u`"
 """What a BlockingIOError from `fork` means."""
 
@@ -22,8 +24,10 @@ def fork(main: Callable[[], int]) -> int:
         code = main()
     except SystemExit as error:
         code = error.code if isinstance(error.code, int) else 1
-    except BaseException:
+    except BaseException as error:
         sys.excepthook(*sys.exc_info())
+        if isinstance(error, Exception):
+            crashes.report(os.path.basename(sys.argv[0]), error)
     finally:
         sys.stdout.flush()
         sys.stderr.flush()

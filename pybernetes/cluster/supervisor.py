@@ -24,7 +24,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from pybernetes.component import unused_memory
+from pybernetes.component import crashes, unused_memory
 from pybernetes.component.pids import pidfd_open, thread_states
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
@@ -81,6 +81,7 @@ class Supervisor:
         self._listen_to_signals()  # first: who finds the lock may send one
         leftovers.lock(self._spec.run)
         notify_started()
+        crashes.report_through(self._spec.run / crashes.LINK)
         if owner is not None:
             self._end_with(owner)
         self._control.setblocking(False)

@@ -17,7 +17,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport import activation
 
 from . import config as configuration
-from . import logs, unused_memory
+from . import crashes, logs, unused_memory
 
 C = TypeVar("C")
 
@@ -112,6 +112,7 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
         causes = _causes(error)
         if started.is_set() or any(isinstance(each, BUGS) for each in causes):
             log.exception("crashed")
+            crashes.report(program, error)
         for cause in causes:
             sys.stderr.write(f"{program}: {_describe(cause)}\n")
         return 1

@@ -9,6 +9,7 @@ import aiohttp
 
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.connect import connect
+from pybernetes.component import crashes
 
 from .. import faults, leftovers
 from ..spec import ClusterError, ClusterSpec
@@ -28,7 +29,7 @@ def run(
     targets: Sequence[str],
     url: str,
 ) -> int:
-    """Run and report; return 0 if every process has recovered. Raises ClusterError."""
+    """Run and report; return 0 if all processes recovered and none crashed. Raises ClusterError."""
     if not 0 < seconds <= SECONDS_MAX:
         raise ClusterError(f"--seconds: Invalid value: {seconds}: must be in (0, {SECONDS_MAX}]")
     for kind in kinds:
@@ -42,7 +43,12 @@ def run(
     if leftovers.locked_by(spec.run) is None:
         raise ClusterError(f"{spec.data_dir}: the supervisor is dead; run `pybernetes up` first")
     planned = schedule(seed, seconds, targets or faults.targets(spec), kinds)
-    return asyncio.run(_run(spec, seed, planned, url))
+    with crashes.collecting(spec.run / crashes.LINK) as reports:
+        code = asyncio.run(_run(spec, seed, planned, url))
+        for report in reports():
+            print(f"\n{report}", end="")
+            code = 1
+    return code
 
 
 async def _run(spec: ClusterSpec, seed: int, planned: Sequence[Fault], url: str) -> int:

@@ -12,6 +12,7 @@ from pybernetes.cluster.chaos.report import format_table
 from pybernetes.cluster.chaos.schedule import DISK, KILL
 from pybernetes.cluster.faults import SUPERVISOR
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.component import crashes
 from pybernetes.testing.requirements import remedy, unmet
 from pybernetes.testing.robustness.__main__ import parse_seeds
 
@@ -23,7 +24,7 @@ SHOWN_MAX = 5
 
 
 def main() -> int:
-    """Return 0 if no invariant was broken, or, with --plant, if the bug was found."""
+    """Return 0 if nothing crashed and all invariants held or, with --plant, the bug was found."""
     arguments = _parser().parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cluster is removed
     results, failed = [], []
@@ -43,7 +44,9 @@ def main() -> int:
         _say(f"Seed {seed}: 3 stores, 2 nodes, {plan.seconds:g} s of faults{note}")
         directory = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-"))
         try:
-            results.append(result := run(plan, directory, _say))
+            with crashes.collecting() as reports:
+                results.append(result := run(plan, directory, _say))
+                crashed = reports()
         except ClusterError as error:
             _say(f"{error}\nSeed {seed} failed; see {directory}")
             return 1
@@ -51,8 +54,8 @@ def main() -> int:
             shutil.rmtree(directory)
             return 130
         found = violations(result.history)
-        _say(_verdict(result, found))
-        if (arguments.plant in found) if planted else not found:
+        _say("\n".join((_verdict(result, found), *crashed[:SHOWN_MAX])))
+        if not crashed and ((arguments.plant in found) if planted else not found):
             shutil.rmtree(directory)
         else:
             failed.append(seed)

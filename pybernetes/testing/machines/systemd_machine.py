@@ -67,7 +67,8 @@ ln -s ../booted.service /run/units/basic.target.wants
 mkfifo /run/booted
 cat /run/booted &
 exec env -i container=lab /lib/systemd/systemd --system --unit=multi-user.target \
-    --log-target=console --log-color=no --show-status=no >/dev/null 2>&1
+    --log-target=console --log-color=no --show-status=no \
+    "systemd.setenv=PYBERNETES_CRASH_REPORTS=${PYBERNETES_CRASH_REPORTS:-}" >/dev/null 2>&1
 """
 
 

@@ -10,6 +10,7 @@ import time
 import traceback
 from pathlib import Path
 
+from pybernetes.component import crashes
 from pybernetes.testing.requirements import remedy, unmet
 from pybernetes.testing.robustness.__main__ import parse_seeds
 
@@ -64,8 +65,9 @@ def main() -> int:
 def _passes(plan: Plan, directory: Path) -> bool:
     began_s = time.monotonic()
     try:
-        with Lab(directory) as lab:
+        with crashes.collecting() as reports, Lab(directory) as lab:
             result = run(plan, lab, _say)
+            crashed = reports()
     except (AssertionError, ExceptionGroup) as error:  # a command failed: go on to the next seed
         _say("".join(traceback.format_exception(error)))
         return False
@@ -74,7 +76,9 @@ def _passes(plan: Plan, directory: Path) -> bool:
     for name, texts in found.items():
         for text in texts[:SHOWN_MAX]:
             _say(f"  {name} is broken: {text}")
-    return found.keys() >= set(plan.planted) if plan.planted else not found
+    for report in crashed[:SHOWN_MAX]:
+        _say(report)
+    return not crashed and (found.keys() >= set(plan.planted) if plan.planted else not found)
 
 
 def _summary(result: Result) -> str:

@@ -1,0 +1,56 @@
+"""Crash reports, so that a test or a chaos run notices a crash although the service is restarted.
+
+A process that exits with a traceback appends it to the files of those who collect reports. It
+creates no file: without a collector nothing is written.
+"""
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+VARIABLE = "PYBERNETES_CRASH_REPORTS"
+"""Names the file of the collector that started this process, directly or not."""
+LINK = "crash-reports"
+"""In a cluster's run directory: leads to the file of a collector that came later."""
+END = "\0"
+
+_links: list[Path] = []
+
+
+def report_through(link: Path) -> None:
+    """Make this process and its forks also report to whoever collects at `link`."""
+    _links.append(link)
+
+
+def report(program: str, error: BaseException) -> None:
+    """Report the error with which this process is about to exit."""
+    import traceback
+
+    text = f"{program} crashed (pid {os.getpid()}):\n{''.join(traceback.format_exception(error))}"
+    for path in filter(None, (os.environ.get(VARIABLE), *_links)):
+        # Usually nobody collects. The traceback is in the process's log in any case.
+        with suppress(OSError), open(os.open(path, os.O_WRONLY | os.O_APPEND), "wb", 0) as file:
+            file.write((text + END).encode(errors="backslashreplace"))
+
+
+@contextmanager
+def collecting(link: Path | None = None) -> Iterator[Callable[[], list[str]]]:
+    """Yield a function that returns the reports since its last call. Raises OSError.
+
+    They are those of the running processes that report through `link`; without one, those of all
+    processes that start within the block. An outer block does not get the latter.
+    """
+    import tempfile
+
+    with ExitStack() as held:
+        file = held.enter_context(tempfile.NamedTemporaryFile(prefix="pybernetes-crashes-"))
+        if link is None:
+            os.chmod(file.name, 0o622)  # tests run clusters as other users
+            held.callback(os.environ.__setitem__, VARIABLE, os.environ.get(VARIABLE, ""))
+            os.environ[VARIABLE] = file.name
+        else:
+            link.unlink(missing_ok=True)
+            link.symlink_to(file.name)
+            held.callback(link.unlink, missing_ok=True)
+        yield lambda: [each for each in file.read().decode(errors="replace").split(END) if each]
