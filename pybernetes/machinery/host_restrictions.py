@@ -1,6 +1,7 @@
 """Things that a host may forbid, as events, `up`, `why` and `doctor` report them."""
 
-from typing import NamedTuple
+import re
+from typing import Final, NamedTuple
 
 
 class Restriction(NamedTuple):
@@ -13,3 +14,69 @@ class Restriction(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.cause}. Fix: {self.fix}"
+
+
+# Namespaces.
+APPARMOR: Final = Restriction(
+    "AppArmor restricts unprivileged user namespaces",
+    "sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0",
+)
+USER_NAMESPACES_OFF: Final = Restriction(
+    "unprivileged user namespaces are disabled", "sudo sysctl kernel.unprivileged_userns_clone=1"
+)
+NAMESPACE_LIMIT: Final = Restriction(
+    "a limit on namespaces in /proc/sys/user is reached",
+    "sudo sysctl user.max_user_namespaces=65536 user.max_net_namespaces=65536",
+)
+UNPRIVILEGED_CONTAINER: Final = Restriction(
+    "Pybernetes runs in an unprivileged container, which forbids namespaces and mounts",
+    "start that container with `docker run --privileged` (GitLab Runner: `privileged = true`)",
+)
+NAMESPACES_DENIED: Final = Restriction(
+    "the kernel or a security policy forbids user namespaces", "sudo pybernetes up"
+)
+NAMESPACES: Final = (
+    *(APPARMOR, USER_NAMESPACES_OFF, NAMESPACE_LIMIT),
+    *(UNPRIVILEGED_CONTAINER, NAMESPACES_DENIED),
+)
+
+# cgroups.
+CGROUPS_READ_ONLY: Final = Restriction(
+    "/sys/fs/cgroup is not writable, as in an unprivileged container", UNPRIVILEGED_CONTAINER.fix
+)
+NO_CONTROLLERS: Final = Restriction(
+    "the cpu or memory cgroup controller is not available",
+    "boot with cgroup_enable=memory; in a container, have its engine delegate both controllers",
+)
+NO_DELEGATION: Final = Restriction(
+    "rootless limits need systemd with cgroup v2", "sudo pybernetes up"
+)
+NO_USER_MANAGER: Final = Restriction(
+    "rootless limits need a login session or lingering", 'sudo loginctl enable-linger "$USER"'
+)
+NO_USER_BUS: Final = Restriction(
+    "this user's systemd instance has no D-Bus",
+    "sudo apt-get install dbus-user-session && systemctl --user start dbus.socket",
+)
+NOT_DELEGATED: Final = Restriction(
+    "systemd does not delegate both the cpu and the memory controller to users",
+    "sudo mkdir -p /etc/systemd/system/user@.service.d"
+    " && printf '[Service]\\nDelegate=cpu memory pids\\n'"
+    " | sudo tee /etc/systemd/system/user@.service.d/delegate.conf && sudo systemctl daemon-reload",
+)
+NO_SCOPE: Final = Restriction(
+    "the node was not started in a delegated systemd scope", "pybernetes down && pybernetes up"
+)
+
+_WAITING: Final = re.compile(r"the container needs namespaces for \w+, but (.*)")
+
+
+def format_waiting(feature: str, restriction: Restriction) -> str:
+    """Return the status message of a container that waits; `feature` is one word."""
+    return f"the container needs namespaces for {feature}, but {restriction}"
+
+
+def parse_waiting(message: str) -> Restriction | None:
+    """Undo `format_waiting`. The whole message must match: others can quote a pod's own text."""
+    found = _WAITING.fullmatch(message)
+    return next((each for each in NAMESPACES if found and found[1] == str(each)), None)

@@ -1,16 +1,26 @@
-"""Detects whether the agent has real root privileges, and not just uid 0 (rootless)."""
+"""What the agent's capabilities allow: uid 0 in an unprivileged container is still rootless."""
 
 import os
 from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
+CAP_KILL, CAP_SETGID, CAP_SETUID = 1 << 5, 1 << 6, 1 << 7
 CAP_SYS_ADMIN: Final = 1 << 21
 """Who has it may mount."""
 
 
-@lru_cache(maxsize=1)
 def is_root() -> bool:
     """Say whether we may mount, and give files to others."""
+    return _is_root_with(CAP_SYS_ADMIN)
+
+
+def can_switch_users() -> bool:
+    """Return whether we may start and stop processes of other users."""
+    return _is_root_with(CAP_KILL | CAP_SETGID | CAP_SETUID)
+
+
+@lru_cache(maxsize=2)
+def _is_root_with(capabilities: int) -> bool:
     rights = Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0]
-    return os.geteuid() == 0 and bool(int(rights, 16) & CAP_SYS_ADMIN)
+    return os.geteuid() == 0 and int(rights, 16) & capabilities == capabilities

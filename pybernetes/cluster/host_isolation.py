@@ -1,0 +1,86 @@
+"""What this host allows a cluster of this user: namespaces, user IDs, cgroups, surviving logout.
+
+These checks need no cluster and change nothing.
+"""
+
+import os
+import re
+import shutil
+from typing import Final
+
+from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.services.nodeagent.cgroups import delegation
+from pybernetes.services.nodeagent.runtime.process import namespaces
+from pybernetes.services.nodeagent.runtime.process.shim import users
+
+from . import preflight
+
+ID_FILES: Final = ("/etc/subuid", "/etc/subgid")
+FIRST_ID, ID_COUNT = 100_000, 65_536
+"""Of a range of subordinate IDs, as useradd(8) assigns them."""
+LOGIND_TIMEOUT_S: Final = 2
+_LOGIN: Final = re.compile(r"/user\.slice/user-(\d+)\.slice/(session-|user@)")
+
+
+def namespace_restriction() -> Restriction | None:
+    """Return why this user cannot have the namespaces of images, volumes and pod networks."""
+    return namespaces.restriction(network=True)
+
+
+def subordinate_id_restriction() -> Restriction | None:
+    """Return why the programs of a rootless cluster's images cannot switch users."""
+    if (uid := os.geteuid()) == 0:
+        return None
+    if not all(users.apart(file, uid) for file in ID_FILES):
+        first = max(FIRST_ID, *map(_first_free_id, ID_FILES))
+        ids = f"{first}-{first + ID_COUNT - 1}"
+        return Restriction(
+            "this user has no range in /etc/subuid and /etc/subgid, so images cannot switch users",
+            f'sudo usermod --add-subuids {ids} --add-subgids {ids} "$USER"',
+        )
+    if not all(shutil.which(each) for each in ("newuidmap", "newgidmap")):
+        is_debian = shutil.which("apt-get") is not None
+        return Restriction(
+            "newuidmap is not installed, so images cannot switch users",
+            "sudo apt-get install uidmap" if is_debian else "install the package with newuidmap",
+        )
+    return None
+
+
+def _first_free_id(path: str) -> int:
+    if not os.path.exists(path):
+        return 0
+    with open(path, errors="replace") as file:
+        ranges = re.findall(r":(\d+):(\d+)$", file.read(), re.MULTILINE)
+    return max((int(first) + int(count) for first, count in ranges), default=0)
+
+
+def cgroup_restriction() -> Restriction | None:
+    """Return why a cluster that this user starts now could not enforce limits."""
+    return delegation.restriction(is_privileged=preflight.is_privileged())
+
+
+def linger_restriction() -> Restriction | None:
+    """Return why a cluster that this user starts now would be stopped at logout."""
+    login = _LOGIN.match(delegation.own_cgroup())
+    if login is None or (login[2] == "session-" and (login[1] == "0" or not _logout_kills())):
+        return None
+    cause = "systemd stops the cluster at logout"
+    if os.geteuid() == 0:
+        return Restriction(cause, "sudo pybernetes install")
+    if not delegation.is_lingering():
+        return Restriction(cause, 'sudo loginctl enable-linger "$USER"')
+    if login[2] == "session-" and delegation.scope_restriction():
+        return Restriction(cause, "systemd-run --user --scope pybernetes up")
+    return None
+
+
+def _logout_kills() -> bool:
+    import subprocess
+
+    logind = ("org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager")
+    command = ("busctl", f"--timeout={LOGIND_TIMEOUT_S}", "get-property", *logind)
+    if shutil.which("busctl") is None:
+        return False
+    done = subprocess.run([*command, "KillUserProcesses"], capture_output=True, check=False)
+    return done.stdout.split() == [b"b", b"true"]

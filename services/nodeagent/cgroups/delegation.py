@@ -1,0 +1,85 @@
+"""Where a node may create cgroups: anywhere as root, or rootless in a delegated systemd scope.
+
+`pybernetes up` creates that scope (`pybernetes.cluster.systemd.scope`), and so imports this module
+before anything slow. Source: systemd's CGROUP_DELEGATION.md.
+"""
+
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+from pybernetes.machinery import host_restrictions as known
+from pybernetes.machinery.host_restrictions import Restriction
+
+MOUNT: Final = Path("/sys/fs/cgroup")
+LEAF: Final = "init"
+"""Takes the processes of a cgroup v2 that must pass controllers on to its children."""
+_SCOPE: Final = re.compile(rf"(.*/pybernetes-[0-9a-f]+-\d+\.scope)(/{LEAF})?")
+
+
+def own_cgroup() -> str:
+    """Return the cgroup v2 of this process; empty if there is none."""
+    try:
+        return f"\n{Path('/proc/self/cgroup').read_text()}".partition("\n0::")[2].strip()
+    except FileNotFoundError:
+        return ""
+
+
+def own_scope() -> str:
+    """Return the cgroup of the cluster's scope, if this process is one of its services."""
+    found = _SCOPE.fullmatch(own_cgroup())
+    return found[1] if found else ""
+
+
+def user_manager() -> Path:
+    """Return the cgroup directory of this user's systemd instance, which may not exist."""
+    uid = os.geteuid()
+    return MOUNT / f"user.slice/user-{uid}.slice/user@{uid}.service"
+
+
+def user_bus() -> Path:
+    """Return the socket of this user's D-Bus."""
+    return Path(f"/run/user/{os.geteuid()}/bus")
+
+
+def is_lingering() -> bool:
+    """Return whether this user's systemd instance keeps running after logout."""
+    import pwd
+
+    try:
+        return os.path.exists(f"/var/lib/systemd/linger/{pwd.getpwuid(os.geteuid()).pw_name}")
+    except KeyError:
+        return False
+
+
+def scope_restriction() -> Restriction | None:
+    """Return why a rootless cluster that this process starts gets no scope."""
+    if os.geteuid() == 0:
+        return known.CGROUPS_READ_ONLY
+    if not (os.path.isdir("/run/systemd/system") and (MOUNT / "cgroup.controllers").exists()):
+        return known.NO_DELEGATION
+    # From cron or a service, the scope would end with some unrelated login.
+    is_logged_in = own_cgroup().startswith(f"/user.slice/user-{os.geteuid()}.slice/")
+    if not (user_manager().is_dir() and (is_logged_in or is_lingering())):
+        return known.NO_USER_MANAGER
+    return None if user_bus().exists() else known.NO_USER_BUS
+
+
+def missing_controllers(directory: Path) -> set[str]:
+    """Return those of cpu and memory that a cgroup v2 lacks."""
+    return {"cpu", "memory"} - {*(directory / "cgroup.controllers").read_text().split()}
+
+
+def restriction(*, is_privileged: bool) -> Restriction | None:
+    """Return why a cluster that this process starts could not enforce all limits."""
+    if not is_privileged:
+        if found := scope_restriction():
+            return found
+        return known.NOT_DELEGATED if missing_controllers(user_manager()) else None
+    is_v2 = (MOUNT / "cgroup.controllers").exists()
+    tops = [MOUNT] if is_v2 else [MOUNT / "cpu", MOUNT / "memory"]
+    if not all(os.access(each, os.W_OK) for each in tops if each.exists()):
+        return known.CGROUPS_READ_ONLY
+    is_missing = missing_controllers(MOUNT) if is_v2 else not all(map(Path.exists, tops))
+    return known.NO_CONTROLLERS if is_missing else None

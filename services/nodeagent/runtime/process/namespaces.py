@@ -1,0 +1,48 @@
+"""Names the host's restriction when the namespaces of containers cannot be created."""
+
+import os
+from pathlib import Path
+from typing import Final
+
+from pybernetes.machinery import host_restrictions as known
+from pybernetes.machinery.host_restrictions import Restriction
+
+from ...privileges import is_root
+from .shim import probe
+from .shim.system import CLONE_NEWNET
+
+CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/kubernetes.io")
+
+
+def restriction(*, network: bool) -> Restriction | None:
+    """Try the namespaces in a fork, with or without a network; return what forbids them."""
+    return explain(probe.probe(is_root=is_root(), more=CLONE_NEWNET if network else 0))
+
+
+def explain(result: int) -> Restriction | None:
+    """Return the restriction behind a result of the probe."""
+    if result == probe.ALLOWED:
+        return None
+    if result == probe.LIMIT_REACHED:
+        return known.NAMESPACE_LIMIT
+    has_seccomp = "Seccomp:\t2" in _read("/proc/self/status")
+    if os.geteuid() != 0:
+        is_refused = result == probe.NO_USER_NAMESPACE
+        if is_refused and _read("/proc/sys/kernel/unprivileged_userns_clone") == "0":
+            return known.USER_NAMESPACES_OFF
+        is_restricted = _read("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") == "1"
+        if is_restricted and not (is_refused and has_seccomp):
+            return known.APPARMOR
+        has_apparmor = _read("/sys/module/apparmor/parameters/enabled") == "Y"
+        if result == probe.NO_CAPABILITIES and has_apparmor:
+            return known.APPARMOR
+    if os.geteuid() == 0 or has_seccomp or any(map(os.path.exists, CONTAINER_MARKERS)):
+        return known.UNPRIVILEGED_CONTAINER
+    return known.NAMESPACES_DENIED
+
+
+def _read(path: str) -> str:
+    try:
+        return Path(path).read_text().strip()
+    except (FileNotFoundError, PermissionError):  # not every kernel has it, or shows it to users
+        return ""

@@ -1,0 +1,52 @@
+"""Tries the namespaces and mounts that containers need, in a child: they cannot be undone."""
+
+import errno
+import os
+
+from . import users
+from .system import (
+    CLONE_NEWIPC,
+    CLONE_NEWNS,
+    CLONE_NEWPID,
+    CLONE_NEWUSER,
+    CLONE_NEWUTS,
+    MS_NODEV,
+    MS_NOEXEC,
+    MS_NOSUID,
+    MS_PRIVATE,
+    MS_REC,
+    call,
+    mount,
+)
+
+ALLOWED, NO_USER_NAMESPACE, NO_CAPABILITIES, NO_MOUNTS, LIMIT_REACHED = range(5)
+
+
+def probe(*, is_root: bool, more: int = 0) -> int:
+    """Return ALLOWED, or the step that failed. `more` are further kinds of namespaces."""
+    if (child := os.fork()) != 0:
+        return wait(child)
+    result = NO_USER_NAMESPACE
+    try:
+        if not is_root:
+            uid, gid = os.geteuid(), os.getegid()
+            call("unshare", CLONE_NEWUSER)
+            result = NO_CAPABILITIES  # Ubuntu allows the namespace, but nothing in it
+            users.be_alone(0, uid, 0, gid)
+        call("unshare", CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS | more)
+        result = NO_MOUNTS
+        if (first := os.fork()) != 0:
+            result = wait(first)
+        else:  # an engine that masks parts of /proc thereby forbids a new one
+            mount(None, "/", None, MS_REC | MS_PRIVATE)
+            mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC)
+            result = ALLOWED
+    except OSError as error:
+        result = LIMIT_REACHED if error.errno == errno.ENOSPC else result
+    finally:  # any other error, too, is reported as the step that failed
+        os._exit(result)
+
+
+def wait(pid: int) -> int:
+    """Return a child's exit code."""
+    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
