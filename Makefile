@@ -96,11 +96,15 @@ lint-console: console-tools  ## lint and type-check the console's JavaScript (FI
 
 test: setup  ## run the tests, including integration tests (LANES=5 workers)
 	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
-	$(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder -m 'not long'
+	$(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder -m 'not long and not hosts'
 
 .PHONY: test-long
 test-long: setup  ## run the slow variants: more seeds, runtimes, stores and transports; needs root
 	$(BIN)/pytest -q -m long
+
+.PHONY: test-hosts
+test-hosts: clients  ## check firewalls, systemd, cgroup v2 and Docker in a Debian VM (as root; needs qemu and mmdebstrap)
+	CI=true $(BIN)/pytest -v -m hosts tests/hosts
 
 unit: setup  ## run the tidy, unit and property tests
 	$(BIN)/pytest -q tests/tidy tests/unit tests/property

@@ -116,6 +116,8 @@ REQUIREMENTS = {
         implies=("root", "setpriv", "cgroup-v1"),
     ),
     "victoria-metrics": Requirement("victoria-metrics"),
+    "mmdebstrap": Requirement("mmdebstrap"),
+    "qemu-system-x86_64": Requirement("qemu-system-x86"),
     "chromium": Requirement("chromium"),
     "axe": Requirement(advice="run `make console-tools`", check=AXE.exists),
     # Debian does not package these, so a CI machine may have no way to get them.
