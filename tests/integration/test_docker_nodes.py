@@ -3,7 +3,7 @@
 import asyncio
 import uuid
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,7 +14,18 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.observed import Phase
 from pybernetes.services.nodeagent.runtime.docker import runtime as docker
+from pybernetes.services.nodeagent.runtime.docker.engine import (
+    UNPROTECTED,
+    connect,
+    ensure_network,
+    remove_network,
+)
 from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
+from pybernetes.services.nodeagent.runtime.process.network import (
+    ensure_bridge,
+    remove_bridge,
+    within,
+)
 from pybernetes.services.nodeagent.runtime.protocol import (
     ContainerConfig,
     ExecSession,
@@ -28,6 +39,8 @@ IMAGE = "python:3.11-slim"
 NETWORK = free_network()
 LATER = free_network()
 GREET = f"import socket; socket.create_connection(('{NETWORK}.2.2', 80), 5); print('hi')"
+FOLLOWERS = 110
+"""More than the 100 connections of aiohttp's default pool."""
 SERVE = ["python3", "-m", "http.server", "80"]
 
 
@@ -170,3 +183,41 @@ async def write_much(session: ExecSession) -> None:
     with suppress(ConnectionError):
         while True:
             await session.write(bytes(1 << 18))
+
+
+async def test_followed_logs_do_not_block_other_calls(nodes):
+    runtime, uid = nodes[0][1], str(uuid.uuid4())
+    await sandbox(runtime, uid, f"{NETWORK}.1.2")
+    command = ["sh", "-c", "echo hello; exec sleep 1000"]
+    await runtime.start_container(
+        uid, ContainerConfig(name="main", attempt=0, image=IMAGE, command=command)
+    )
+    async with asyncio.timeout(60), AsyncExitStack() as followers:
+        for _ in range(FOLLOWERS):
+            lines = runtime.logs(uid, "main", 0, follow=True)
+            await anext(await followers.enter_async_context(aclosing(lines)))
+        assert await runtime.pods() == {uid}
+
+
+async def test_the_network_gets_the_gateway_mode_once_no_node_uses_it(nodes):
+    """An engine before 28 stores the option without reading it."""
+    config = replace(nodes[0][0], bridge=f"{nodes[0][0].bridge}g", cluster_cidr=f"{LATER}.0.0/16")
+    node = within(f"{LATER}.1.1", config.cluster_cidr)
+    async with connect() as engine:
+
+        async def has_mode():
+            options = (await (await engine.networks.get(config.bridge)).show())["Options"]
+            return UNPROTECTED.items() <= options.items()
+
+        try:
+            await ensure_network(engine, config, 27)
+            ensure_bridge(config.bridge, node)
+            await ensure_network(engine, config, 28)
+            assert not await has_mode()
+            remove_bridge(config.bridge, node)  # Docker's own address keeps it
+            async with asyncio.TaskGroup() as tasks:
+                for _ in nodes:
+                    tasks.create_task(ensure_network(engine, config, 28))
+            assert await has_mode()
+        finally:
+            await remove_network(engine, config)

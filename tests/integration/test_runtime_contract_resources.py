@@ -9,8 +9,10 @@ import pytest
 
 from pybernetes.component.clock import SystemClock
 from pybernetes.services.nodeagent.cgroups.pods import PodGroups, open_groups
+from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import Settings
 from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Limits, Phase
+from pybernetes.services.nodeagent.node.statistics import Statistics
 from pybernetes.services.nodeagent.runtime import choose
 from pybernetes.services.nodeagent.runtime.protocol import (
     ContainerConfig,
@@ -126,3 +128,21 @@ async def test_limits_hold_are_told_and_change_while_a_container_runs(bench: Ben
     whole = bench.groups.usage_of_pod(bench.pod)
     assert whole is not None
     assert whole.cpu_ns >= after.cpu_ns
+
+
+@pytest.mark.parametrize("bench", [pytest.param("docker", marks=pytest.mark.docker)], indirect=True)
+async def test_containers_outside_the_pod_cgroup_are_added_up(bench, tmp_path):
+    """That is where the systemd cgroup driver puts them."""
+    bench.runtime.uses_pod_cgroups = bench.runtime._sandboxes.takes_groups = False
+    bench.groups.memory_bytes -= MIB  # a reserve
+    await bench.begin(IDLE, Limits())
+    known = {bench.uid: await bench.runtime.inspect(bench.uid)}.get
+    node = Config(data_dir=tmp_path)
+    statistics = Statistics(
+        node, bench.runtime, bench.groups, lambda: [bench.pod], SystemClock(), known
+    )
+    summary = await statistics.summary(with_storage=False)
+    (pod,), (all_pods,) = summary.pods, summary.node.system_containers
+    used = pod.containers[0].memory.working_set_bytes
+    assert pod.memory.working_set_bytes == all_pods.memory.working_set_bytes == used > 0
+    assert (await statistics.node()).system_containers[0].memory.working_set_bytes > 0

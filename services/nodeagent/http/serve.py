@@ -76,7 +76,6 @@ async def serve(
         Measuring(
             config,
             statistics,
-            actions.groups,
             pods.pods,
             clock,
             shares_network=runtime.shares_network,

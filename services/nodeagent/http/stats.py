@@ -11,7 +11,6 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
 from pybernetes.component.pids import told
 
-from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.http.cadvisor import (
     NODE,
@@ -20,12 +19,11 @@ from ..core.http.cadvisor import (
     disk_metrics,
     groups_of,
     machine_metrics,
-    total,
 )
 from ..core.http.families import text_of
 from ..core.node.stats import Summary
 from ..core.node.usage import NANOS
-from ..core.resources.files import Usage
+from ..core.resources.files import Usage, total
 from ..core.resources.traffic import Traffic, traffic_of
 from ..node.machine import measure
 from ..node.meter import Measured
@@ -42,7 +40,6 @@ class Measuring:
         self,
         config: Config,
         statistics: Statistics,
-        groups: PodGroups,
         pods: Callable[[], Iterable[Pod]],
         clock: Clock,
         *,
@@ -51,7 +48,6 @@ class Measuring:
         """`shares_network`: no pod has a network of its own."""
         self._config = config
         self._statistics = statistics
-        self._groups = groups
         self._pods = pods
         self._shares_network = shares_network
         self._clock = clock
@@ -80,7 +76,7 @@ class Measuring:
         groups = [Group(labels=NODE, usage=node, began_at=_booted_at(), traffic=traffic[""])]
         for pod in pods:
             if found := usage.get(pod.metadata.uid):
-                whole = self._groups.usage_of_pod(pod) or total(found.values())
+                whole = self._statistics.usage_of_pod(pod) or total(found.values())
                 lines = traffic.get(pod.metadata.uid, ())
                 groups += groups_of(pod, found, whole, lines, now)
         return text_of(

@@ -18,7 +18,7 @@ from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.node.stats import NetworkStats, NodeStats, PodStats, Summary
 from ..core.node.usage import NANOS, Run
-from ..core.resources.files import numbers
+from ..core.resources.files import Usage, numbers, total
 from ..core.resources.psi import KINDS, stalls_of
 from ..core.resources.storage import Disk, DiskUsage, Storage
 from ..core.resources.summary import Container, Measures, Node, node_stats, pod_stats
@@ -49,6 +49,7 @@ class Statistics:
         self._groups = groups
         self.meter = Meter(runtime, clock, groups, known)
         self._pods = pods
+        self._known = known
         self._clock = clock
 
     @property
@@ -59,7 +60,18 @@ class Statistics:
 
     async def node(self) -> NodeStats:
         """Return what is left of the node: cheap enough to be asked all the time."""
-        return node_stats(await in_thread(self._look), self._clock.now())
+        used = None
+        # Without a reserve, the machine runs out of memory before the pods reach their allowance.
+        has_reserve = self._groups.memory_bytes < self._groups.machine_bytes
+        if has_reserve and not self._runtime.uses_pod_cgroups:
+            seen = filter(None, (self._known(each.metadata.uid) for each in self._pods()))
+            runs = [run for each in seen for run in each.running()]
+            used = await in_thread(total, filter(None, map(self._groups.usage, runs)))
+        return node_stats(await in_thread(self._look, used), self._clock.now())
+
+    def usage_of_pod(self, pod: Pod) -> Usage | None:
+        """Return what a pod's cgroup counts; None if its containers have to be added up."""
+        return self._groups.usage_of_pod(pod) if self._runtime.uses_pod_cgroups else None
 
     async def summary(self, *, with_storage: bool = True) -> Summary:
         """Return what the node and all its pods use now; what they keep on disk costs most."""
@@ -67,7 +79,7 @@ class Statistics:
         measured = await self.meter.measure({each.metadata.uid for each in pods})
         images = sum(each.size_bytes for each in await self._runtime.images())
         node = node_stats(
-            await in_thread(self._look),
+            await in_thread(self._look, total(measured.usage.values())),
             self._clock.now(),
             nanocores=measured.node.cpu_nanocores,
             cpu_ns=round(measured.node.cpu_s * NANOS),
@@ -135,15 +147,16 @@ class Statistics:
         has_network = not (pod.spec.host_network or self._runtime.shares_network)
         seen = Measures(
             containers=containers,
-            usage=self._groups.usage_of_pod(pod),
+            usage=self.usage_of_pod(pod),
             network=_network(pid, now) if has_network else None,
-            stalls=self._groups.stalls(pod),
+            stalls=self._groups.stalls(pod) if self._runtime.uses_pod_cgroups else {},
             volumes=volumes,
             in_memory=frozenset(each.name for each in in_memory),
         )
         return pod_stats(pod, seen, disk, now)
 
-    def _look(self) -> Node:
+    def _look(self, containers: Usage | None) -> Node:
+        """`containers` is the sum of all; it counts where pods have no cgroups."""
         stat = numbers((PROC / "stat").read_text())
         meminfo = (PROC / "meminfo").read_text().splitlines()
         own, folder = self._config.data_dir, self._runtime.folder
@@ -155,7 +168,7 @@ class Statistics:
             pids_max=int((PROC / "sys/kernel/pid_max").read_text()),
             disk=disk_of(own),
             image_disk=disk_of(folder) if folder else None,
-            pods=self._groups.usage_of_all(),
+            pods=self._groups.usage_of_all() if self._runtime.uses_pod_cgroups else containers,
             pods_memory_bytes=self._groups.memory_bytes,
         )
 

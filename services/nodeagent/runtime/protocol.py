@@ -192,6 +192,8 @@ class ContainerRuntime(Protocol):
     """Whether all its pods are on the machine's own network."""
     uses_bridge: bool = True
     """False if another CNI plugin connects its pods."""
+    uses_pod_cgroups: bool = True
+    """False with the systemd cgroup driver: its containers are outside the cgroups that we make."""
     folder: Path | None = None
     """Where images and writable layers are; None: with the node's own data."""
     fault: str = ""

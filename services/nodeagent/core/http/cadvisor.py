@@ -6,9 +6,9 @@ Source: cAdvisor, metrics/prometheus.go, with the labels that the kubelet sets.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import field, fields
+from dataclasses import field
 from datetime import datetime
-from typing import Any, Final
+from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
@@ -114,14 +114,6 @@ def groups_of(
         labels = ("", path, "", "", meta.namespace, meta.name)
         began_at = status.start_time or now
         yield Group(labels=labels, usage=whole, began_at=began_at, traffic=traffic)
-
-
-def total(usages: Iterable[Usage]) -> Usage:
-    """Return what several use together, except for disk I/O."""
-    every = list(usages)
-    names = [each.name for each in fields(Usage) if each.name != "disks"]
-    sums: dict[str, Any] = {name: sum(getattr(each, name) for each in every) for name in names}
-    return Usage(**sums)
 
 
 def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:

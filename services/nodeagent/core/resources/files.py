@@ -4,9 +4,10 @@ Source: the kernel's Documentation/admin-guide/cgroup-v1 and cgroup-v2.rst; for 
 github.com/opencontainers/cgroups, utils.go.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import fields
 from math import ceil, log2
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from pybernetes.machinery.dataclass import dataclass
 
@@ -64,6 +65,14 @@ class Usage:
     oom_kills: int = 0
     pids: int = 0
     disks: tuple[DiskIo, ...] = ()
+
+
+def total(usages: Iterable[Usage]) -> Usage:
+    """Return what several use together, without disk I/O and without a limit."""
+    every = list(usages)
+    names = {each.name for each in fields(Usage)} - {"disks", "memory_limit_bytes"}
+    sums: dict[str, Any] = {name: sum(getattr(each, name) for each in every) for name in names}
+    return Usage(**sums)
 
 
 def weight_of(shares: int) -> int:

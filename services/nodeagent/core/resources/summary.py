@@ -3,7 +3,7 @@
 Source: Kubernetes, pkg/kubelet/stats (cri_stats_provider.go, helper.go).
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import field
 from datetime import datetime
 from typing import Final
@@ -30,7 +30,7 @@ from ..node.stats import (
     SwapStats,
     VolumeStats,
 )
-from .files import Usage
+from .files import Usage, total
 from .pressure import ALL_PODS
 from .psi import Stalls
 from .storage import Disk, DiskUsage, Storage
@@ -94,13 +94,13 @@ def node_stats(
 ) -> NodeStats:
     """Return what the node uses as a whole."""
     kib, waits = node.meminfo, stalls or {}
-    total, free = kib["MemTotal"], kib.get("MemFree", 0)
+    size, free = kib["MemTotal"], kib.get("MemFree", 0)
     available = kib.get("MemAvailable", free)
     memory = MemoryStats(
         time=at,
         available_bytes=available * KIB,
-        usage_bytes=(total - free) * KIB,
-        working_set_bytes=(total - available) * KIB,
+        usage_bytes=(size - free) * KIB,
+        working_set_bytes=(size - available) * KIB,
         rss_bytes=kib.get("AnonPages", 0) * KIB,
         psi=waits.get("memory"),
     )
@@ -131,7 +131,7 @@ def node_stats(
 def pod_stats(pod: Pod, seen: Measures, disk: Disk, at: datetime) -> PodStats:
     """Return what a pod uses."""
     meta = pod.metadata
-    total = seen.usage or _sum(each.usage for each in seen.containers)
+    whole = seen.usage or total(each.usage for each in seen.containers)
     kept = [each for container in seen.containers for each in container.storage]
     kept += [each for name, each in seen.volumes.items() if name not in seen.in_memory]
     return PodStats(
@@ -139,16 +139,16 @@ def pod_stats(pod: Pod, seen: Measures, disk: Disk, at: datetime) -> PodStats:
         start_time=pod.status.start_time or at,
         containers=tuple(_container(each, disk, at) for each in seen.containers),
         cpu=msgspec.structs.replace(
-            _cpu(total, sum(each.nanocores for each in seen.containers), at),
+            _cpu(whole, sum(each.nanocores for each in seen.containers), at),
             psi=seen.stalls.get("cpu"),
         ),
-        memory=msgspec.structs.replace(_memory(total, at), psi=seen.stalls.get("memory")),
+        memory=msgspec.structs.replace(_memory(whole, at), psi=seen.stalls.get("memory")),
         io=_io(seen.stalls, at),
         network=seen.network,
         volumes=tuple(_volume(pod, name, kept, disk, at) for name, kept in seen.volumes.items()),
         ephemeral_storage=_fs(disk, at, sum(k.bytes for k in kept), sum(k.inodes for k in kept)),
-        process_stats=ProcessStats(process_count=total.pids),
-        swap=SwapStats(time=at, swap_usage_bytes=total.swap_bytes),
+        process_stats=ProcessStats(process_count=whole.pids),
+        swap=SwapStats(time=at, swap_usage_bytes=whole.swap_bytes),
     )
 
 
@@ -224,18 +224,4 @@ def _fs(disk: Disk, at: datetime, used: int | None, inodes: int | None = None) -
         inodes_free=disk.inodes_free,
         inodes=disk.inodes,
         inodes_used=disk.inodes - disk.inodes_free if inodes is None else inodes,
-    )
-
-
-def _sum(usages: Iterable[Usage]) -> Usage:
-    every = tuple(usages)
-    return Usage(
-        cpu_ns=sum(each.cpu_ns for each in every),
-        memory_bytes=sum(each.memory_bytes for each in every),
-        working_set_bytes=sum(each.working_set_bytes for each in every),
-        rss_bytes=sum(each.rss_bytes for each in every),
-        swap_bytes=sum(each.swap_bytes for each in every),
-        page_faults=sum(each.page_faults for each in every),
-        major_page_faults=sum(each.major_page_faults for each in every),
-        pids=sum(each.pids for each in every),
     )

@@ -12,6 +12,7 @@ from pybernetes.rpc.cri import v1_pb2_grpc as pb_grpc
 
 from ...config import Config
 from ...core.pods.observed import ContainerRun
+from ..container_process import verified_pid
 from ..protocol import StartError
 from .messages import labels_of, limits_of, run_of
 
@@ -88,7 +89,7 @@ class CriClient:
         if told.status.state != pb.CONTAINER_RUNNING:
             self._pids.pop(id, None)
         limits = limits_of(told.status.resources.linux)
-        return run_of(told.status, self.runtime, self._pids.get(id, 0), limits)
+        return run_of(told.status, self.runtime, verified_pid(self._pids.get(id, 0), id), limits)
 
     async def has_terminal(self, id: str) -> bool:
         """Say whether a container's programs have one."""

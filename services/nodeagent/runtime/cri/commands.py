@@ -12,6 +12,8 @@ from pathlib import Path
 
 from pybernetes.component.pids import start_time
 
+from ..container_process import send_signal
+
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
@@ -20,10 +22,10 @@ def now_ticks() -> int:
     return int(time.clock_gettime(time.CLOCK_BOOTTIME) * TICKS_PER_S)
 
 
-def end_command(container: int, command: Sequence[str], since_ticks: int) -> None:
+def end_command(id: str, container: int, command: Sequence[str], since_ticks: int) -> None:
     """Kill the command that was started inside a container, with all that it started.
 
-    `container` is the container's first process. Blocks, for milliseconds.
+    `container` is the first process of the container `id`. Blocks, for milliseconds.
     """
     mounts = _mounts(container)
     inside = {pid for pid in _pids() if mounts and _mounts(pid) == mounts}
@@ -32,7 +34,7 @@ def end_command(container: int, command: Sequence[str], since_ticks: int) -> Non
             words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:-1]
             is_ours = words[-len(command) :][1:] == [os.fsencode(each) for each in command[1:]]
             if _parent(pid) not in inside and is_ours and int(start_time(pid) or 0) >= since_ticks:
-                os.killpg(pid, signal.SIGKILL)
+                send_signal(pid, id, signal.SIGKILL, to_group=True)
                 return
 
 

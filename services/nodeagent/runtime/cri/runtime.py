@@ -4,7 +4,6 @@ Labels say what is whose, so that a restarted agent finds everything, and severa
 """
 
 import asyncio
-import os
 import signal
 import socket
 from collections.abc import AsyncGenerator, Mapping, Sequence
@@ -25,7 +24,7 @@ from ...core.node.settings import Settings
 from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
 from ...core.resources.storage import Storage
 from ...uninterrupted import finish, in_thread
-from .. import localhost
+from ..container_process import send_signal
 from ..oom import attainable
 from ..process import network as bridges
 from ..protocol import (
@@ -85,6 +84,7 @@ class CriRuntime(ContainerRuntime):
         self.folder = await self._images.folder()
         await self._sandboxes.start(status)
         self.uses_bridge = self._sandboxes.joins
+        self.uses_pod_cgroups = not self._sandboxes.by_systemd
 
     async def run_events(self) -> None:
         """Follow what happens to containers, for ever, through restarts of the runtime too."""
@@ -201,10 +201,10 @@ class CriRuntime(ContainerRuntime):
                 continue
             wait_s = ceil(grace_s)
             if wait_s and (wanted := each.labels.get(STOP_SIGNAL)):
-                wait_s = 0
                 with suppress(ProcessLookupError, TimeoutError):
                     pid = (await self._client.run(each.id)).pid
-                    os.kill(pid, signal.Signals[wanted])
+                    send_signal(pid, each.id, signal.Signals[wanted])
+                    wait_s = 0
                     async with asyncio.timeout(grace_s):
                         await gone(pid)
             request = pb.StopContainerRequest(container_id=each.id, timeout=wait_s)
@@ -263,7 +263,7 @@ class CriRuntime(ContainerRuntime):
         async def end() -> None:
             with suppress(RpcError):  # its container is gone, and it with it
                 pid = (await self._client.run(id)).pid
-                await in_thread(end_command, pid, command, since)
+                await in_thread(end_command, id, pid, command, since)
 
         session.end = end
         return session
@@ -281,10 +281,7 @@ class CriRuntime(ContainerRuntime):
 
     async def dial(self, uid: str, port: int) -> socket.socket:
         """Connect to a TCP port as the pod's own programs do at localhost. Raises OSError."""
-        sandbox = await self._sandboxes.ready(uid)
-        if sandbox is None:
-            raise ConnectionRefusedError("the pod sandbox no longer exists")
-        return await localhost.dial(await self._sandboxes.namespace(sandbox.id), port)
+        return await self._sandboxes.dial(uid, port)
 
 
 async def cleanup(config: Config, clock: Clock) -> None:

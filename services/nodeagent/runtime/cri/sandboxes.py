@@ -4,6 +4,7 @@ One that died is kept with its containers: their logs and exit codes are the pod
 """
 
 import asyncio
+import socket
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,6 +13,8 @@ from pybernetes.rpc.cri import v1_pb2 as pb
 from ...config import Config
 from ...core.pods.observed import Sandbox
 from ...uninterrupted import finish, in_thread
+from .. import localhost
+from ..container_process import network_namespace
 from ..process import network as bridges
 from ..protocol import SandboxConfig, StartError
 from ..sandbox_files import SandboxFiles
@@ -37,11 +40,11 @@ class CriSandboxes:
         self._logs = logs
         self.joins = True
         """Whether pods come to our bridge; else to whatever network the runtime has."""
-        self._by_systemd = False
+        self.by_systemd = False
 
     async def start(self, status: pb.StatusResponse) -> None:
         """Give the runtime our network if it has none."""
-        self._by_systemd = await self._client.has_systemd(status)
+        self.by_systemd = await self._client.has_systemd(status)
         where = network.folders(status.info)
         if not _has_network(status):
             await in_thread(network.install, where)
@@ -89,9 +92,12 @@ class CriSandboxes:
             text = "can't set `spec.hostUsers: false`, runtime does not support user namespaces"
             raise StartError("FailedCreatePodSandBox", text)
         await self.stop(pod.uid)
-        if self._by_systemd:
+        if self.by_systemd:
             pod = replace(pod, cgroup=SYSTEMD_PARENT)
-        await finish(self._create(pod))
+        try:
+            await finish(self._create(pod))
+        except ProcessLookupError as error:
+            raise StartError("FailedCreatePodSandBox", str(error)) from error
 
     async def _create(self, pod: SandboxConfig) -> None:
         before = [each.metadata.attempt for each in await self._client.sandboxes(pod.uid)]
@@ -108,24 +114,30 @@ class CriSandboxes:
         if self.joins:
             gateway, bridge = self._config.node_ip, self._config.bridge
             interface = bridges.interface_of(pod.uid)
-            place = await self.namespace(id)
-            await in_thread(
-                bridges.join_namespace,
-                place,
-                address,
-                gateway,
-                bridge,
-                interface,
-                self._config.external_ip,
-            )
+            with network_namespace(await self._pid(id), id) as place:
+                await in_thread(
+                    bridges.join_namespace,
+                    place,
+                    address,
+                    gateway,
+                    bridge,
+                    interface,
+                    self._config.external_ip,
+                )
             return
         ip = (await self._status(id)).status.network.ip
         hosts = pod.hosts.replace(f"{pod.ip}\t", f"{ip}\t")
         self._files.save(replace(pod, ip=ip, hosts=hosts))
 
-    async def namespace(self, id: str) -> Path:
-        """Return the network of a sandbox that runs."""
-        return Path(f"/proc/{info_of((await self._status(id)).info)['pid']}/ns/net")
+    async def dial(self, uid: str, port: int) -> socket.socket:
+        """Connect to a TCP port at a pod's localhost. Raises OSError."""
+        if (sandbox := await self.ready(uid)) is None:
+            raise ConnectionRefusedError("the pod sandbox no longer exists")
+        with network_namespace(await self._pid(sandbox.id), sandbox.id) as namespace:
+            return await localhost.dial(namespace, port)
+
+    async def _pid(self, id: str) -> int:
+        return int(info_of((await self._status(id)).info)["pid"])
 
     async def _status(self, id: str) -> pb.PodSandboxStatusResponse:
         request = pb.PodSandboxStatusRequest(pod_sandbox_id=id, verbose=True)

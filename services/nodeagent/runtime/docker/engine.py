@@ -13,6 +13,7 @@ import orjson
 from aiodocker import Docker as Docker
 from aiodocker.exceptions import DockerError as DockerError
 
+from pybernetes.component.netlink import Netlink
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ...config import Config
@@ -24,6 +25,9 @@ API_VERSION = (1, 45)
 """That of Docker 26.1, the newest that we are tested with. Later ones drop fields."""
 NETWORK_LOOKS, NETWORK_LOOK_S = 50, 0.1
 """How long another node may take to make the network."""
+UNPROTECTED = {"com.docker.network.bridge.gateway_mode_ipv4": "nat-unprotected"}
+UNPROTECTED_SINCE = 28
+"""From this version on, Docker otherwise drops the connections that other machines make to pods."""
 
 
 class UnusableEngine(ConnectionError):
@@ -72,10 +76,20 @@ async def find(
     return list(await docker._query_json("containers/json", params=params))
 
 
-async def ensure_network(docker: Docker, config: Config) -> None:
-    """Make the cluster's network, or find it."""
-    subnets = await _subnets(docker, config.bridge)
-    if subnets == [config.cluster_cidr]:
+async def ensure_network(docker: Docker, config: Config, major_version: int) -> None:
+    """Make the cluster's network, or find it.
+
+    Options cannot be changed, and deleting the network deletes the bridge. So a network that lacks
+    the gateway mode is replaced only while no node uses it, as after a reboot.
+    """
+    mode = UNPROTECTED if major_version >= UNPROTECTED_SINCE else {}
+
+    def fits(found: Mapping[str, Any] | None) -> bool:
+        if found is None or _subnets(found) != [config.cluster_cidr]:
+            return False
+        return mode.items() <= (found["Options"] or {}).items() or _has_nodes(config.bridge)
+
+    if fits(found := await _network(docker, config.bridge)):
         return
     tree = {
         "Name": config.bridge,
@@ -84,16 +98,17 @@ async def ensure_network(docker: Docker, config: Config) -> None:
         "Options": {
             "com.docker.network.bridge.name": config.bridge,
             "com.docker.network.bridge.enable_ip_masquerade": "false",  # the proxy decides that
+            **mode,
         },
     }
     try:
-        if subnets is not None:  # of an earlier cluster in the same directory
-            await (await docker.networks.get(config.bridge)).delete()
+        if found is not None:  # by ID: another node may have replaced it already
+            await (await docker.networks.get(found["Id"])).delete()
         await docker.networks.create(tree)
     except DockerError as error:
         # Another node may be making it: its addresses are taken before it is listed.
         for _ in range(NETWORK_LOOKS):
-            if await _subnets(docker, config.bridge) == [config.cluster_cidr]:
+            if fits(await _network(docker, config.bridge)):
                 return
             await asyncio.sleep(NETWORK_LOOK_S)
         text = f"docker network {config.bridge} ({config.cluster_cidr}): {error.message}"
@@ -108,9 +123,16 @@ async def remove_network(docker: Docker, config: Config) -> None:
         await (await docker.networks.get(config.bridge)).delete()
 
 
-async def _subnets(docker: Docker, name: str) -> list[str] | None:
-    """Return the addresses of a network; None: there is none of this name."""
-    for each in await docker.networks.list():
-        if each["Name"] == name:
-            return [part["Subnet"] for part in each["IPAM"]["Config"] or ()]
-    return None
+async def _network(docker: Docker, name: str) -> Mapping[str, Any] | None:
+    return next((each for each in await docker.networks.list() if each["Name"] == name), None)
+
+
+def _subnets(network: Mapping[str, Any]) -> list[str]:
+    return [part["Subnet"] for part in network["IPAM"]["Config"] or ()]
+
+
+def _has_nodes(bridge: str) -> bool:
+    """Say whether a bridge has a node's address beside the one that Docker gives it."""
+    with Netlink() as links:
+        index = links.index(bridge)
+        return index is not None and len(links.addresses(index)) > 1

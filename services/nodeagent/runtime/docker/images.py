@@ -128,21 +128,17 @@ class DockerImages:
         """Make the image of sandboxes, unless it is there."""
         if await self.find_image(pause.IMAGE):
             return
-        repository, _, tag = pause.IMAGE.partition(":")
         query = self._docker._query(
-            "images/create",
+            "images/load",
             "POST",
-            params={
-                "fromSrc": "-",
-                "repo": repository,
-                "tag": tag,
-                "changes": f'ENTRYPOINT ["{pause.PROGRAM}"]',
-            },
+            params={"quiet": "1"},
             headers={"Content-Type": "application/x-tar"},
-            data=pause.root_file_system(platform.machine()),
+            data=pause.archive(platform.machine()),
         )
-        async with query as answer:
-            await answer.read()
+        async with query as answer, answer:
+            said = await answer.text()
+        if not await self.find_image(pause.IMAGE):  # the status was sent before the work began
+            raise OSError(f"Docker cannot load {pause.IMAGE}: {said.strip()}")
 
     async def _pull(self, name: str, registry: str, login: Login | None) -> str:
         """Let the engine pull; return why that failed, or nothing."""

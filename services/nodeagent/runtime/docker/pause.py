@@ -5,9 +5,15 @@ it is the first of them, and becomes the parent of those that lost theirs: it sa
 want to hear of children, so that the kernel lets them go when they end.
 """
 
+import hashlib
 import io
 import struct
 import tarfile
+from collections.abc import Mapping
+
+import orjson
+
+from ...core.node.registration import ARCHITECTURES
 
 IMAGE = "pybernetes/pause:2"
 PROGRAM = "/pause"
@@ -52,11 +58,34 @@ def executable(machine: str) -> bytes:
 
 
 def root_file_system(machine: str) -> bytes:
-    """Return the image's files as a tar archive, for `docker import`."""
-    archive = io.BytesIO()
-    with tarfile.open(fileobj=archive, mode="w") as tar:
-        content = executable(machine)
-        entry = tarfile.TarInfo(PROGRAM.lstrip("/"))
-        entry.size, entry.mode = len(content), 0o755
-        tar.addfile(entry, io.BytesIO(content))
-    return archive.getvalue()
+    """Return the image's files as a tar archive."""
+    return _tar({PROGRAM.lstrip("/"): executable(machine)})
+
+
+def archive(machine: str) -> bytes:
+    """Return the image for `docker load`.
+
+    Unlike with `docker import`, its ID is always the same, so nodes that start together leave no
+    untagged copies.
+    """
+    layer = root_file_system(machine)
+    config = {
+        "architecture": ARCHITECTURES[machine],
+        "os": "linux",
+        "created": "1970-01-01T00:00:00Z",
+        "config": {"Entrypoint": [PROGRAM]},
+        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
+    }
+    manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}]
+    documents = {"manifest.json": orjson.dumps(manifest), "config.json": orjson.dumps(config)}
+    return _tar({**documents, "layer.tar": layer})
+
+
+def _tar(files: Mapping[str, bytes]) -> bytes:
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as tar:
+        for name, content in files.items():
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.mode = len(content), 0o755
+            tar.addfile(entry, io.BytesIO(content))
+    return packed.getvalue()

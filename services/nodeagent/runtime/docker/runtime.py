@@ -9,6 +9,7 @@ import asyncio
 import socket
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -25,8 +26,8 @@ from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
 from ...core.resources.storage import DiskUsage, Storage
 from ...node.disks import kept_in
 from ...uninterrupted import finish, in_thread
-from .. import localhost
 from ..choice import START_TIMEOUT_S, detect_runtime
+from ..container_process import verified_pid
 from ..process import network
 from ..protocol import (
     ContainerConfig,
@@ -109,13 +110,14 @@ class DockerRuntime(ContainerRuntime):
         self.version = str(engine["ServerVersion"])
         has_users = any(each.startswith("name=userns") for each in engine["SecurityOptions"] or ())
         names = ("", *sorted(engine["Runtimes"]))
-        is_deep = int(self.version.partition(".")[0]) >= DEEP_READ_ONLY_SINCE
+        major = int(self.version.partition(".")[0])
+        is_deep = major >= DEEP_READ_ONLY_SINCE
         self.handlers = tuple(Handler(name, is_deep, has_users) for name in names)
-        self._sandboxes.takes_groups = engine["CgroupDriver"] == "cgroupfs"
+        self.uses_pod_cgroups = self._sandboxes.takes_groups = engine["CgroupDriver"] == "cgroupfs"
         self._sandboxes.has_users = has_users
         folder = Path(engine["DockerRootDir"])
         self.folder = folder if await in_thread(folder.is_dir) else None  # it may be elsewhere
-        await ensure_network(self._docker, self._config)
+        await ensure_network(self._docker, self._config, major)
         node = network.within(self._config.node_ip, self._config.cluster_cidr)
         await in_thread(network.ensure_bridge, self._config.bridge, node)
         await self._images.ensure_pause()
@@ -165,6 +167,7 @@ class DockerRuntime(ContainerRuntime):
                 details = await self._containers.show(each["Id"])
                 if details["State"]["Status"] != "created" or details["State"].get("Error"):
                     run = run_of(details, await self._images.called(details["Image"]))
+                    run = replace(run, pid=verified_pid(run.pid, each["Id"]))
                     runs.setdefault(run.name, []).append(run)
         ordered = {
             name: tuple(sorted(found, key=lambda run: run.attempt)) for name, found in runs.items()
@@ -180,6 +183,7 @@ class DockerRuntime(ContainerRuntime):
                 return
         for name in {each["Labels"][NAME] for each in found if not is_sandbox(each)}:
             await self.stop_container(config.uid, name, 0)
+        await self._images.ensure_pause()  # unused images may have been pruned
         await self._sandboxes.create(config, before)
 
     async def start_container(
@@ -336,7 +340,7 @@ class DockerRuntime(ContainerRuntime):
 
     async def dial(self, uid: str, port: int) -> socket.socket:
         """Connect to a TCP port as the pod's own programs do at localhost. Raises OSError."""
-        return await localhost.dial(await self._sandboxes.namespace(uid), port)
+        return await self._sandboxes.dial(uid, port)
 
     async def _forget_runs(self, uid: str, config: ContainerConfig) -> None:
         """Remove runs older than the one before the run that begins, and what was begun of it."""

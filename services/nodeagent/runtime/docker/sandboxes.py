@@ -1,14 +1,16 @@
 """Docker pod sandboxes: pause containers whose networks we connect to the bridge."""
 
+import socket
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
 from ...config import Config
 from ...core.pods.observed import Sandbox
 from ...uninterrupted import finish, in_thread
+from .. import localhost
+from ..container_process import network_namespace
 from ..process import network
 from ..protocol import SandboxConfig, StartError
 from ..sandbox_files import SandboxFiles
@@ -58,14 +60,18 @@ class DockerSandboxes:
             await finish(self._create(pod))
         except DockerError as error:
             raise StartError("FailedCreatePodSandBox", error.message) from error
+        except ProcessLookupError as error:
+            raise StartError("FailedCreatePodSandBox", str(error)) from error
 
     async def _create(self, pod: SandboxConfig) -> None:
         name = f"{self._config.node_name}-{pod.uid}"
         container = await self._containers.create(sandbox_tree(self._config, pod), name)
-        if not pod.host_network:
+        if pod.host_network:
+            return
+        with network_namespace(await self._pid(container), container) as namespace:
             await in_thread(
                 network.join_namespace,
-                await self._namespace(container),
+                namespace,
                 network.within(pod.ip, self._config.cluster_cidr),
                 self._config.node_ip,
                 self._config.bridge,
@@ -79,16 +85,16 @@ class DockerSandboxes:
         for each in await self._of(uid):
             await self._containers.remove(each["Id"])
 
-    async def namespace(self, uid: str) -> Path:
-        """Return the network of a pod. Raises ConnectionRefusedError when it has none."""
+    async def dial(self, uid: str, port: int) -> socket.socket:
+        """Connect to a TCP port at a pod's localhost. Raises OSError."""
         for each in await self._of(uid):
             if each["State"] == "running":
-                return await self._namespace(each["Id"])
+                with network_namespace(await self._pid(each["Id"]), each["Id"]) as namespace:
+                    return await localhost.dial(namespace, port)
         raise ConnectionRefusedError("the pod sandbox no longer exists")
 
-    async def _namespace(self, container: str) -> Path:
-        pid = (await self._containers.show(container))["State"]["Pid"]
-        return Path(f"/proc/{pid}/ns/net")
+    async def _pid(self, container: str) -> int:
+        return int((await self._containers.show(container))["State"]["Pid"])
 
     async def _of(self, uid: str) -> list[dict[str, Any]]:
         return [each for each in await self._containers.list({POD: uid}) if is_sandbox(each)]

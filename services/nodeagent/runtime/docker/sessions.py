@@ -1,13 +1,14 @@
 """Exec and attach sessions of the Docker runtime."""
 
 import asyncio
-import os
 import signal
 from collections.abc import AsyncGenerator
 from contextlib import suppress
 from typing import Any
 
 from pybernetes.component.pids import gone
+
+from ..container_process import send_signal
 
 STDERR = 2
 PID_LOOKS, PID_LOOK_S = 100, 0.02
@@ -84,21 +85,21 @@ class DockerExec:
 
     async def close(self) -> None:
         """End it if it still runs, with all that it started, and release what it holds."""
-        with suppress(self._refusal):  # its container is gone, and it with it
-            if pid := await self._pid():
-                with suppress(ProcessLookupError):  # it has just ended
-                    os.killpg(pid, signal.SIGKILL)
-                await gone(pid)
+        with suppress(self._refusal, ProcessLookupError):  # it has ended, or its container has
+            state = await self._state()
+            if state["Running"]:
+                send_signal(state["Pid"], state["ContainerID"], signal.SIGKILL, to_group=True)
+                await gone(state["Pid"])
         await self._stream.close()
 
-    async def _pid(self) -> int:
-        """Return the command's process; 0: it has ended."""
+    async def _state(self) -> Any:
+        """Return the command's state, once it has a process or has ended."""
         for _ in range(PID_LOOKS):
-            told = await self._made.inspect()
-            if told["Pid"] or not told["Running"]:
-                return int(told["Pid"]) if told["Running"] else 0
+            state = await self._made.inspect()
+            if state["Pid"] or not state["Running"]:
+                break
             await asyncio.sleep(PID_LOOK_S)
-        return 0
+        return state
 
 
 class DockerAttach(DockerExec):

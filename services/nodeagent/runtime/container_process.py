@@ -1,0 +1,69 @@
+"""Reaches a container's process by the PID that an engine reports.
+
+That PID may be of another machine or PID namespace, or reused since. So each use opens /proc/PID,
+which then stays bound to that one process, and checks that its cgroup has the container's ID.
+"""
+
+import ctypes
+import errno
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from pybernetes.machinery.host_restrictions import Restriction
+
+PIDFD_SEND_SIGNAL: Final = 424
+"""Number of the system call, on every architecture."""
+PIDFD_SIGNAL_PROCESS_GROUP: Final = 4
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def verified_pid(pid: int, container_id: str) -> int:
+    """Return `pid` if it is a process of the container, and otherwise 0."""
+    with suppress(ProcessLookupError), _opened(pid, container_id):
+        return pid
+    return 0
+
+
+@contextmanager
+def network_namespace(pid: int, container_id: str) -> Iterator[Path]:
+    """Yield a path of the container's network namespace. Raises ProcessLookupError."""
+    with _opened(pid, container_id) as process:
+        yield Path(f"/proc/self/fd/{process}/ns/net")
+
+
+def send_signal(pid: int, container_id: str, number: int, *, to_group: bool = False) -> None:
+    """Signal a container's process, or the group that it leads. Raises ProcessLookupError."""
+    with _opened(pid, container_id) as process:
+        flags = PIDFD_SIGNAL_PROCESS_GROUP if to_group else 0
+        if _libc.syscall(PIDFD_SEND_SIGNAL, process, number, None, flags) == 0:
+            return
+        if (code := ctypes.get_errno()) != errno.EINVAL or not to_group:
+            raise OSError(code, os.strerror(code))
+        os.killpg(pid, number)  # Linux before 6.9 lacks the flag
+
+
+@contextmanager
+def _opened(pid: int, container_id: str) -> Iterator[int]:
+    with ExitStack() as held:
+        try:
+            process = os.open(f"/proc/{pid}", os.O_RDONLY | os.O_DIRECTORY)
+            held.callback(os.close, process)
+            cgroups = Path(f"/proc/self/fd/{process}/cgroup").read_bytes()
+        except (FileNotFoundError, ProcessLookupError):
+            cgroups = b""
+        if container_id.encode() not in cgroups:
+            raise _not_found(pid, container_id)
+        yield process
+
+
+def _not_found(pid: int, container_id: str) -> ProcessLookupError:
+    cause = (
+        f"PID {pid} is not a process of container {container_id[:12]}: it has exited, or the"
+        " engine runs on another machine or in another PID namespace"
+    )
+    fix = "run the node in the engine's PID namespace, or use `pybernetes up --runtime process`"
+    return ProcessLookupError(str(Restriction(cause, fix)))
