@@ -16,6 +16,10 @@ def clean(spec: ClusterSpec, let_go: Callable[[], None] = lambda: None) -> None:
     proxy = Process("proxy", "pybernetes-proxy", proxy_flags(spec), "")
     agents = _agents(spec, range(1, NODES_MAX + 1))
     _undo(spec, [*agents, proxy], let_go)
+    if spec.privileged:  # last: both the agents and the proxy had rules in it
+        from pybernetes.services.proxy.host_firewall import remove_unused_iptables
+
+        remove_unused_iptables()
 
 
 def clean_nodes(spec: ClusterSpec, numbers: Iterable[int]) -> None:

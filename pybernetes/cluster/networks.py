@@ -5,13 +5,15 @@ namespace, as it does routes, and lets go of them when the supervisor dies.
 """
 
 import ipaddress
+import re
 import socket
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pybernetes.component.netlink import Netlink
+from pybernetes.component.netlink import RT_TABLE_MAIN, Netlink
 
 from .spec import ClusterError, ClusterSpec
 
@@ -20,9 +22,17 @@ FLAGS = {"pod_cidr": "--pod-cidr", "service_cidr": "--service-cidr"}
 SPECIAL = ("0.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
 """Unspecified, link-local, multicast and reserved addresses."""
 
+PREFIX_BITS = 16
 PODS_FIRST, SERVICES_FIRST = 244, 96
 """Second bytes of Kubernetes' usual networks. Further clusters go down from the one, up from the
 other, until they meet."""
+SPARE = (
+    *((f"172.{number + 1}", f"172.{number}") for number in range(28, 18, -2)),
+    ("198.19", "198.18"),
+)
+"""For a host that routes 10.0.0.0/8. Docker allocates upwards from 172.17; the last pair is
+reserved for benchmarks (RFC 2544)."""
+RESOLV_CONFS = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 
 
 def choose(
@@ -37,33 +47,70 @@ def choose(
     of other clusters are taken last, the least recently used first. Raises ClusterError when
     another cluster has what was given, or none is left.
     """
-    missing = [name for name in FLAGS if name not in given]
     held = [reserve(name, getattr(spec, name)) for name in FLAGS if name in given]
-    taken = [network for _, network in routed_networks()]
-    taken += [ipaddress.IPv4Network(cidr) for cidr in kept]
-    if spec.privileged:
-        with Netlink() as routes:
-            taken += [network for network, owner in routes.local_networks() if owner]
+    in_use, routed = _host_networks() if spec.privileged else ([], [])
+    in_use += map(
+        ipaddress.IPv4Network, (*kept, *(getattr(spec, it) for it in FLAGS if it in given))
+    )
     used = last_used or {}
-    for candidate in sorted(_candidates(spec), key=lambda each: used.get(each["pod_cidr"], 0.0)):
-        chosen: dict[str, Any] = {name: candidate[name] for name in missing}
-        networks = [ipaddress.IPv4Network(cidr) for cidr in chosen.values()]
-        if any(one.overlaps(other) for one in networks for other in taken):
-            continue
-        try:
-            return replace(spec, **chosen), held + [reserve(*each) for each in chosen.items()]
-        except ClusterError:
-            continue  # somebody was faster
-    raise ClusterError("no free pod or Service CIDR is left; set --pod-cidr")
+    usual = sorted(_candidates(spec), key=lambda each: used.get(f"{each[0]}.0.0/16", 0.0))
+    candidates = [
+        {name: f"{it}.0.0/16" for name, it in zip(FLAGS, each, strict=True) if name not in given}
+        for each in (*usual, *(SPARE if spec.privileged else ()))
+    ]
+    # As a last resort, a /16 is taken out of a broader route: the longer prefix wins.
+    for taken in (routed, [each for each in routed if each.prefixlen >= PREFIX_BITS]):
+        for candidate in candidates:
+            networks = map(ipaddress.IPv4Network, candidate.values())
+            if any(one.overlaps(other) for one in networks for other in (*in_use, *taken)):
+                continue
+            chosen: dict[str, Any] = candidate
+            with suppress(ClusterError):  # another cluster has it
+                return replace(spec, **chosen), held + [reserve(*each) for each in chosen.items()]
+    raise ClusterError("no free pod or Service CIDR is left; set --pod-cidr and --service-cidr")
 
 
-def _candidates(spec: ClusterSpec) -> Iterator[dict[str, str]]:
+def _candidates(spec: ClusterSpec) -> Iterator[tuple[str, str]]:
+    """Yield the first two bytes of pod and Service networks."""
     first = 10 if spec.privileged else 127
     for number in range((PODS_FIRST - SERVICES_FIRST) // 2):
-        yield {
-            "pod_cidr": f"{first}.{PODS_FIRST - number}.0.0/16",
-            "service_cidr": f"{first}.{SERVICES_FIRST + number}.0.0/16",
-        }
+        yield f"{first}.{PODS_FIRST - number}", f"{first}.{SERVICES_FIRST + number}"
+
+
+def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Network]]:
+    """Return the addresses that the host cannot do without, and the networks that it routes."""
+    with Netlink() as kernel:
+        in_use = [it for it, owner in kernel.local_networks() if owner or it.num_addresses == 1]
+        routed = [each.network for each in kernel.specific_routes()]
+    for path in RESOLV_CONFS:
+        with suppress(OSError):  # most hosts have only the first
+            servers = re.findall(rb"(?m)^nameserver\s+([\d.]+)", path.read_bytes())
+            for server in servers:
+                with suppress(ValueError):  # the beginning of an IPv6 address
+                    in_use.append(ipaddress.IPv4Network(server.decode()))
+    return [*in_use, *_gateways()], routed
+
+
+def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, str]]:
+    """Yield the flag, network and interface of each foreign route within a cluster's CIDRs.
+
+    Broader routes do no harm, and the proxy's rule hides those of other tables.
+    """
+    with Netlink() as kernel:
+        bridge = kernel.index(spec.bridge)
+        # If routes to other machines are another cluster's, so is a bridge.
+        routes = [it for it in kernel.specific_routes() if it.table == RT_TABLE_MAIN]
+        taken = [(each.link, each.network) for each in routes if not each.is_ours]
+        taken += [
+            (link, ipaddress.IPv4Network(address.ip))
+            for link, address in kernel.all_addresses()
+            if address.network.prefixlen < PREFIX_BITS
+        ]
+    for name, flag in FLAGS.items():
+        cidr = ipaddress.IPv4Network(getattr(spec, name))
+        for link, network in taken:
+            if link != bridge and network.subnet_of(cidr) and not cidr.is_loopback:
+                yield flag, network, socket.if_indextoname(link) if link else "none"
 
 
 def reserve(name: str, cidr: str) -> socket.socket:
@@ -93,24 +140,13 @@ def load_balancer_problems(spec: ClusterSpec) -> list[str]:
         for network, owner in routes.local_networks():
             if owner != int(services.network_address):
                 taken[network] = "this machine or another cluster"
-    for line in Path("/proc/net/route").read_text().splitlines()[1:]:
-        taken.setdefault(ipaddress.IPv4Network(_reverse(line.split()[2])), "a gateway")
+    for gateway in _gateways():
+        taken.setdefault(gateway, "a gateway")
     taken |= {services: "Services", ipaddress.IPv4Network(spec.pod_cidr): "pods"}
     overlaps = [f"{pool} overlaps {each} ({taken[each]})" for each in taken if pool.overlaps(each)]
     return overlaps[:1]
 
 
-def routed_networks() -> list[tuple[str, ipaddress.IPv4Network]]:
-    """Return the networks this machine has routes to, default routes left out, by interface."""
-    routed = []
-    for line in Path("/proc/net/route").read_text().splitlines()[1:]:
-        interface, destination, _, _, _, _, _, mask = line.split()[:8]
-        network = ipaddress.IPv4Network((_reverse(destination), str(_reverse(mask))))
-        if network.prefixlen > 0:
-            routed.append((interface, network))
-    return routed
-
-
-def _reverse(text: str) -> ipaddress.IPv4Address:
-    """Return an address from the kernel's little-endian hexadecimal."""
-    return ipaddress.IPv4Address(int.from_bytes(bytes.fromhex(text), "little"))
+def _gateways() -> Iterator[ipaddress.IPv4Network]:
+    for line in Path("/proc/thread-self/net/route").read_text().splitlines()[1:]:
+        yield ipaddress.IPv4Network(int.from_bytes(bytes.fromhex(line.split()[2]), "little"))

@@ -2,7 +2,6 @@
 
 import errno
 import fcntl
-import ipaddress
 import shutil
 import socket
 import struct
@@ -11,9 +10,8 @@ from collections.abc import Collection
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError
-from pybernetes.component.netlink import Netlink
 
-from .networks import load_balancer_problems, routed_networks
+from .networks import conflicts, load_balancer_problems
 from .plan import host_of
 from .spec import ClusterError, ClusterSpec
 
@@ -134,23 +132,12 @@ def _networks(spec: ClusterSpec) -> list[str]:
         ]
     if not spec.privileged:
         return []
-    problems = []
-    ours = {
-        "--pod-cidr": ipaddress.IPv4Network(spec.pod_cidr),
-        "--service-cidr": ipaddress.IPv4Network(spec.service_cidr),
-    }
-    with Netlink() as links:
-        to_other_machines = links.routes()  # if they are another cluster's, so is a bridge
-    for interface, network in routed_networks():
-        if interface == spec.bridge or network in to_other_machines:
-            continue
-        for flag, cidr in ours.items():
-            if network.overlaps(cidr):
-                problems.append(
-                    f"{flag}: {cidr} overlaps {network} on interface {interface} (is another"
-                    " cluster running?); use a different CIDR"
-                )
-    return problems
+    cidrs = {"--pod-cidr": spec.pod_cidr, "--service-cidr": spec.service_cidr}
+    return [
+        f"{flag}: {cidrs[flag]} overlaps {network} on interface {interface} (is another cluster or"
+        " a VPN running?); use a different CIDR"
+        for flag, network, interface in conflicts(spec)
+    ]
 
 
 def _simulated(spec: ClusterSpec) -> list[str]:

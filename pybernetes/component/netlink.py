@@ -29,13 +29,16 @@ IFLA_AF_SPEC, IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE = 26, 8, b"\1"
 VETH_INFO_PEER, IFLA_BR_NF_CALL_IPTABLES = 1, 36
 IFA_ADDRESS, IFA_LOCAL = 1, 2
 RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PRIORITY, RTA_METRICS, RTAX_MTU = 1, 4, 5, 6, 8, 2
+RTA_TABLE = 15
 """Attributes."""
 IFF_UP, RTNH_F_ONLINK, RTPROT_KERNEL = 1, 4, 2
 RT_TABLE_MAIN, RT_TABLE_LOCAL = 254, 255
 RTPROT_STATIC, RTPROT_OURS = 4, 112
 """Who made a route; the second number is nobody else's (/etc/iproute2/rt_protos)."""
 RT_SCOPE_UNIVERSE, RT_SCOPE_LINK, RT_SCOPE_HOST = 0, 253, 254
-RTN_UNICAST, RTN_LOCAL = 1, 2
+RTN_UNICAST, RTN_LOCAL, RTN_BROADCAST, RTN_THROW = 1, 2, 3, 9
+PREFIX_BITS_MIN: Final = 8
+"""A broader route is part of a default route, which VPNs split: 0.0.0.0/1 and 128.0.0.0/1."""
 
 NLMSGHDR: Final = struct.Struct("=IHHII")
 """Length, kind, flags, number, port."""
@@ -59,6 +62,17 @@ class NextHop(NamedTuple):
     gateway: IPv4Address
     link: int = 0
     """The link on which the gateway counts as a neighbor; 0: the one that has its network."""
+
+
+class Route(NamedTuple):
+    """A route of any table."""
+
+    network: IPv4Network
+    table: int
+    link: int
+    """0 if it has none, or several."""
+    is_ours: bool
+    """Whether `add_route` made it."""
 
 
 class Netlink:
@@ -221,7 +235,7 @@ class Netlink:
             _, prefix, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(answer)
             if (table, protocol, kind) == (_table(owner), RTPROT_OURS, RTN_UNICAST):
                 attributes = attributes_in(answer[RTMSG.size :])
-                if int.from_bytes(attributes.get(RTA_PRIORITY, b""), sys.byteorder) == owner:
+                if number_in(attributes, RTA_PRIORITY) == owner:
                     link = attributes[RTA_OIF] if flags & RTNH_F_ONLINK else b""
                     found[IPv4Network((attributes[RTA_DST], prefix))] = NextHop(
                         IPv4Address(attributes[RTA_GATEWAY]), int.from_bytes(link, sys.byteorder)
@@ -252,14 +266,23 @@ class Netlink:
                 found.append((network, int.from_bytes(metric, sys.byteorder)))
         return found
 
-    def routed_networks(self) -> list[IPv4Network]:
-        """Return the destinations of the main table, without default routes."""
+    def specific_routes(self) -> list[Route]:
+        """Return the routes of all tables, without default routes and the host's own addresses."""
         found = []
         for answer in self.dump(RTM_GETROUTE):
-            _, prefix, _, _, table, _, _, _, _ = RTMSG.unpack_from(answer)
-            if prefix and table == RT_TABLE_MAIN:
-                found.append(IPv4Network((attributes_in(answer[RTMSG.size :])[RTA_DST], prefix)))
+            _, prefix, _, _, _, protocol, _, kind, _ = RTMSG.unpack_from(answer)
+            if prefix >= PREFIX_BITS_MIN and kind not in (RTN_LOCAL, RTN_BROADCAST, RTN_THROW):
+                attributes = attributes_in(answer[RTMSG.size :])
+                network = IPv4Network((attributes[RTA_DST], prefix))
+                table, link = number_in(attributes, RTA_TABLE), number_in(attributes, RTA_OIF)
+                found.append(Route(network, table, link, protocol == RTPROT_OURS))
         return found
+
+    def link_to(self, address: IPv4Address) -> int:
+        """Return the link that the rules and routes choose for an address. Raises OSError."""
+        body = RTMSG.pack(socket.AF_INET, 32, *[0] * 7) + attribute(RTA_DST, address.packed)
+        (answer,) = self._ask(RTM_GETROUTE, 0, body)
+        return number_in(attributes_in(answer[RTMSG.size :]), RTA_OIF)
 
     def dump(self, kind: int, family: int = socket.AF_INET) -> list[bytes]:
         """Return all routes, rules or neighbors. Each starts with a head as long as an RTMSG."""
@@ -311,6 +334,11 @@ def attributes_in(data: bytes) -> Mapping[int, bytes]:
         found[kind] = data[RTATTR.size : size]
         data = data[_aligned(size) :]
     return found
+
+
+def number_in(attributes: Mapping[int, bytes], kind: int) -> int:
+    """Return the number that an attribute holds; 0 if it is missing."""
+    return int.from_bytes(attributes.get(kind, b""), sys.byteorder)
 
 
 def _aligned(size: int) -> int:

@@ -6,7 +6,7 @@ import sys
 from pybernetes.component.config import ConfigError, parse
 from pybernetes.component.run import run
 
-from . import anyip, machines, policies, snapshot
+from . import anyip, machines, policies, routing_rules, snapshot
 from .app import start
 from .config import Config, cluster_networks, has_host_bridge, told
 from .firewall import Firewall
@@ -32,6 +32,7 @@ def main() -> int:
         if has_host_bridge(config):
             networks = cluster_networks(config)
             ServiceNetworks(networks, Firewall(config), PortRules(networks.services)).remove()
+            routing_rules.set_pod_rule(networks.pods, is_wanted=False)
         anyip.remove(config.service_cidr)
         if anyip.is_needed(config.service_cidr):
             machines.KernelRoutes(config).remove()

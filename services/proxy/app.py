@@ -21,7 +21,7 @@ from pybernetes.component.run import Service
 from pybernetes.component.status_server import StatusServer
 from pybernetes.component.tls import tls_files
 
-from . import anyip
+from . import anyip, routing_rules
 from .bound import Bound
 from .client_addresses import ClientAddresses
 from .config import Config, cluster_networks, has_host_bridge, joined, reserved_fronts
@@ -95,14 +95,15 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     dns = None
     if config.dns_address:
         dns = configure_dns(config, zone, engine.network, informers, events, tasks)
+    firewall = Firewall(config)
     lifecycle = Lifecycle(proxy, follower, listeners, routes, dns, rpc, status)
     if predecessor is None:
         lifecycle.serve_dns()
-    firewall = Firewall(config)
     if rules is not None:
         further = ServiceNetworks(networks, firewall, rules)
         further.restore()  # before the firewall writes its table
         writers.start(further.run(follower.synced, informers, events), "service-networks")
+        writers.start(routing_rules.keep(networks.pods, rules), "routing-rules")
     writers.start(firewall.run(), "firewall")
     await _configure_host(proxy)
 
@@ -114,7 +115,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     writers.start(follower.save(), "save")
     writers.start(policies.run(follower.synced), "policies")
     listeners.on_release = routes.released
-    tasks.create_task(lifecycle.run(predecessor), name="lifecycle")
+    tasks.create_task(lifecycle.run(predecessor, firewall.opened), name="lifecycle")
     informers.start()
     return Service(lifecycle.drain)
 

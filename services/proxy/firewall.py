@@ -4,21 +4,29 @@ Like the routes, the tables outlive the process, so pods stay connected while it
 """
 
 import asyncio
-import shutil
+import json
 import subprocess
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
 
+from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
+from pybernetes.machinery.host_restrictions import Restriction
 
 from .config import Config, cluster_networks, has_host_bridge, protected_networks
-from .core import firewall, nft
-from .nftables import Nftables
+from .core import firewall, nft, openings
+from .host_firewall import HostFirewall
+from .nftables import Nftables, foreign_change
 
 CHECK_S: Final = 30.0
-"""Between two checks of the iptables rules, and two attempts after a failure."""
+"""Between two checks of what sends no notifications, and two attempts after a failure."""
+PAUSE_S: Final = 0.1
+"""After a change of the host's firewall, to batch those of a reload."""
+REPORT_FILE: Final = "firewall.json"
+"""What stays closed, for `up`, `why` and `doctor`."""
 BRIDGE_SYSCTLS: Final = Path("/proc/sys/net/bridge")
 FORWARDING: Final = Path("/proc/sys/net/ipv4/ip_forward")
 CLOSE_WAIT: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
@@ -37,6 +45,10 @@ class Firewall:
         self._exempt = tuple(map(IPv4Network, config.no_masquerade))
         self._nftables = Nftables()
         self._further: frozenset[IPv4Network] = frozenset()
+        self._host = HostFirewall(self._pods, config.local_bridge)
+        self._changed = asyncio.Event()
+        self.opened = asyncio.Event()
+        """Set after the first attempt to open the host's firewall."""
 
     async def run(self) -> None:
         """Install the rules, and restore them when they are deleted, until cancelled."""
@@ -50,16 +62,20 @@ class Firewall:
                 lost = "pods cannot reach other machines, and backends do not see client IPs"
                 table = firewall.nat_table(self._pods)
                 tasks.create_task(_keep(self._nftables, table, self._nat, lost))
-                lost = "the host's firewall may drop the packets of pods"
-                tasks.create_task(_repeat(self._accept_forwarding, lost))
-                tasks.create_task(_repeat(_set_sysctls, "cannot set a sysctl for pod egress"))
+                tasks.create_task(self._watch_host())
+                tasks.create_task(self._keep_open())
+                tasks.create_task(_keep_sysctls())
+            else:
+                self.opened.set()
 
     def protect(self, networks: Iterable[IPv4Network]) -> None:
         """Isolate these networks like the first Service network. Blocks. Raises OSError."""
         further = frozenset(networks)
-        if further != self._further and protected_networks(self._config):
+        if further != self._further:
             self._further = further
-            self._nftables.commit(self._isolation())
+            self._changed.set()
+            if protected_networks(self._config):
+                self._nftables.commit(self._isolation())
 
     def remove(self) -> None:
         """Delete the rules. Forwarding stays on: others may rely on it by now. Raises OSError."""
@@ -67,17 +83,12 @@ class Firewall:
             self._nftables.remove(firewall.isolation_table(self._config.local_bridge))
         if has_host_bridge(self._config):
             self._nftables.remove(firewall.nat_table(self._pods))
-            try:
-                there = _iptables("-S", "FORWARD")
-            except OSError as error:  # then it cannot have added any either
-                log.warning("cannot list the iptables rules", error=str(error))
-                return
-            for rule in _forward_rules(self._pods).keys() & there:
-                _iptables("-D", *rule.split()[1:])
+            self._report([])
+            self._host.remove()
 
     def _isolation(self) -> list[nft.Message]:
         networks = (*protected_networks(self._config), *sorted(self._further))
-        return firewall.isolation(self._config.local_bridge, networks, self._exempt)
+        return firewall.isolation(self._config.local_bridge, networks)
 
     def _nat(self) -> list[nft.Message]:
         services, _, load_balancers = cluster_networks(self._config)
@@ -85,12 +96,47 @@ class Firewall:
         exempt = (*self._exempt, services, *([load_balancers] if load_balancers else ()))
         return firewall.nat(self._pods, exempt, keeps_clients=is_bridge_filtered())
 
-    def _accept_forwarding(self) -> None:
-        """Let the host route for pods, even if Docker or ufw made DROP the default."""
-        there = _iptables("-S", "FORWARD")
-        for rule, command in _forward_rules(self._pods).items():
-            if rule not in there:
-                _iptables(command, *rule.split()[1:])
+    async def _watch_host(self) -> None:
+        try:
+            with self._nftables.notifications() as events:
+                while True:
+                    await foreign_change(events)
+                    self._changed.set()
+        except OSError as error:
+            log.warning("cannot watch the host's firewall", error=str(error), check_s=CHECK_S)
+
+    async def _keep_open(self) -> None:
+        """Open the host's firewall now and after each of its changes, until cancelled."""
+        services, pods, load_balancers = cluster_networks(self._config)
+        last_error, reported = "", None
+        while True:
+            self._changed.clear()
+            local = {services, load_balancers or services, *self._further}
+            wanted = openings.needed(pods, sorted(local), self._config.local_bridge)
+            try:
+                closed = await asyncio.to_thread(self._host.apply, wanted)
+                if closed != reported:
+                    self._report(closed)
+                last_error, reported = "", closed
+            except OSError as error:
+                if str(error) != last_error:
+                    log.error("the host's firewall may drop the packets of pods", error=str(error))
+                last_error = str(error)
+            self.opened.set()
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._changed.wait(), CHECK_S)
+            await asyncio.sleep(PAUSE_S)
+
+    def _report(self, closed: list[Restriction]) -> None:
+        for each in closed:
+            log.error(each.cause, fix=each.fix)
+        if (directory := self._config.data_dir) is None:
+            return
+        if closed:
+            directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+            replace_file(directory / REPORT_FILE, json.dumps(closed).encode(), fsync=False)
+        elif (directory / REPORT_FILE).exists():
+            (directory / REPORT_FILE).unlink()
 
 
 async def _keep(
@@ -112,16 +158,16 @@ async def _keep(
             await asyncio.sleep(CHECK_S)
 
 
-async def _repeat(step: Callable[[], None], consequence: str) -> None:
-    """Call a blocking step regularly, until cancelled: reloading a firewall may undo it."""
+async def _keep_sysctls() -> None:
+    """Set the sysctls regularly, until cancelled: reloading a firewall may undo them."""
     last_error = ""
     while True:
         try:
-            await asyncio.to_thread(step)
+            await asyncio.to_thread(_set_sysctls)
             last_error = ""
         except OSError as error:
             if str(error) != last_error:
-                log.error(consequence, error=str(error))
+                log.error("cannot set a sysctl for pod egress", error=str(error))
             last_error = str(error)
         await asyncio.sleep(CHECK_S)
 
@@ -147,26 +193,3 @@ def _set_sysctls() -> None:
     for path, least in ((FORWARDING, 1), (CLOSE_WAIT, CLOSE_WAIT_S)):
         if int(path.read_text()) < least:
             path.write_text(str(least))
-
-
-def _forward_rules(pods: IPv4Network) -> dict[str, str]:
-    """Return rules as `iptables -S` prints them, and how to add each.
-
-    The host's own rules come before those for traffic to and from the outside.
-    """
-    return {
-        f"-A FORWARD -s {pods} -d {pods} -j ACCEPT": "-I",
-        f"-A FORWARD -s {pods} -j ACCEPT": "-A",
-        f"-A FORWARD -d {pods} -j ACCEPT": "-A",
-    }
-
-
-def _iptables(*arguments: str) -> list[str]:
-    """Return the lines that iptables prints; none if it is not installed. Raises OSError."""
-    if (program := shutil.which("iptables")) is None:
-        return []
-    command = [program, "--wait", *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise OSError(f"{' '.join(command)}: {done.stderr.strip()}")
-    return done.stdout.splitlines()

@@ -54,14 +54,17 @@ class Lifecycle:
         if self._dns is not None:
             self._proxy.tasks.create_task(self._dns.run(), name="dns")
 
-    async def run(self, predecessor: handover.Predecessor | None) -> None:
-        """Follow the API server until a successor takes over; then drain, and end the process."""
+    async def run(self, predecessor: handover.Predecessor | None, opened: asyncio.Event) -> None:
+        """Follow the API server until a successor takes over; then drain, and end the process.
+
+        The proxy is ready only once the host's firewall is `opened`.
+        """
         if predecessor is None:
             self._follow()
         else:
             await self._take_over(predecessor)
         with handover.listening(self._proxy.config.handover_socket) as listener:
-            self._proxy.writers.start(self._announce(), "announce")
+            self._proxy.writers.start(self._announce(opened), "announce")
             if listener is None:
                 return
             bound = self._proxy.engine.network.bound
@@ -80,7 +83,8 @@ class Lifecycle:
         self._proxy.writers.start(self._follower.run(), "follower")
         self._routes.start(self._listeners.routes)
 
-    async def _announce(self) -> None:
+    async def _announce(self, opened: asyncio.Event) -> None:
+        await opened.wait()
         await self._follower.synced.wait()
         self._rpc.set_serving(True)
         log.info("synced", listeners=len(self._listeners.routes))

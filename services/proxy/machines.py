@@ -4,8 +4,6 @@ They outlive the process. Nothing is touched while all nodes are on one machine.
 """
 
 import asyncio
-import errno
-import socket
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address, IPv4Network
@@ -15,7 +13,7 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.component.logs import get_logger
-from pybernetes.component.netlink import ANSWER_BYTES_MAX, Netlink, NextHop
+from pybernetes.component.netlink import Netlink, NextHop
 
 from .client_addresses import ClientAddresses
 from .config import Config
@@ -24,13 +22,13 @@ from .core.machines import Path, Plan, Site
 from .follower import MACHINES
 from .nftables import Nftables
 from .relays import GatewayRelay
+from .routing_rules import RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, watching
 
 RETRY_S: Final = 5.0
 CHECK_S: Final = 30.0
 """Between two checks for changes that we get no notification of, such as the underlay's MTU."""
 PAUSE_S: Final = 0.05
 """Between two syncs, to batch changes."""
-RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE = 0x10, 0x40
 
 log = get_logger("machines")
 
@@ -72,7 +70,8 @@ class Machines:
                 sites = [machines.site_of(each) for each in self._nodes.list()]
                 if not is_watching and any(each.machine for each in sites):
                     is_watching = True
-                    self._watch_kernel(held)
+                    groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE  # as when the bridge appears
+                    held.enter_context(watching(groups, self._changed.set))
                 await self._sync(sites if is_watching else [])
                 await asyncio.sleep(PAUSE_S)
                 await self._wait(RETRY_S if self._error else CHECK_S if is_watching else None)
@@ -110,23 +109,6 @@ class Machines:
     async def _watch_table(self) -> None:
         if await self._kernel.table_deleted():
             self._changed.set()
-
-    def _watch_kernel(self, held: ExitStack) -> None:
-        """Sync whenever an address or route changes, as when the bridge appears after a reboot."""
-        events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
-        held.enter_context(events).bind((0, RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE))
-
-        def notified() -> None:
-            try:
-                events.recv(ANSWER_BYTES_MAX)
-            except OSError as error:
-                if error.errno not in (errno.ENOBUFS, errno.EAGAIN):  # lost, or none
-                    raise
-            self._changed.set()
-
-        loop = asyncio.get_running_loop()
-        loop.add_reader(events, notified)
-        held.callback(loop.remove_reader, events)
 
 
 class KernelRoutes:

@@ -8,26 +8,34 @@ import errno
 import os
 import socket
 import struct
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from pybernetes.component.netlink import (
     ANSWER_BYTES_MAX,
     NLM_F_ACK,
+    NLM_F_DUMP,
     NLM_F_REQUEST,
+    NLMSG_DONE,
     NLMSG_ERROR,
     NLMSGERR,
     NLMSGHDR,
+    attributes_in,
     messages_in,
 )
 
 from .core import nft
+from .core.openings import Chain, Rule
 
 NETLINK_NETFILTER, SUBSYSTEM, NOTIFICATIONS = 12, 10, 7
 BATCH_BEGIN, BATCH_END = 16, 17
 SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NETLINK_CAP_ACK = 270, 1, 10
 SO_SNDBUFFORCE: Final = 32
+NFGENMSG: Final = struct.Struct(">BBH")
+"""Family, version, subsystem."""
+OURS: Final = "pybernetes"
+"""How the names of our tables begin."""
 NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL)
 
 
@@ -42,10 +50,29 @@ class Nftables:
         """`connect` returns a new NETLINK_NETFILTER socket in that namespace."""
         self._connect = connect
 
-    def commit(self, messages: Sequence[nft.Message]) -> None:
+    def commit(self, messages: Sequence[nft.Message], family: int = nft.IPV4) -> None:
         """Apply all changes or none. Blocks."""
-        changes = (_frame(SUBSYSTEM << 8 | kind, flags, body) for kind, flags, body in messages)
+        changes = (_frame(SUBSYSTEM << 8 | kind, how, body, family) for kind, how, body in messages)
         self._request(b"".join((_frame(BATCH_BEGIN), *changes, _frame(BATCH_END))))
+
+    def filter_chains(self) -> list[Chain]:
+        """Return the base chains that can drop IPv4 packets, in others' tables. Blocks."""
+        found = []
+        for family, chain in self._dump(nft.GET_CHAIN, {}):
+            table, name = _text(chain[1]), _text(chain[3])
+            is_filter = family in nft.FAMILIES and _text(chain.get(7, b"")) == "filter"
+            if is_filter and not table.startswith(OURS):
+                hook = int.from_bytes(attributes_in(chain[4])[1])
+                rules = self._dump(nft.GET_RULE, {1: table, 2: name}, family)
+                listed = tuple(Rule(it[3], it.get(4, b""), it.get(7, b"")) for _, it in rules)
+                drops = int.from_bytes(chain[5]) == nft.DROP
+                found.append(Chain(family, table, name, hook, drops, listed))
+        return sorted(found)
+
+    def mentions(self, family: int, table: str, *texts: bytes) -> list[bool]:
+        """Return for each of `texts` whether a rule of a table contains it. Blocks."""
+        rules = [each.get(4, b"") for _, each in self._dump(nft.GET_RULE, {1: table}, family)]
+        return [any(text in each for each in rules) for text in texts]
 
     def has_table(self, name: str) -> bool:
         """Return whether a table exists. Blocks."""
@@ -65,12 +92,31 @@ class Nftables:
 
     async def missing(self, *tables: str) -> None:
         """Return once one of these tables does not exist, as after `nft flush ruleset`."""
+        with self.notifications() as events:
+            while all(map(self.has_table, tables)):
+                await _notified(events, lambda kind, _: kind == nft.DELETE_TABLE)
+
+    @contextmanager
+    def notifications(self) -> Iterator[socket.socket]:
+        """Yield a socket that receives all changes from now on."""
         with self._connect() as events:
             events.setblocking(False)
             events.bind((0, 0))
             events.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NOTIFICATIONS)
-            while all(map(self.has_table, tables)):
-                await _table_deleted(events)
+            yield events
+
+    def _dump(
+        self, kind: int, only: nft.Attributes, family: int = 0
+    ) -> Iterator[tuple[int, Mapping[int, bytes]]]:
+        """Yield the family and the attributes of each object."""
+        with self._connect() as kernel:
+            kernel.send(_frame(SUBSYSTEM << 8 | kind, NLM_F_DUMP, only, family))
+            while True:
+                _raise_errors(received := kernel.recv(ANSWER_BYTES_MAX))
+                for told, body in messages_in(received):
+                    if told == NLMSG_DONE:
+                        return
+                    yield body[0], attributes_in(body[NFGENMSG.size :])
 
     def _request(self, frames: bytes) -> None:
         """The kernel handles them within `send`, and has queued any error by then."""
@@ -84,8 +130,14 @@ class Nftables:
                     _raise_errors(kernel.recv(ANSWER_BYTES_MAX, socket.MSG_DONTWAIT))
 
 
-def _frame(kind: int, flags: int = 0, content: nft.Attributes | None = None) -> bytes:
-    body = struct.pack(">BBH", nft.IPV4 if content else 0, 0, SUBSYSTEM) + nft.encode(content or {})
+def _text(value: bytes) -> str:
+    return value.rstrip(b"\0").decode(errors="replace")
+
+
+def _frame(
+    kind: int, flags: int = 0, content: nft.Attributes | None = None, family: int = nft.IPV4
+) -> bytes:
+    body = NFGENMSG.pack(family if content else 0, 0, SUBSYSTEM) + nft.encode(content or {})
     return NLMSGHDR.pack(NLMSGHDR.size + len(body), kind, flags | NLM_F_REQUEST, 0, 0) + body
 
 
@@ -102,9 +154,21 @@ def _raise_errors(received: bytes) -> None:
             raise OSError(code, os.strerror(code))
 
 
-async def _table_deleted(events: socket.socket) -> None:
-    """Return once any table was deleted, or notifications were lost."""
-    loop, deletion = asyncio.get_running_loop(), SUBSYSTEM << 8 | nft.DELETE_TABLE
+async def foreign_change(events: socket.socket) -> None:
+    """Return once a table was deleted, or another program's table, chain or rule has changed."""
+
+    def matters(kind: int, body: bytes) -> bool:
+        if kind > nft.DELETE_RULE:
+            return False
+        table = _text(attributes_in(body[NFGENMSG.size :])[1])
+        return kind == nft.DELETE_TABLE or not table.startswith(OURS)
+
+    await _notified(events, matters)
+
+
+async def _notified(events: socket.socket, matters: Callable[[int, bytes], bool]) -> None:
+    """Return after a notification that matters, or if notifications were lost."""
+    loop = asyncio.get_running_loop()
     while True:
         try:
             received = await loop.sock_recv(events, ANSWER_BYTES_MAX)
@@ -112,5 +176,5 @@ async def _table_deleted(events: socket.socket) -> None:
             if error.errno != errno.ENOBUFS:
                 raise
             return
-        if any(kind == deletion for kind, _ in messages_in(received)):
+        if any(matters(kind ^ SUBSYSTEM << 8, body) for kind, body in messages_in(received)):
             return

@@ -14,13 +14,21 @@ Source: linux/fib_rules.h.
 import errno
 import socket
 import struct
-import sys
+from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Final
 
 from pybernetes.component import netlink
-from pybernetes.component.netlink import RTMSG, Netlink, attribute, attributes_in, number_attribute
+from pybernetes.component.netlink import (
+    RTA_TABLE,
+    RTMSG,
+    Netlink,
+    attribute,
+    attributes_in,
+    number_attribute,
+    number_in,
+)
 
 from .core.table import TCP, UDP, Front
 
@@ -31,9 +39,19 @@ PRIORITY: Final = 100
 
 RTM_NEWRULE, RTM_DELRULE, RTM_GETRULE = 32, 33, 34
 FRA_DST, FRA_PRIORITY, FRA_TABLE, FRA_IP_PROTO, FRA_DPORT_RANGE = 1, 6, 15, 22, 24
-FR_ACT_TO_TBL, RTA_PREFSRC, RTA_TABLE = 1, 7, 15
+FR_ACT_TO_TBL, RTA_PREFSRC = 1, 7
 PORT_RANGE: Final = struct.Struct("=HH")
 IP_PROTOCOLS: Final = {TCP: bytes([socket.IPPROTO_TCP]), UDP: bytes([socket.IPPROTO_UDP])}
+
+
+def listed(kernel: Netlink) -> list[Mapping[int, bytes]]:
+    """Return the attributes of all rules. Raises OSError."""
+    try:
+        return [attributes_in(each[RTMSG.size :]) for each in kernel.dump(RTM_GETRULE)]
+    except OSError as error:
+        if error.errno not in (errno.EOPNOTSUPP, errno.EAFNOSUPPORT):
+            raise
+        return []  # a kernel without policy routing
 
 
 class PortRules:
@@ -50,11 +68,14 @@ class PortRules:
             raise OSError(errno.ENOSPC, f"{RULES_MAX} ports are intercepted already")
         listener.setsockopt(socket.IPPROTO_IP, socket.IP_TRANSPARENT, 1)
         with Netlink() as kernel:
-            flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
-            kernel.change(netlink.RTM_NEWROUTE, flags, self._route(kernel))
-            with suppress(FileExistsError):
-                kernel.change(RTM_NEWRULE, netlink.MAKE, self._rule(front))
+            self._install(kernel, front)
         self._fronts.add(front)
+
+    def restore(self) -> None:
+        """Add the rules again that another program has deleted, as systemd-networkd does."""
+        with Netlink() as kernel:
+            for front in self._fronts - self._installed(kernel):
+                self._install(kernel, front)
 
     def discard(self, front: Front) -> None:
         """Undo `add`, if it was called."""
@@ -71,23 +92,22 @@ class PortRules:
             if not self._fronts and self._has_route(kernel):
                 kernel.change(netlink.RTM_DELROUTE, 0, self._route(kernel))
 
+    def _install(self, kernel: Netlink, front: Front) -> None:
+        flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
+        kernel.change(netlink.RTM_NEWROUTE, flags, self._route(kernel))
+        with suppress(FileExistsError):
+            kernel.change(RTM_NEWRULE, netlink.MAKE, self._rule(front))
+
     def _has_route(self, kernel: Netlink) -> bool:
         routes = (attributes_in(each[RTMSG.size :]) for each in kernel.dump(netlink.RTM_GETROUTE))
-        return any(each[RTA_TABLE] == self._table.to_bytes(4, sys.byteorder) for each in routes)
+        return any(number_in(each, RTA_TABLE) == self._table for each in routes)
 
     def _installed(self, kernel: Netlink) -> set[Front]:
         protocols = {number: name for name, number in IP_PROTOCOLS.items()}
-        try:
-            messages = kernel.dump(RTM_GETRULE)
-        except OSError as error:
-            if error.errno not in (errno.EOPNOTSUPP, errno.EAFNOSUPPORT):
-                raise
-            return set()  # a kernel without policy routing
         found = set()
-        for message in messages:
-            rule = attributes_in(message[RTMSG.size :])
+        for rule in listed(kernel):
             protocol = protocols.get(rule.get(FRA_IP_PROTO, b""))
-            if protocol and int.from_bytes(rule[FRA_TABLE], sys.byteorder) == self._table:
+            if protocol and number_in(rule, FRA_TABLE) == self._table:
                 port, _ = PORT_RANGE.unpack(rule[FRA_DPORT_RANGE])
                 found.add(Front(socket.inet_ntoa(rule[FRA_DST]), port, protocol))
         return found

@@ -87,7 +87,8 @@ class ServiceNetworks:
     def _taken(self, kernel: Netlink) -> list[IPv4Network]:
         """Return the networks that the host would lose if they became ours."""
         others = [network for network, owner in kernel.local_networks() if owner != self._owner]
-        in_use = (*SPECIAL, self._networks.pods, *self._open, *others, *kernel.routed_networks())
+        others += [each.network for each in kernel.specific_routes()]
+        in_use = (*SPECIAL, self._networks.pods, *self._open, *others)
         return [each for each in in_use if each != self._networks.services]
 
     def _apply(self, kernel: Netlink, isolated: Collection[IPv4Network]) -> None:

@@ -19,7 +19,8 @@ def read(path: Path, behind_stub: Path = BEHIND_STUB) -> Resolver:
     """Return the settings in a file; none, if it cannot be read."""
     try:
         found = parse(path.read_text(errors="replace"))
-        return parse(behind_stub.read_text()) if found.servers == (STUB,) else found
+        is_stub = found.servers == (STUB,) and behind_stub.exists()
+        return parse(behind_stub.read_text()) if is_stub else found
     except OSError as error:
         log.warning("no resolver settings", path=str(error.filename), why=error.strerror)
         return Resolver()

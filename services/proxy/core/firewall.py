@@ -12,8 +12,6 @@ LOCAL_INTERFACES: Final = (*CLUSTER_INTERFACES, b"docker0\0")
 MULTICAST_AND_BROADCAST: Final = (IPv4Network("224.0.0.0/4"), IPv4Network("255.255.255.255/32"))
 CLIENT_ADDRESS_MIN: Final = IPv4Address("1.0.0.0")
 """Smaller priorities are real ones, or traffic control classes."""
-PRIORITY_ISOLATION: Final = -190
-"""After conntrack, and before NAT."""
 PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
 """Before Docker's rules: the first chain that translates a connection decides."""
 UDP_PROTOCOL: Final = 17
@@ -72,25 +70,32 @@ def tunnel(pods: IPv4Network, port: int, peers: Iterable[IPv4Address]) -> list[n
     ]
 
 
-def isolation(
-    bridge: str, networks: Iterable[IPv4Network], no_masquerade: Iterable[IPv4Network]
-) -> list[nft.Message]:
-    """Drop packets from other machines to some networks, except replies from `no_masquerade`.
+def arrives_locally(bridge: str) -> list[bytes]:
+    """Return a match for each interface from which an isolated cluster may be reached."""
+    names = (*LOCAL_INTERFACES, bridge.encode() + b"\0")
+    return [nft.meta(nft.META_IIFNAME) + nft.compare(each) for each in names]
+
+
+def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]:
+    """Drop packets from other machines to some networks, except replies and the host's DNAT.
 
     Linux accepts a packet for any of its addresses on any interface, so a LAN neighbor would only
-    need a route. The chain runs before NAT: replies to masqueraded connections are still addressed
-    to the machine there, and pass.
+    need a route. The chains run after routing, so that another bridge can carry the same
+    addresses, as kind's does.
     """
-    table = isolation_table(bridge)
-    rules = [
-        nft.meta(nft.META_IIFNAME) + nft.compare(name) + nft.verdict(nft.ACCEPT)
-        for name in (*LOCAL_INTERFACES, bridge.encode() + b"\0")
+    table, accept, drop = isolation_table(bridge), nft.verdict(nft.ACCEPT), nft.verdict(nft.DROP)
+    passing = [
+        *(each + accept for each in arrives_locally(bridge)),
+        nft.conntrack(nft.CT_DIRECTION) + nft.compare(nft.CT_REPLY) + accept,
+        nft.conntrack_state(nft.STATUS_DNAT, nft.CT_STATUS) + accept,
     ]
-    is_reply = nft.conntrack_state(nft.CT_ESTABLISHED | nft.CT_RELATED) + nft.verdict(nft.ACCEPT)
-    rules += [nft.source() + nft.within(each) + is_reply for each in no_masquerade]
-    rules += [nft.destination() + nft.within(each) + nft.verdict(nft.DROP) for each in networks]
-    chain = nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, PRIORITY_ISOLATION, rules)
-    return [*nft.empty_table(table), *chain]
+    to_host = [*passing, *(nft.destination() + nft.within(each) + drop for each in networks)]
+    to_pods = [*passing, nft.meta(nft.META_OIFNAME) + nft.compare(bridge.encode() + b"\0") + drop]
+    return [
+        *nft.empty_table(table),
+        *nft.base_chain(table, "input", "filter", nft.INPUT, nft.PRIORITY_FILTER, to_host),
+        *nft.base_chain(table, "forward", "filter", nft.FORWARD, nft.PRIORITY_FILTER, to_pods),
+    ]
 
 
 def nat(

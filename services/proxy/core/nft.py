@@ -7,22 +7,26 @@ Source: linux/netfilter/nf_tables.h, nfnetlink.h.
 """
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, NEW_RULE = 0, 1, 2, 3, 6
+GET_CHAIN, DELETE_CHAIN, GET_RULE, DELETE_RULE = 4, 5, 7, 8
 NEW_SET, NEW_ELEMENTS, ADDRESS_TYPE = 9, 12, 7
-CREATE, APPEND, NESTED = 0x400, 0x800, 0x8000
+IF_EMPTY, CREATE, APPEND, NESTED = 0x100, 0x400, 0x800, 0x8000
 PREROUTING, INPUT, FORWARD, OUTPUT, POSTROUTING = range(5)
 PRIORITY_RAW, PRIORITY_DNAT, PRIORITY_FILTER, PRIORITY_SNAT = -300, -100, 0, 100
 DROP, ACCEPT = 0, 1
 VERDICT_REGISTER, REGISTER, PORT_REGISTER = 0, 1, 2
 EQUAL, NOT_EQUAL, AT_LEAST = 0, 1, 5
-META_PRIORITY, META_IIFNAME, META_OIFNAME, META_L4PROTO = 2, 6, 7, 16
+META_PRIORITY, META_IIFNAME, META_OIFNAME, META_NFPROTO, META_L4PROTO = 2, 6, 7, 15, 16
 NETWORK_HEADER, TRANSPORT_HEADER = 1, 2
 CT_STATE, CT_INVALID, CT_ESTABLISHED, CT_RELATED = 0, 1, 2, 4
-SNAT, DNAT, IPV4 = 0, 1, 2
+CT_DIRECTION, CT_REPLY, CT_STATUS, STATUS_DNAT = 1, b"\1", 2, 0x20
+SOCKET_TRANSPARENT, SOCKET_WILDCARD = 0, 2
+SNAT, DNAT, INET, IPV4 = 0, 1, 1, 2
+FAMILIES = {INET: "inet", IPV4: "ip"}
 RANDOM_PORTS = 0x10
 HOST_TO_NETWORK = 1
 
@@ -48,6 +52,14 @@ def encode(attributes: Attributes) -> bytes:
                 kind, raw = number, value
         parts += [_ATTRIBUTE.pack(_ATTRIBUTE.size + len(raw), kind), raw, bytes(-len(raw) % 4)]
     return b"".join(parts)
+
+
+def decode(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the number and value of each attribute; a list repeats its number."""
+    while data:
+        size, kind = _ATTRIBUTE.unpack_from(data)
+        yield kind & ~NESTED, data[_ATTRIBUTE.size : size]
+        data = data[size + -size % 4 :]
 
 
 def expression(name: str, data: Attributes) -> bytes:
@@ -143,10 +155,19 @@ def protocol(number: int) -> bytes:
     return meta(META_L4PROTO) + compare(bytes([number]))
 
 
-def conntrack_state(states: int) -> bytes:
-    """Match the packets that are in one of the CT_* states."""
-    state = expression("ct", {1: REGISTER, 2: CT_STATE})
-    return state + masked(struct.pack("=I", states)) + compare(bytes(4), NOT_EQUAL)
+def conntrack(key: int) -> bytes:
+    """Load a property of the connection."""
+    return expression("ct", {1: REGISTER, 2: key})
+
+
+def conntrack_state(states: int, key: int = CT_STATE) -> bytes:
+    """Match the packets that are in one of the CT_* states, or have one of the STATUS_* bits."""
+    return conntrack(key) + masked(struct.pack("=I", states)) + compare(bytes(4), NOT_EQUAL)
+
+
+def socket_is(key: int, value: bool) -> bytes:
+    """Match by a SOCKET_* property of the local socket that the packet is for."""
+    return expression("socket", {1: key, 2: REGISTER}) + compare(bytes([value]))
 
 
 def verdict(code: int) -> bytes:

@@ -17,7 +17,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 
-from ..config import Config
+from ..config import Config, has_host_bridge
 from ..core.policy.model import Key, gateway_fronts, member, node_addresses
 from ..core.policy.state import State, Update
 from ..core.table import Front
@@ -82,7 +82,9 @@ class Enforcer:
         self._client, self._events = client, events
         self._network, self._listeners = network, listeners
         self._state = State(pods, config.dns_address, is_here)
-        self._table = KernelTable(nftables, pods)
+        self._table = KernelTable(
+            nftables, pods, config.local_bridge if has_host_bridge(config) else ""
+        )
         self._saved = None if path is None else SavedPolicies(path)
         self._changed, self._is_written = asyncio.Event(), asyncio.Event()
         self._is_synced = self._is_busy = False

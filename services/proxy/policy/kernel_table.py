@@ -24,7 +24,8 @@ log = get_logger("policy")
 class KernelTable:
     """One task at a time may call the methods. They raise OSError."""
 
-    def __init__(self, nftables: Nftables, pods: IPv4Network) -> None:
+    def __init__(self, nftables: Nftables, pods: IPv4Network, bridge: str = "") -> None:
+        self._bridge = bridge
         self._nftables = nftables
         self._pods = pods
         self._name = policy_table.name(pods)
@@ -69,14 +70,16 @@ class KernelTable:
 
     def _replace(self, layout: Layout, elements: Sequence[Element]) -> None:
         """A table that is too large for one transaction is written twice, so one always filters."""
-        table = ruleset.creation(self._name, self._pods, layout, elements)
+        table = ruleset.creation(self._name, self._pods, layout, elements, self._bridge)
         table += nft.deletion(self._staging_name)
         try:
             self._nftables.commit(table)
         except OSError as error:
             if error.errno != errno.EMSGSIZE:
                 raise
-            staging = ruleset.creation(self._staging_name, self._pods, layout, elements)
+            staging = ruleset.creation(
+                self._staging_name, self._pods, layout, elements, self._bridge
+            )
             for part in (*_parts(staging), *_parts(table)):
                 self._nftables.commit(part)
 

@@ -61,8 +61,10 @@ def resolver_of(pod: Pod, node: Resolver, dns_address: str, cluster_domain: str)
     policy = pod.spec.dns_policy or "ClusterFirst"
     if policy == "None":
         base = Resolver()
-    elif policy == "Default" or (policy == "ClusterFirst" and pod.spec.host_network):
+    elif pod.spec.host_network and policy in ("Default", "ClusterFirst"):
         base = node
+    elif policy == "Default":
+        base = node._replace(servers=_reachable(node.servers, dns_address))
     else:
         domains = (f"{pod.metadata.namespace}.svc.{cluster_domain}", f"svc.{cluster_domain}")
         searches = _once((*domains, cluster_domain, *node.searches))
@@ -76,6 +78,23 @@ def resolver_of(pod: Pod, node: Resolver, dns_address: str, cluster_domain: str)
             _merged((*base.options, *options)),
         )
     return _fit(base)
+
+
+def _reachable(servers: tuple[str, ...], dns_address: str) -> tuple[str, ...]:
+    """Replace servers on the host's loopback with cluster DNS, which forwards to them.
+
+    Differs: the kubelet passes them on, although a pod has its own loopback.
+    """
+    if not dns_address or not any(map(_is_loopback, servers)):
+        return servers
+    replaced = [dns_address if _is_loopback(each) else each for each in servers]
+    if _is_loopback(dns_address):  # rootless pods may share the host's network, and lack our DNS
+        return _once((*replaced, *servers))[:SERVERS_MAX]
+    return _once(replaced)
+
+
+def _is_loopback(server: str) -> bool:
+    return server.startswith("127.") or server in ("::1", "0.0.0.0")
 
 
 def _fit(wanted: Resolver) -> Fitted:

@@ -18,8 +18,8 @@ from typing import Final, NamedTuple
 
 from pybernetes.machinery.policy_table import PODS
 
-from .. import nft
-from ..nft import NEW_ELEMENTS, NEW_SET
+from .. import firewall, nft
+from ..nft import CT_STATUS, DELETE_RULE, NEW_ELEMENTS, NEW_SET, STATUS_DNAT
 from .compiler import Layout
 from .elements import (
     ALLOWED,
@@ -40,10 +40,10 @@ from .elements import (
 )
 from .model import ADDRESS_BITS, EGRESS, INGRESS, PORT_BITS
 
-DELETE_RULE, DELETE_ELEMENTS = 8, 14
+DELETE_ELEMENTS = 14
 JUMP, GOTO, RETURN = -3, -4, -5
-META_MARK, CT_STATUS, CT_MARK = 3, 2, 3
-SET_IS_MAP, STATUS_DNAT = 0x8, 0x20
+META_MARK, CT_MARK = 3, 3
+SET_IS_MAP = 0x8
 FIRST_FIELD: Final = 8
 """NFT_REG32_00, which overlaps `nft.REGISTER`. The fields of a key are in consecutive registers."""
 RESULT: Final = FIRST_FIELD + 8
@@ -113,14 +113,17 @@ _IS_DENIED: Final = _POSITION.load() + nft.compare(cursor(ALLOWED), nft.NOT_EQUA
 
 
 def creation(
-    table: str, pods: IPv4Network, layout: Layout, elements: Iterable[Element]
+    table: str, pods: IPv4Network, layout: Layout, elements: Iterable[Element], bridge: str = ""
 ) -> list[nft.Message]:
-    """Return the messages that replace the table. It filters only once the last is applied."""
+    """Return the messages that replace the table. It filters only once the last is applied.
+
+    `bridge` is that of a cluster which is isolated from other machines.
+    """
     return [
         *nft.empty_table(table),
         *_definitions(table, pods, layout),
         *_elements(table, NEW_ELEMENTS, elements),
-        *_hooks(table),
+        *_hooks(table, pods, bridge),
     ]
 
 
@@ -136,10 +139,14 @@ def update(
     ]
 
 
-def _hooks(table: str) -> Iterator[nft.Message]:
+def _hooks(table: str, pods: IPv4Network, bridge: str) -> Iterator[nft.Message]:
     passing = [nft.conntrack_state(nft.CT_ESTABLISHED | nft.CT_RELATED) + nft.verdict(nft.ACCEPT)]
     is_local = nft.meta(nft.META_IIFNAME) + nft.compare(LOOPBACK_NAME)
-    first = [*passing, is_local + nft.verdict(nft.ACCEPT), _go(GOTO, "connection")]
+    first = [*passing, is_local + nft.verdict(nft.ACCEPT)]
+    if bridge:  # other packets to pod IPs are for another bridge, such as kind's, or get dropped
+        first += [each + _go(GOTO, "connection") for each in firewall.arrives_locally(bridge)]
+        first.append(nft.destination() + nft.within(pods) + nft.verdict(nft.ACCEPT))
+    first.append(_go(GOTO, "connection"))
     yield from nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, PRIORITY, first)
     status = _Field("ct", CT_STATUS, cursor(STATUS_DNAT))
     redirected = [*passing, status.load() + nft.compare(bytes(4), nft.NOT_EQUAL) + _go(GOTO, "to")]

@@ -1,0 +1,82 @@
+"""What the host's firewall and routes forbid a cluster, for `up`, `why` and `doctor`."""
+
+import json
+import re
+import socket
+from contextlib import suppress
+from ipaddress import IPv4Network
+from pathlib import Path
+
+from pybernetes.component.netlink import Netlink
+from pybernetes.machinery.host_restrictions import Restriction
+
+from . import networks, places
+from .spec import ClusterSpec
+
+FIREWALL_REPORT = "proxy/firewall.json"
+"""The proxy writes it before it becomes ready, and after each change of the host's firewall."""
+UFW_SETTINGS = Path("/etc/ufw/ufw.conf")
+SYSTEMD_UNITS = Path("/run/systemd/units")
+
+
+def firewall_restrictions(spec: ClusterSpec) -> list[Restriction]:
+    """Return what drops a running cluster's traffic, and its proxy does not open."""
+    try:
+        report = (spec.data_dir / FIREWALL_REPORT).read_text()
+    except FileNotFoundError:
+        return []
+    return [Restriction(*each) for each in json.loads(report or "[]")]
+
+
+def firewalls() -> list[str]:
+    """Return the names of the active firewalls. Only root sees those that are not services."""
+    from pybernetes.services.proxy import host_firewall
+
+    with suppress(OSError):  # only root may list rules
+        return host_firewall.active()
+    names = [
+        each
+        for each in ("firewalld", "nftables")
+        if (SYSTEMD_UNITS / f"invocation:{each}.service").is_symlink()
+    ]
+    with suppress(OSError):  # not installed
+        if re.search(r"(?mi)^ENABLED=\W?yes", UFW_SETTINGS.read_text()):
+            names.append("ufw")
+    return names
+
+
+def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
+    """Return the routes and routing rules that take traffic away from a cluster's CIDRs."""
+    if not spec.privileged:
+        return []
+    found = [
+        Restriction(
+            f"{network} on interface {interface} overlaps the cluster's {flag}",
+            f"disconnect {interface}, or delete the cluster with `pybernetes down --purge`: a new"
+            " one gets free CIDRs",
+        )
+        for flag, network, interface in networks.conflicts(spec)
+    ]
+    with Netlink() as kernel:
+        bridge = kernel.index(spec.bridge)
+        if found or bridge is None:
+            return found
+        try:
+            link = kernel.link_to(IPv4Network(spec.node_cidr(1))[2])
+            fate = f"go to interface {socket.if_indextoname(link)}" if link != bridge else ""
+        except OSError as error:
+            fate = f"are refused ({error.strerror})"
+    cause = f"packets for pods {fate} because of a routing rule (see `ip rule`)"
+    fix = f"sudo ip rule add to {spec.pod_cidr} lookup main priority 1"
+    return [Restriction(cause, fix)] if fate else []
+
+
+def free_cidrs(*, privileged: bool) -> tuple[str, str]:
+    """Return the pod and Service CIDRs that a new cluster would get. Raises ClusterError."""
+    others = [each.spec for each in places.find() if each.spec is not None]
+    kept = [cidr for other in others for cidr in (other.pod_cidr, other.service_cidr)]
+    new = ClusterSpec(Path(), privileged=privileged)
+    spec, held = networks.choose(new, (), kept, places.networks_last_used())
+    for each in held:
+        each.close()
+    return spec.pod_cidr, spec.service_cidr

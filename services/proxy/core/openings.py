@@ -1,0 +1,254 @@
+"""The rules that let a cluster's packets through the host's firewall, and where they go.
+
+A packet must pass every base chain of its hook, so an accept in our own table lifts no drop in
+another. The rules therefore go into the chains that deny by default. Each has a comment that
+identifies its cluster and its content.
+"""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from ipaddress import IPv4Network
+from itertools import takewhile
+from typing import Final, NamedTuple
+from zlib import crc32
+
+from . import nft
+
+HOOKS: Final = {"INPUT": nft.INPUT, "FORWARD": nft.FORWARD, "OUTPUT": nft.OUTPUT}
+ANY_BRIDGE: Final = "pyb+"
+"""The bridges and VXLAN devices of all clusters, in iptables' notation."""
+ICMP_PROTOCOL: Final = 1
+
+_TAG: Final = re.compile(r"pybernetes(-\d+){4}-[0-9a-f]{8}")
+_UNCONDITIONAL: Final = r"-A \S+( -m (comment|limit) .*)? -j "
+_DENIES: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT)\b")
+_ENDS: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT|LOG|ufw-(after-logging|reject|track))\b")
+_DOCKER_DENIES: Final = re.compile(r"-A DOCKER ! -i pyb\w+ -o pyb\w+ -j DROP")
+"""Since Docker 28, for a network that was created in the default gateway mode."""
+_DROP: Final = nft.encode({1: nft.DROP})
+
+
+class Opening(NamedTuple):
+    """A rule that accepts packets. A field that is not set matches all."""
+
+    hook: int
+    source: IPv4Network | None = None
+    destination: IPv4Network | None = None
+    interface_in: str = ""
+    interface_out: str = ""
+    socket: str = ""
+    """`bound` matches a local socket that is bound to one address, as the cluster's are, and most
+    of the host's servers are not. `transparent` matches a listener on an external IP."""
+    is_last: bool = False
+    """Whether the host's own rules come first."""
+
+    @property
+    def iptables(self) -> str:
+        """The matches as arguments of iptables."""
+        values = (self.source, self.destination, self.interface_in, self.interface_out)
+        words = [f"-{flag} {value}" for flag, value in zip("sdio", values, strict=True) if value]
+        sockets = {"": [], "bound": ["-m socket"], "transparent": ["-m socket --transparent"]}
+        return " ".join(words + sockets[self.socket])
+
+    @property
+    def expressions(self) -> bytes:
+        """The matches as nftables expressions."""
+        parts = [nft.meta(nft.META_NFPROTO) + nft.compare(bytes([nft.IPV4]))]
+        for key, name in (
+            (nft.META_IIFNAME, self.interface_in),
+            (nft.META_OIFNAME, self.interface_out),
+        ):
+            if name:
+                value = name[:-1] if name.endswith("+") else name + "\0"
+                parts.append(nft.meta(key) + nft.compare(value.encode()))
+        if self.source:
+            parts.append(nft.source() + nft.within(self.source))
+        if self.destination:
+            parts.append(nft.destination() + nft.within(self.destination))
+        if self.socket == "bound":
+            parts.append(nft.socket_is(nft.SOCKET_WILDCARD, value=False))
+        if self.socket == "transparent":
+            parts.append(nft.socket_is(nft.SOCKET_TRANSPARENT, value=True))
+        return b"".join(parts)
+
+
+class Rule(NamedTuple):
+    """An nftables rule as the kernel lists it."""
+
+    handle: bytes
+    expressions: bytes
+    user_data: bytes
+
+    @property
+    def denies(self) -> bool:
+        """Whether it drops or rejects every packet."""
+        return self._actions() in ({b"reject"}, {b"drop"})
+
+    @property
+    def is_unconditional_end(self) -> bool:
+        """Whether it only counts, logs or denies."""
+        return self._actions() <= {b"reject", b"drop", b"limit"}
+
+    def _actions(self) -> set[bytes]:
+        names = set()
+        for _, element in nft.decode(self.expressions):
+            parts = dict(nft.decode(element))
+            name = parts[1].rstrip(b"\0")
+            names.add(b"drop" if name == b"immediate" and parts[2].endswith(_DROP) else name)
+        return names - {b"counter", b"log"}
+
+
+class Chain(NamedTuple):
+    """An nftables base chain of the type `filter`."""
+
+    family: int
+    table: str
+    name: str
+    hook: int
+    has_drop_policy: bool
+    rules: tuple[Rule, ...]
+
+    @property
+    def denies(self) -> bool:
+        """Whether it denies by default, on a hook that we have rules for."""
+        denies = self.has_drop_policy or any(each.denies for each in self.rules)
+        return denies and self.hook in HOOKS.values()
+
+    @property
+    def is_iptables(self) -> bool:
+        """Whether it looks like a chain of iptables-nft."""
+        return (self.family, self.table) == (nft.IPV4, "filter") and self.name in HOOKS
+
+    @property
+    def table_name(self) -> str:
+        """The table as `nft` names it."""
+        return f"{nft.FAMILIES[self.family]} {self.table}"
+
+
+def needed(pods: IPv4Network, local: Iterable[IPv4Network], bridge: str) -> list[Opening]:
+    """Return a cluster's rules. It listens in `pods` and `local`.
+
+    Without a `bridge`, the cluster is open to other machines, whose pods arrive on any interface.
+    """
+    inside = bridge or ANY_BRIDGE
+    return [
+        Opening(nft.INPUT, pods, pods, bridge, socket="bound"),
+        *(Opening(nft.INPUT, pods, each, inside, socket="bound") for each in local),
+        Opening(nft.INPUT, pods, None, inside, socket="transparent"),
+        Opening(nft.FORWARD, pods, pods, bridge),
+        Opening(nft.FORWARD, pods, interface_in=bridge, is_last=True),
+        Opening(nft.FORWARD, None, pods, interface_out=bridge, is_last=True),
+        Opening(nft.OUTPUT, None, pods, interface_out=bridge),
+    ]
+
+
+def iptables_changes(
+    listing: Sequence[str], chain: str, pods: IPv4Network, openings: Sequence[Opening]
+) -> list[str]:
+    """Return the commands that give a chain its `openings`; `listing` is from `iptables -S`."""
+    lines = [each for each in listing if each.startswith(f"-A {chain} ")]
+    # Earlier releases wrote these without a comment.
+    old = [f"-A FORWARD {it} -j ACCEPT" for it in (f"-s {pods}", f"-d {pods}")]
+    old.append(f"-A FORWARD -s {pods} -d {pods} -j ACCEPT")
+    tags = [_prefix(pods) if each in old else _tag_in(each) for each in lines]
+    ours = [line for line, tag in zip(lines, tags, strict=True) if tag.startswith(_prefix(pods))]
+    if chain == "DOCKER":
+        to_pods = (each for each in openings if each.is_last and each.destination)
+        wanted = [each._replace(is_last=False) for each in to_pods if not each.interface_out]
+        denies = any(map(_DOCKER_DENIES.match, lines))
+    else:
+        wanted = [each for each in openings if each.hook == HOOKS[chain]]
+        denies = f"-P {chain} DROP" in listing or any(map(_DENIES.match, lines))
+        denies |= chain == "FORWARD" and not all(each.endswith(" -j ACCEPT") for each in lines)
+    # Rules stay while a chain is open, as it is during `ufw reload`.
+    wanted = wanted if denies or ours else []
+    end = _end(tags, [bool(_ENDS.match(each)) for each in lines])
+    if _is_arranged(tags, end, pods, wanted):
+        return []
+    commands = ["-D" + each.removeprefix("-A") for each in ours]
+    last = 1 + sum(not each.startswith(_prefix(pods)) for each in tags[:end])
+    for each in sorted(wanted, key=lambda each: not each.is_last):
+        rule = f"{each.iptables} -m comment --comment {_tag(pods, each)} -j ACCEPT"
+        commands.append(f"-I {chain} {last if each.is_last else 1} {rule}")
+    return commands
+
+
+def nftables_changes(
+    chain: Chain, pods: IPv4Network, openings: Sequence[Opening]
+) -> list[nft.Message]:
+    """Return the messages that give a chain its `openings`."""
+    wanted = [each for each in openings if each.hook == chain.hook and chain.denies]
+    tags = [_tag_in(each.user_data.decode(errors="replace")) for each in chain.rules]
+    end = _end(tags, [each.is_unconditional_end for each in chain.rules])
+    if _is_arranged(tags, end, pods, wanted):
+        return []
+    place: nft.Attributes = {1: chain.table, 2: chain.name}
+    messages: list[nft.Message] = [
+        (nft.DELETE_RULE, 0, place | {3: rule.handle})
+        for rule, tag in zip(chain.rules, tags, strict=True)
+        if tag.startswith(_prefix(pods))
+    ]
+    for each in wanted:
+        comment = _tag(pods, each).encode() + b"\0"
+        flags, content = nft.CREATE, place | {7: bytes([0, len(comment)]) + comment}
+        content[4] = each.expressions + nft.verdict(nft.ACCEPT)
+        if each.is_last and end < len(tags):
+            content[6] = chain.rules[end].handle
+        elif each.is_last:
+            flags |= nft.APPEND
+        messages.append((nft.NEW_RULE, flags, content))
+    return messages
+
+
+def guard(table: str, pods: IPv4Network, openings: Iterable[Opening]) -> list[nft.Message]:
+    """Return a table that limits pods to the `openings`, where firewalld trusts their bridge."""
+    accept, inputs = nft.verdict(nft.ACCEPT), [it for it in openings if it.hook == nft.INPUT]
+    bridge = inputs[0].interface_in
+    from_pods = Opening(nft.INPUT, None if bridge else pods, None, bridge or ANY_BRIDGE)
+    rules = [
+        nft.conntrack_state(nft.CT_ESTABLISHED | nft.CT_RELATED) + accept,
+        nft.protocol(ICMP_PROTOCOL) + accept,
+        *(each.expressions + accept for each in inputs),
+        from_pods.expressions + nft.verdict(nft.DROP),
+    ]
+    chain = nft.base_chain(table, "input", "filter", nft.INPUT, nft.PRIORITY_FILTER, rules)
+    return [*nft.empty_table(table), *chain]
+
+
+def manual_rules(chains: Iterable[Chain], bridge: str) -> Iterator[str]:
+    """Yield the `nft` commands with which a user opens chains for a bridge."""
+    keys = {nft.INPUT: ["iifname"], nft.FORWARD: ["iifname", "oifname"], nft.OUTPUT: ["oifname"]}
+    name = (bridge or ANY_BRIDGE).replace("+", "*")
+    for chain in chains:
+        for key in keys[chain.hook]:
+            yield f'insert rule {chain.table_name} {chain.name} {key} "{name}" accept'
+
+
+def _prefix(pods: IPv4Network) -> str:
+    return f"pybernetes-{pods.network_address}-".replace(".", "-")
+
+
+def _tag(pods: IPv4Network, opening: Opening) -> str:
+    return f"{_prefix(pods)}{crc32(opening.iptables.encode()):08x}"
+
+
+def _tag_in(text: str) -> str:
+    """Return the comment of any cluster's rule; empty for a rule of the host."""
+    return found[0] if (found := _TAG.search(text)) else ""
+
+
+def _end(tags: Sequence[str], is_ending: Sequence[bool]) -> int:
+    """Return the index of the rules that end a chain by logging or denying what is left."""
+    foreign = [index for index, tag in enumerate(tags) if not tag]
+    return min(takewhile(is_ending.__getitem__, reversed(foreign)), default=len(tags))
+
+
+def _is_arranged(
+    tags: Sequence[str], end: int, pods: IPv4Network, wanted: Sequence[Opening]
+) -> bool:
+    """Return whether a chain has just the wanted rules, with the last ones right before its end."""
+    ours = sorted(each for each in tags if each.startswith(_prefix(pods)))
+    before_end = set(takewhile(bool, reversed(tags[:end])))
+    return ours == sorted(_tag(pods, each) for each in wanted) and all(
+        _tag(pods, each) in before_end for each in wanted if each.is_last
+    )

@@ -1,0 +1,221 @@
+"""Opens iptables, nftables and firewalld for a cluster; `core.openings` has the rules.
+
+Everything here blocks.
+"""
+
+import os
+import shlex
+import shutil
+import subprocess
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from ipaddress import IPv4Network
+from itertools import groupby
+from pathlib import Path
+from typing import Final
+
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.host_restrictions import Restriction
+
+from .core import nft, openings
+from .core.openings import ANY_BRIDGE, Chain, Opening
+from .nftables import NO_NFTABLES, Nftables
+
+FIREWALLD: Final = "firewalld"
+"""Its table, and the prefix of those that it has during a reload."""
+LEGACY_TABLES: Final = Path("/proc/thread-self/net/ip_tables_names")
+PROGRAM_TIMEOUT_S: Final = 60.0
+INTERFACE_NAME_BYTES: Final = 16
+
+log = get_logger("firewall")
+
+
+class HostFirewall:
+    """The rules of one cluster in the tables of other programs."""
+
+    def __init__(self, pods: IPv4Network, bridge: str) -> None:
+        self._pods = pods
+        self._bridge = bridge
+        self._nftables = Nftables()
+        self._guard = f"pybernetes-firewalld-{pods.network_address}"
+        self._guarded: Sequence[Opening] = ()
+        self._pods_in_rule = b"\1\0" + pods.network_address.packed[:2]
+        """How a comparison with the pod network looks in a rule."""
+
+    def apply(self, wanted: Sequence[Opening]) -> list[Restriction]:
+        """Make these our only rules; return what stays closed. Raises OSError."""
+        chains = filter_chains()
+        found: list[Restriction] = []
+        if "filter" in _legacy_tables():
+            found += self._apply_iptables("legacy", _iptables("legacy"), wanted)
+        if any(each.is_iptables for each in chains):
+            try:
+                listing = _iptables("nft")
+            except OSError as error:
+                log.debug("treating the table ip filter as native", error=str(error))
+            else:
+                found += self._apply_iptables("nft", listing, wanted)
+                chains = [each for each in chains if not each.is_iptables]
+        for (_, table), group in groupby(chains, lambda each: (each.family, each.table)):
+            if table == FIREWALLD:
+                found += self._apply_firewalld(wanted)
+            elif not table.startswith(FIREWALLD):
+                found += self._apply_nftables([*group], wanted)
+        if self._guarded and not any(each.table.startswith(FIREWALLD) for each in chains):
+            self._set_guard(())
+        return found
+
+    def remove(self) -> None:
+        """Delete all our rules. Raises OSError."""
+        failures = self.apply(())
+        self._nftables.remove(self._guard)
+        if failures:
+            raise OSError("; ".join(each.cause for each in failures))
+
+    def _apply_iptables(
+        self, backend: str, listing: Sequence[str], wanted: Sequence[Opening]
+    ) -> Iterator[Restriction]:
+        for chain in (*openings.HOOKS, "DOCKER"):
+            if commands := openings.iptables_changes(listing, chain, self._pods, wanted):
+                script = "\n".join(("*filter", *commands, "COMMIT\n"))
+                try:
+                    _run(f"{_iptables_program(backend)}-restore", "-w", "--noflush", stdin=script)
+                    log.info("changed iptables rules", chain=chain)
+                except OSError as error:
+                    flags = {"INPUT": "i", "FORWARD": "io"}.get(chain, "o")
+                    rules = [f"{chain} -{x} {self._bridge or ANY_BRIDGE} -j ACCEPT" for x in flags]
+                    if not wanted or any(f"-A {each}" not in listing for each in rules):
+                        fix = " && ".join(f"sudo iptables-{backend} -I {each}" for each in rules)
+                        yield Restriction(f"cannot change the iptables chain {chain}: {error}", fix)
+
+    def _apply_nftables(
+        self, chains: Sequence[Chain], wanted: Sequence[Opening]
+    ) -> Iterator[Restriction]:
+        first, closed = chains[0], [each for each in chains if each.denies]
+        script = "; ".join(openings.manual_rules(closed, self._bridge))
+        cause, fix = "", f"sudo nft {shlex.quote(script)}"
+        is_kill_switch = any(each.hook == nft.OUTPUT for each in closed)
+        if is_kill_switch and wanted:  # pods must not get out where the host may not
+            cause = "is left unchanged because it also restricts the host's own connections"
+        allowed = () if is_kill_switch else wanted
+        changes = [x for it in chains for x in openings.nftables_changes(it, self._pods, allowed)]
+        if changes:
+            try:
+                self._nftables.commit(changes, first.family)
+                log.info("changed nftables rules", table=first.table_name)
+            except OSError as error:
+                if not wanted:
+                    raise
+                cause = f"cannot be changed ({error.strerror})"
+                if isinstance(error, PermissionError):
+                    cause = "can be changed only by the program that owns it"
+                    fix = f"add these rules to that program's configuration: {script}"
+        marks = (self._pods_in_rule, (self._bridge or ANY_BRIDGE[:-1]).encode())
+        if cause and not any(self._nftables.mentions(first.family, first.table, *marks)):
+            name = f"the nftables table {first.table_name}"
+            yield Restriction(f"{name} drops the packets of pods, and {cause}", fix)
+
+    def _apply_firewalld(self, wanted: Sequence[Opening]) -> Iterator[Restriction]:
+        """Put the bridge into the zone `trusted`; firewalld's table is closed to other programs.
+
+        As a pattern, the name does not conflict with the zone that Docker gives its bridges.
+        """
+        name = (self._bridge or ANY_BRIDGE[:-1]).encode()
+        marks = (nft.encode({1: each}) for each in (name, name.ljust(INTERFACE_NAME_BYTES, b"\0")))
+        is_trusted, *has_zone = self._nftables.mentions(
+            nft.INET, FIREWALLD, *marks, self._pods_in_rule
+        )
+        is_ours_to_open = bool(wanted) and not any(has_zone)
+        try:
+            self._set_guard(wanted if is_ours_to_open else ())
+            if (is_ours_to_open and not is_trusted) or (is_trusted and not wanted):
+                option = f"--{'add' if wanted else 'remove'}-interface={name.decode()}+"
+                _run("firewall-cmd", "--zone=trusted", option)
+                log.info("changed firewalld's zone trusted", option=option)
+        except OSError as error:
+            fix = f"sudo firewall-cmd --permanent --zone=trusted --add-source={self._pods}"
+            cause = f"cannot change firewalld's zone for the packets of pods: {error}"
+            yield Restriction(cause, f"{fix} && sudo firewall-cmd --reload")
+
+    def _set_guard(self, wanted: Sequence[Opening]) -> None:
+        exists = self._nftables.has_table(self._guard)
+        if wanted and not (exists and wanted == self._guarded):
+            self._nftables.commit(openings.guard(self._guard, self._pods, wanted))
+        elif exists and not wanted:
+            self._nftables.remove(self._guard)
+        self._guarded = wanted
+
+
+def active() -> list[str]:
+    """Return the names of the firewalls that deny by default. Raises PermissionError."""
+    chains, names = filter_chains(), []
+    if "filter" in _legacy_tables() and any(x.endswith(" DROP") for x in _iptables("legacy")):
+        names.append("iptables-legacy")
+    for chain in (each for each in chains if each.denies):
+        if chain.is_iptables:
+            is_ufw = any(b"ufw-before-" in each.expressions for each in chain.rules)
+            names.append("ufw" if is_ufw else "iptables")
+        else:
+            is_firewalld = chain.table.startswith(FIREWALLD)
+            names.append(FIREWALLD if is_firewalld else f"nftables table {chain.table_name}")
+    return sorted(set(names))
+
+
+def remove_unused_iptables() -> None:
+    """Delete the table that iptables created for a FORWARD rule, if nothing else is in it."""
+    table: nft.Attributes = {1: "filter"}
+    chain = (nft.DELETE_CHAIN, nft.IF_EMPTY, table | {3: "FORWARD"})
+    try:
+        if Chain(nft.IPV4, "filter", "FORWARD", nft.FORWARD, False, ()) in filter_chains():
+            Nftables().commit([chain, (nft.DELETE_TABLE, nft.IF_EMPTY, table)])
+    except OSError as error:  # EBUSY: it has other chains
+        log.debug("the table ip filter stays", error=str(error))
+
+
+def filter_chains() -> list[Chain]:
+    """Return the host's base chains; none if the kernel lacks nftables. Raises OSError."""
+    try:
+        return Nftables().filter_chains()
+    except OSError as error:
+        if error.errno not in NO_NFTABLES:
+            raise
+        return []
+
+
+def _legacy_tables() -> list[str]:
+    with suppress(FileNotFoundError, PermissionError):  # no such module, or a user namespace
+        return LEGACY_TABLES.read_text().split()
+    return []
+
+
+def _iptables(backend: str) -> list[str]:
+    return _run(_iptables_program(backend), "-w", "-S").splitlines()
+
+
+def _iptables_program(backend: str) -> str:
+    return f"iptables-{backend}" if _find(f"iptables-{backend}") else "iptables"
+
+
+def _find(program: str) -> str | None:
+    return shutil.which(program, path=os.pathsep.join((*os.get_exec_path(), "/usr/sbin", "/sbin")))
+
+
+def _run(program: str, *arguments: str, stdin: str = "") -> str:
+    """Return what a program prints. Raises OSError."""
+    if (path := _find(program)) is None:
+        raise OSError(f"{program} is not installed")
+    try:
+        done = subprocess.run(
+            [path, *arguments],
+            input=stdin,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=PROGRAM_TIMEOUT_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired as error:
+        raise OSError(f"{program} did not finish within {PROGRAM_TIMEOUT_S:.0f} s") from error
+    if done.returncode:
+        raise OSError(f"{program}: {' '.join(done.stderr.split()).removesuffix('.')}")
+    return done.stdout

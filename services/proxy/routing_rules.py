@@ -1,0 +1,98 @@
+"""Keeps the cluster's policy routing rules in place, beside VPNs and systemd-networkd.
+
+A VPN such as Tailscale has a table that is searched before the main one, and may cover the pod
+network. While the host has any such rule, one of ours precedes it:
+
+    ip rule add to POD_CIDR lookup main
+"""
+
+import asyncio
+import errno
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from ipaddress import IPv4Network
+from typing import Final
+
+from pybernetes.component import netlink
+from pybernetes.component.logs import get_logger
+from pybernetes.component.netlink import RTMSG, Netlink, attribute, number_attribute, number_in
+
+from . import port_rules
+from .port_rules import FRA_DST, FRA_PRIORITY, PortRules
+
+RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, RTMGRP_IPV4_RULE = 0x10, 0x40, 0x80
+FRA_PROTOCOL: Final = 21
+PRIORITY_MAIN: Final = 32_766
+PAUSE_S: Final = 0.1
+"""Between two syncs, to batch changes."""
+
+log = get_logger("routing-rules")
+
+
+@contextmanager
+def watching(groups: int, on_change: Callable[[], None]) -> Iterator[None]:
+    """Call `on_change` for each notification of some RTMGRP_* groups."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK) as events:
+        events.bind((0, groups))
+
+        def notified() -> None:
+            try:
+                events.recv(netlink.ANSWER_BYTES_MAX)
+            except OSError as error:
+                if error.errno not in (errno.ENOBUFS, errno.EAGAIN):  # lost, or none
+                    raise
+            on_change()
+
+        loop = asyncio.get_running_loop()
+        loop.add_reader(events, notified)
+        try:
+            yield
+        finally:
+            loop.remove_reader(events)
+
+
+async def keep(pods: IPv4Network, ports: PortRules) -> None:
+    """Correct the rules now and whenever any rule changes, until cancelled."""
+    changed = asyncio.Event()
+    with watching(RTMGRP_IPV4_RULE, changed.set):
+        while True:
+            changed.clear()
+            try:
+                set_pod_rule(pods)
+                ports.restore()
+            except OSError as error:
+                log.error("cannot restore the routing rules", error=str(error))
+            await changed.wait()
+            await asyncio.sleep(PAUSE_S)
+
+
+def set_pod_rule(pods: IPv4Network, *, is_wanted: bool = True) -> None:
+    """Add, move or delete the rule for the pod network. Blocks. Raises OSError."""
+    with Netlink() as kernel:
+        ours, foreign = set(), set()
+        for rule in port_rules.listed(kernel):
+            priority = number_in(rule, FRA_PRIORITY)
+            if number_in(rule, FRA_PROTOCOL) == netlink.RTPROT_OURS:
+                if rule.get(FRA_DST) == pods.network_address.packed:
+                    ours.add(priority)
+            elif 0 < priority < PRIORITY_MAIN and port_rules.FRA_DPORT_RANGE not in rule:
+                foreign.add(priority)
+        first = max(1, min(port_rules.PRIORITY, min(foreign, default=0) - 1))
+        wanted = {first} if foreign and is_wanted else set()
+        for priority in wanted - ours:
+            with suppress(FileExistsError):  # the previous proxy was faster
+                kernel.change(port_rules.RTM_NEWRULE, netlink.MAKE, _rule(pods, priority))
+        for priority in ours - wanted:
+            with suppress(FileNotFoundError):
+                kernel.change(port_rules.RTM_DELRULE, 0, _rule(pods, priority))
+
+
+def _rule(pods: IPv4Network, priority: int) -> bytes:
+    lookup = (netlink.RT_TABLE_MAIN, 0, 0, port_rules.FR_ACT_TO_TBL)
+    return (
+        RTMSG.pack(socket.AF_INET, pods.prefixlen, 0, 0, *lookup, 0)
+        + attribute(FRA_DST, pods.network_address.packed)
+        + attribute(FRA_PROTOCOL, bytes([netlink.RTPROT_OURS]))
+        + number_attribute(FRA_PRIORITY, priority)
+    )
