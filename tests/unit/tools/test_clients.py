@@ -1,0 +1,75 @@
+"""`make clients`, with a local server in place of the projects' release sites."""
+
+import hashlib
+import io
+import platform
+import runpy
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from pybernetes.testing.http_server import Handler, HttpServer
+
+TOOL = Path(__file__).parents[3] / "tools" / "clients.py"
+KUBECTL, HELM = b"#!/bin/sh\necho Client Version: v1.36.3", b"#!/bin/sh\necho v4.2.3+g1"
+KUBECTL_PATH = "/release/v1.36.3/bin/linux/arm64/kubectl"
+HELM_PATH = "/helm-v4.2.3-linux-arm64.tar.gz"
+
+
+class Releases(Handler):
+    def do_GET(self) -> None:
+        self.send_response(200 if self.path in self.owner.files else 404)
+        self.end_headers()
+        self.wfile.write(self.owner.files.get(self.path, b""))
+
+
+@pytest.fixture
+def site():
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w:gz") as tar:
+        entry = tarfile.TarInfo("linux-arm64/helm")
+        entry.size = len(HELM)
+        tar.addfile(entry, io.BytesIO(HELM))
+    packed = archive.getvalue()
+    with HttpServer(Releases) as server:
+        server.files = {
+            KUBECTL_PATH: KUBECTL,
+            f"{KUBECTL_PATH}.sha256": hashlib.sha256(KUBECTL).hexdigest().encode(),
+            HELM_PATH: packed,
+            f"{HELM_PATH}.sha256sum": f"{hashlib.sha256(packed).hexdigest()}  helm\n".encode(),
+        }
+        yield server
+
+
+@pytest.fixture
+def main(site, tmp_path, monkeypatch):
+    """The tool on arm64, with `tmp_path` as the PATH and its `bin` as the target."""
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("no_proxy", "*")
+    monkeypatch.setattr(platform, "machine", lambda: "aarch64")
+    main = runpy.run_path(str(TOOL))["main"]
+    main.__globals__["TARGET"] = tmp_path / "bin"
+    for name, (url, suffix) in (releases := main.__globals__["RELEASES"]).items():
+        releases[name] = f"http://127.0.0.1:{site.port}/{url.split('/', 3)[3]}", suffix
+    return main
+
+
+def test_only_a_suitable_version_on_the_path_is_preferred(main, site, tmp_path) -> None:
+    for name, content in (("kubectl", KUBECTL), ("helm", b"echo v3.19.0")):
+        (tmp_path / name).write_bytes(b"#!/bin/sh\n" + content)
+        (tmp_path / name).chmod(0o755)
+    assert main() == 0
+    assert (tmp_path / "bin/kubectl").readlink() == tmp_path / "kubectl"
+    assert (tmp_path / "bin/helm").read_bytes() == HELM
+    site.files.clear()
+    assert main() == 0
+
+
+def test_a_damaged_download_is_not_installed(main, site, tmp_path, capsys) -> None:
+    site.files[HELM_PATH] += b"!"
+    assert main() == 1
+    assert {it.name: it.read_bytes() for it in (tmp_path / "bin").iterdir()} == {"kubectl": KUBECTL}
+    errors = capsys.readouterr().err
+    assert "helm from release: the download does not have the SHA-256 checksum" in errors
+    assert "cannot get helm: install version 4.2.3 on the PATH" in errors
