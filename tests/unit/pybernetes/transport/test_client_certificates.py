@@ -17,6 +17,8 @@ from pybernetes.transport.key_pairs import KeyPair
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 NOW = datetime.now(UTC)
 CLIENT, SERVER = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
+SIGNS_CERTIFICATES = x509.KeyUsage(*[False] * 5, True, *[False] * 3)
+"""keyCertSign: from Python 3.13 on, the default context refuses a CA without it."""
 
 
 class Authority:
@@ -31,6 +33,7 @@ class Authority:
         self.certificate = (
             _builder(self.name, signer.name, self.key, NOW + timedelta(days=9))
             .add_extension(ca, critical=True)
+            .add_extension(SIGNS_CERTIFICATES, critical=True)
             .add_extension(
                 x509.SubjectKeyIdentifier.from_public_key(self.key.public_key()), critical=False
             )
