@@ -35,6 +35,7 @@ UNKNOWN_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
 """What a file may take that is not in there, by its folder."""
 SHARED = frozenset({"pyb_cluster", "transport_clusters"})
 """Session fixtures that keep a cluster running."""
+CRASHES_SHOWN = 3
 CRASH_REPORTS = pytest.StashKey[Callable[[], list[str]]]()
 
 _with_clusters: set[str] = set()
@@ -68,7 +69,7 @@ def pytest_fail_after_crashes(item: pytest.Item) -> Generator[None, None, None]:
         for marker in item.iter_markers("crashes"):
             reports = [each for each in reports if not re.search(marker.args[0], each)]
         if reports:
-            pytest.fail("\n".join(reports), pytrace=False)
+            pytest.fail("\n".join(reports[:CRASHES_SHOWN]), pytrace=False)
 
 
 @pytest.hookimpl(wrapper=True)
