@@ -118,6 +118,10 @@ class ApiServerProcess:
         process.wait(10)
         self._close_idle()
 
+    def pid(self, name: str) -> int:
+        """Return the pid of `store` or `apiserver`."""
+        return self._running[name].pid
+
     def signal(self, name: str, number: signal.Signals) -> None:
         """Send `store` or `apiserver` a signal that does not end it, such as SIGSTOP."""
         self._running[name].send_signal(number)

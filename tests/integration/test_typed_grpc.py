@@ -14,6 +14,7 @@ from grpc_reflection.v1alpha import reflection_pb2
 from pybernetes.schema import scheme, wire
 from pybernetes.schema.normalise import normalise
 from pybernetes.schema.typed_services import methods_of, service_name
+from pybernetes.schema.wire_parts import delimited
 from pybernetes.testing import custom_resources
 from pybernetes.testing.api_session import MERGE, ApiSession
 from pybernetes.testing.apiserver_process import (
@@ -257,6 +258,8 @@ def test_custom_resources_are_json_with_exact_integers(world: World) -> None:
         (f"{CUSTOM}/DeleteCollection", {"resource": ANY_MAPS}, {}, "namespace is required"),
         (f"{CUSTOM}/Create", {"resource": ANY_MAPS, "json": "{}"}, {}, "namespace is required"),
         (f"{MAPS}/List", {"labelSelector": "a" * 70_000}, {}, "may have 65536 bytes"),
+        (f"{MAPS}/Delete", {"options": {"dryRun": [""] * 140_000}}, {}, "may have 262144 bytes"),
+        ("core.v1.Pods/Exec", [{"start": {"command": [""] * 140_000}}], {}, "have 262144 bytes"),
         (f"{CUSTOM}/List", {}, {}, "resource.version and resource.resource are required"),
     ],
 )
@@ -265,6 +268,21 @@ def test_bad_requests_name_their_cause(
 ) -> None:
     code, text = refusal(world.admin, method, sent, **metadata)
     assert (code, message in text) == ("INVALID_ARGUMENT", True), text
+
+
+def test_many_values_are_refused_before_they_take_memory(world: World) -> None:
+    def peak_mib() -> int:
+        status = Path(f"/proc/{world.server.pid('apiserver')}/status").read_text()
+        return int(status.partition("VmHWM:")[2].split()[0]) // 1024
+
+    metadata = b"\x0a\x01x\x1a\x06parity"  # a namespace whose request bodies are audited
+    pod = b"\x0a" + delimited(metadata) + b"\x12" + delimited(b"\x12\0" * 1_400_000)
+    world.admin("core.v1.Pods/List", HERE)
+    before_mib = peak_mib()
+    code, _ = refusal(world.plain, "core.v1.Pods/Create", pod, authorization=f"Bearer {BOB_TOKEN}")
+    assert code == "PERMISSION_DENIED"
+    assert "more than 200000 values" in refusal(world.admin, "core.v1.Pods/Create", pod)[1]
+    assert peak_mib() - before_mib < 60
 
 
 def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(world: World) -> None:

@@ -82,7 +82,8 @@ class Auditor:
         """Record the response to a gRPC call."""
         event = CURRENT.get()
         if event is not None:
-            event.answered(code, value_of(body, "") if body and event.level >= RESPONSE else None)
+            is_wanted = body and event.level >= RESPONSE
+            event.answered(code, value_of(body, "", is_response=True) if is_wanted else None)
 
     def authorized(self, reason: str, *, is_allowed: bool) -> None:
         """Note whether the request is allowed, and why."""
@@ -168,14 +169,14 @@ def _overheard(request: Request, event: Event) -> Callable[[], Awaitable[bytes]]
 def _tree(answer: Response) -> Any:
     body = answer.body
     raw = body if isinstance(body, bytes) else body.whole()
-    return value_of(raw, answer.content_type.partition(";")[0])
+    return value_of(raw, answer.content_type.partition(";")[0], is_response=True)
 
 
-def value_of(body: bytes, media_type: str) -> Any:
+def value_of(body: bytes, media_type: str, *, is_response: bool = False) -> Any:
     """Return a body as JSON; None if it is none, and not even similar."""
     try:
         if body.startswith(protobuf.MAGIC):
-            return protobuf.decode_any(body)
+            return protobuf.decode_any(body, is_response=is_response)
         if "yaml" in media_type:
             return yaml_values.load(body)
         return orjson.loads(body)

@@ -33,6 +33,20 @@ def message_class(name: str) -> Any:
     return message_factory.GetMessageClass(_loaded()[0].FindMessageTypeByName(name))
 
 
+@cache
+def head_class() -> Any:
+    """Return a class that parses only `metadata.name` and `metadata.namespace` of any object."""
+    file = descriptor_pb2.FileDescriptorProto(name="head.proto", syntax="proto3")
+    text = descriptor_pb2.FieldDescriptorProto.TYPE_STRING
+    metadata, head = file.message_type.add(name="Metadata"), file.message_type.add(name="Head")
+    metadata.field.add(name="name", number=1, type=text)
+    metadata.field.add(name="namespace", number=3, type=text)
+    head.field.add(name="metadata", number=1, type_name=".Metadata")
+    pool = descriptor_pool.DescriptorPool()
+    pool.Add(file)
+    return message_factory.GetMessageClass(pool.FindMessageTypeByName("Head"))
+
+
 def files() -> list[FileDescriptor]:
     """Return what reflection needs to describe the typed services and their errors."""
     from google.rpc import error_details_pb2, status_pb2

@@ -25,7 +25,7 @@ from ..nodes.agents import Nodes
 from . import descriptors
 from .gate import Call
 from .objects import ObjectsServicer
-from .typed import parser
+from .typed import bounded, parser
 
 SWITCHING_PROTOCOLS: Final = 101
 """The code that the audit log has for the same session over REST."""
@@ -158,7 +158,7 @@ class PodStreams:
     async def _start(self, context: Context) -> Any:
         """Return the `start` of a stream's first message. Raises BadRequest."""
         raw = await context.read()
-        if raw is grpc.aio.EOF or not (first := self._parse(raw)).HasField("start"):
+        if raw is grpc.aio.EOF or not (first := self._parse(bounded(raw))).HasField("start"):
             raise BadRequest("the first message must be `start`")
         return first.start
 

@@ -2,6 +2,7 @@
 
 One generic handler translates their calls to those of the Objects service, which authorizes and
 performs them. Objects pass through as bytes: Kubernetes' protobuf messages, or JSON.
+Before authorization only the name and namespace of an object are parsed.
 """
 
 from collections.abc import AsyncIterator, Callable
@@ -26,19 +27,29 @@ from .write_options import write_options
 _FIELD_1: Final = b"\x0a"
 _FIELD_2: Final = b"\x12"
 DRY_RUN_ALL: Final = "All"
+OPTIONS_BYTES_MAX: Final = 256 * 1024
+"""Of requests with a list, such as a command, that must be parsed before they are authorized."""
 
 
-def parser(message_class: Any) -> Callable[[bytes], Any]:
-    """Return a function that parses a request or raises BadRequest."""
+def parser(message_class: Any, part_class: Any = None) -> Callable[[bytes], Any]:
+    """Return a function that parses a request, or only a part of it, or raises BadRequest."""
+    from_string = (part_class or message_class).FromString
 
     def parse(raw: bytes) -> Any:
         try:
-            return message_class.FromString(raw)
+            return from_string(raw)
         except DecodeError:
             name = message_class.DESCRIPTOR.full_name
             raise BadRequest(f"the request is not a valid {name}") from None
 
     return parse
+
+
+def bounded(raw: bytes) -> bytes:
+    """Return a request that has only names and options. Raises BadRequest if it is too long."""
+    if len(raw) > OPTIONS_BYTES_MAX:
+        raise BadRequest(f"a request without an object may have {OPTIONS_BYTES_MAX} bytes")
+    return raw
 
 
 class CustomCalls:
@@ -162,7 +173,7 @@ class CustomCalls:
 
     async def Delete(self, raw: bytes, context: Context) -> bytes:
         """Delete an object."""
-        request = self._parse(raw)
+        request = self._parse(bounded(raw))
         ref = self._ref(request, request.namespace, _required_name(request))
         options = _delete_options(request, context)
         asked = pb.DeleteRequest(ref=ref, options=options, payload=self.payload)
@@ -170,7 +181,7 @@ class CustomCalls:
 
     async def DeleteCollection(self, raw: bytes, context: Context) -> bytes:
         """Delete the selected objects."""
-        request = self._parse(raw)
+        request = self._parse(bounded(raw))
         asked = pb.DeleteCollectionRequest(
             ref=self._ref(request, request.namespace),
             selection=_selection(request),
@@ -195,6 +206,7 @@ class BuiltInCalls(CustomCalls):
         super().__init__(objects, request_class)
         self._resource = served.resource
         self._method = method
+        self._parse_head = parser(request_class, descriptors.head_class())
 
     def _ref(self, request: Any, namespace: str, name: str = "") -> pb.ResourceRef:
         resource = self._resource
@@ -212,7 +224,7 @@ class BuiltInCalls(CustomCalls):
         )
 
     def _written(self, raw: bytes, *, is_create: bool = False) -> tuple[pb.ResourceRef, bytes]:
-        metadata = self._parse(raw).metadata
+        metadata = self._parse_head(raw).metadata
         name = "" if is_create and not self._method.subresource else _required_name(metadata)
         type_ = self._method.type
         body = wire.wrap(type_.api_version, type_.short_name, raw)

@@ -26,7 +26,7 @@ ORDERED_FIELDS_MAX: Final = 10_000
 """Fields whose strict errors are reported in the order of the text."""
 PATH_CHARS_MAX: Final = 512
 
-_NODE_BYTES_MIN: Final = 2
+NODE_BYTES_MIN: Final = 2
 _ENDED: Final = "unexpected end of JSON input"
 
 
@@ -47,7 +47,7 @@ def load(text: bytes) -> Any:
 
 def check(value: Any, size: int) -> bytes:
     """Return the JSON of what was read from `size` bytes. Raises JsonError if it is too much."""
-    if size > NODES_MAX * _NODE_BYTES_MIN and _nodes(value) > NODES_MAX:
+    if size > NODES_MAX * NODE_BYTES_MIN and _nodes(value) > NODES_MAX:
         raise JsonError(f"more than {NODES_MAX} values")
     nested = value
     for _ in range(DEPTH_MARGIN):

@@ -3,24 +3,29 @@
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/serializer/protobuf/protobuf.go.
 """
 
-from functools import lru_cache
+from functools import cache, lru_cache
 
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme, wire
-from pybernetes.schema.types import Type
+from pybernetes.schema.types import Field, Type
+from pybernetes.schema.wire_parts import BYTES, WireError, read_varint, skip
+
+from .json_bodies import NODE_BYTES_MIN, NODES_MAX
 
 MEDIA_TYPE = "application/vnd.kubernetes.protobuf"
 WATCH_TYPE = MEDIA_TYPE + ";stream=watch"
 
 _META = "meta.k8s.io"
 _KINDS_MAX = 1_024
+_MAP_VALUE = 2
+"""The field number of the value in a map's entry."""
 
 MAGIC = wire.PREFIX
 """How every body in this encoding begins."""
 
 
 def decode(body: bytes, type_: Type) -> Json:
-    """Return the object in a body. Raises WireError if it is malformed.
+    """Return the object in a request body. Raises WireError if it is malformed or too large.
 
     Of an object of another kind only apiVersion and kind are returned.
     """
@@ -31,12 +36,13 @@ def decode(body: bytes, type_: Type) -> Json:
     if envelope.kind:
         tree["kind"] = envelope.kind
     if envelope.kind in ("", type_.short_name):
+        _check_values(type_, envelope.raw)
         wire.decode_into(tree, type_, envelope.raw)
     return tree
 
 
-def decode_any(body: bytes) -> Json:
-    """Return the object in a body, whatever it is. Raises WireError if it is malformed.
+def decode_any(body: bytes, *, is_response: bool = False) -> Json:
+    """Return the object in a body, whatever it is. Raises WireError as `decode`.
 
     Of a kind that we do not know only apiVersion and kind are returned.
     """
@@ -44,8 +50,54 @@ def decode_any(body: bytes) -> Json:
     tree: Json = {"kind": envelope.kind, "apiVersion": envelope.api_version}
     type_ = _type_of(envelope.api_version, envelope.kind)
     if type_ is not None:
+        if not is_response:
+            _check_values(type_, envelope.raw)
         wire.decode_into(tree, type_, envelope.raw)
     return tree
+
+
+def _check_values(type_: Type, raw: bytes) -> None:
+    """Raise WireError for a message with too many values, without building any of them.
+
+    Only objects and the items of lists and maps are counted, so never more than in its JSON.
+    """
+    if len(raw) <= NODES_MAX * NODE_BYTES_MIN:
+        return
+    count, at, end, fields = 0, 0, len(raw), _fields(type_)
+    outer: list[tuple[int, _Fields]] = []
+    try:
+        while at < end or outer:
+            if at >= end:
+                end, fields = outer.pop()
+                continue
+            tag, at = read_varint(raw, at)
+            is_counted, inner, is_map = fields.get(tag >> 3, (False, None, False))
+            count += is_counted
+            if count > NODES_MAX:
+                raise WireError(f"more than {NODES_MAX} values")
+            if inner is None or tag & 7 != BYTES:
+                at = skip(raw, at, tag, end)
+                continue
+            outer.append((end, fields))
+            size, at = read_varint(raw, at)
+            end = at + size
+            fields = {_MAP_VALUE: (False, inner, False)} if is_map else _fields(inner)
+    except IndexError:
+        raise WireError("unexpected EOF") from None
+
+
+_Fields = dict[int, tuple[bool, Type | None, bool]]
+"""By field number: whether it counts as a value, its message type, and whether it is a map."""
+
+
+@cache
+def _fields(type_: Type) -> _Fields:
+    return {each.number: (_is_value(each), each.type, each.map) for each in type_.own_fields}
+
+
+def _is_value(field: Field) -> bool:
+    is_object = field.type is not None and not (field.inline or field.type.json)
+    return is_object or field.repeated or field.map
 
 
 def encode(tree: Json) -> bytes | None:

@@ -272,12 +272,41 @@ def test_hostile_protobuf_is_refused_and_nothing_worse() -> None:
     assert min(outcomes.values()) > 20
 
 
-def test_a_small_body_cannot_become_a_huge_object() -> None:
+def within(number: int, inner: bytes) -> bytes:
+    return varint(number << 3 | 2) + varint(len(inner)) + inner
+
+
+def many_schemas() -> bytes:
+    """A CRD with a property whose `items` are many schemas."""
+    message = within(2, b"") * 210_000
+    for number in (24, 2, 29, 1, 4, 7, 2):
+        message = within(number, message)
+    return message
+
+
+@pytest.mark.parametrize(
+    ("group", "name", "make"),
+    [
+        ("", "Pod", lambda: within(2, within(2, b"") * 210_000)),
+        ("", "Pod", lambda: within(1, within(14, b"") * 210_000)),
+        ("", "ConfigMap", lambda: within(2, b"") * 210_000),
+        ("apiextensions.k8s.io", "CustomResourceDefinition", many_schemas),
+    ],
+)
+def test_values_in_protobuf_are_counted_before_decoding(group: str, name: str, make) -> None:
+    type_ = kind(group, name)
+    body = wire.wrap(type_.api_version, name, make())
+    with pytest.raises(wire.WireError, match="more than 200000 values"):
+        protobuf.decode(body, type_)
+
+
+def test_a_large_protobuf_body_within_the_limit_is_read() -> None:
+    container = {"name": "c", "args": ["a"], "resources": {"limits": {"cpu": "1"}}}
+    spec = {"containers": [container] * 20_000}
     type_ = kind("", "Pod")
-    spec = b"\x12\0" * 1_000_000  # as many empty containers
-    body = wire.wrap("v1", "Pod", b"\x12" + varint(len(spec)) + spec)
-    with pytest.raises(BadRequest, match="more than 200000 values"):
-        decode(body, protobuf.MEDIA_TYPE, type_, WARN)
+    body = wire.wrap("v1", "Pod", wire.encode(type_, {"spec": spec}))
+    assert len(body) > 400_000
+    assert len(protobuf.decode(body, type_)["spec"]["containers"]) == 20_000
 
 
 def test_raw_json_in_protobuf_is_bounded_as_well() -> None:
