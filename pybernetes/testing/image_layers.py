@@ -4,6 +4,7 @@ import gzip
 import hashlib
 import io
 import json
+import os
 import shutil
 import tarfile
 from collections.abc import Iterable, Mapping
@@ -12,7 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.platforms import go_architecture
 
+ARCHITECTURE = go_architecture(os.uname().machine)
 OCI = "application/vnd.oci.image"
 APPLETS = ("sh", "cat", "echo", "env", "id", "ls", "sleep", "stat", "touch", "true")
 
@@ -103,7 +106,7 @@ class Image:
 
 
 def image(
-    *layers: bytes, packed: Iterable[bytes] = (), architecture: str = "amd64", **config: Any
+    *layers: bytes, packed: Iterable[bytes] = (), architecture: str = ARCHITECTURE, **config: Any
 ) -> Image:
     """Return an image of these layers; `packed` are the same as they are sent, gzip by default."""
     tree = {

@@ -14,6 +14,7 @@ from pybernetes.cluster.cli import main
 from pybernetes.cluster.spec import ClusterSpec, save
 from pybernetes.services.nodeagent.images.store import Store
 from pybernetes.testing.image_layers import (
+    ARCHITECTURE,
     OCI,
     Entry,
     Image,
@@ -48,7 +49,7 @@ def docker_archive(path: Path, made: Image, *names: str) -> Path:
 def layout(path: Path, made: Image, name: str) -> Path:
     """Write an OCI layout, as buildx and podman do."""
     (path / "blobs" / "sha256").mkdir(parents=True)
-    several = index({"s390x": image(), "amd64": made})
+    several = index({"s390x": image(), ARCHITECTURE: made})
     for data in (several, made.manifest, made.config, *made.blobs):
         (path / "blobs" / "sha256" / digest_of(data).removeprefix("sha256:")).write_bytes(data)
     annotations = {"org.opencontainers.image.ref.name": name}

@@ -297,7 +297,7 @@ def _version(arguments: Arguments) -> None:
 
 def _version_line() -> str:
     from pybernetes import __version__
-    from pybernetes.services.nodeagent.core.node.registration import go_architecture
+    from pybernetes.machinery.platforms import go_architecture
 
     return (
         f"kind v{KIND_VERSION} pybernetes-{__version__} linux/{go_architecture(platform.machine())}"

@@ -20,7 +20,7 @@ FILLER = "filler"
 DISK_MIB = {"ours": 96, "etcd": 320}
 """A small disk; etcd reserves files of 64 MB."""
 
-FAKETIME = Path("/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1")
+FAKETIME = Path(f"/usr/lib/{os.uname().machine}-linux-gnu/faketime/libfaketimeMT.so.1")
 OURS = """
 import sys
 from pybernetes.services.store import limits

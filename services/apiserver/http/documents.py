@@ -3,6 +3,7 @@
 OpenAPI is loaded when it is first asked for.
 """
 
+import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
@@ -11,6 +12,7 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.component.metrics import CONTENT_TYPE as METRICS_TYPE
 from pybernetes.machinery.cached import cached_property
+from pybernetes.machinery.platforms import go_architecture
 from pybernetes.machinery.resource import Json
 
 from ..config import Config
@@ -42,7 +44,7 @@ VERSION: Json = {
     "buildDate": "1970-01-01T00:00:00Z",
     "goVersion": "",
     "compiler": "CPython",
-    "platform": "linux/amd64",
+    "platform": f"linux/{go_architecture(os.uname().machine)}",
 }
 
 

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.platforms import normalise
 
 from .references import DIGEST
 
@@ -22,14 +23,6 @@ LAYERS_MAX = 127
 """As Docker has it; the kernel takes the names of somewhat more."""
 NAME_CHARACTERS = 24
 """Of a layer's directory: 96 bits of its chain id, and 127 of them fit into one mount option."""
-PLATFORMS: Mapping[str, tuple[str, str]] = {
-    "x86_64": ("amd64", ""),
-    "aarch64": ("arm64", "v8"),
-    "armv7l": ("arm", "v7"),
-    "armv6l": ("arm", "v6"),
-    "i686": ("386", ""),
-}
-"""Architecture and variant by machine; others are called as the kernel calls them."""
 
 
 class ImageError(Exception):
@@ -69,14 +62,15 @@ def choose(document: Any, machine: str) -> Blob | None:
     listed = _mapping(document).get("manifests")
     if listed is None:
         return None
-    architecture, variant = PLATFORMS.get(machine, (machine, ""))
+    architecture, variant = normalise(machine)
     found = []
     for each in _sequence(listed):
         platform = _mapping(each.get("platform") or {"os": "linux", "architecture": architecture})
-        if (platform.get("os"), platform.get("architecture")) == ("linux", architecture):
-            other = platform.get("variant") or variant
-            if other <= variant:
-                found.append((other, _blob(each)))
+        its, other = normalise(
+            str(platform.get("architecture")), str(platform.get("variant") or "")
+        )
+        if (platform.get("os"), its) == ("linux", architecture) and other <= variant:
+            found.append((other or variant, _blob(each)))
     if not found:
         offered = sorted({_platform(each) for each in listed} - {"unknown/unknown"})
         raise ImageError(
@@ -126,7 +120,8 @@ def digest_of(data: bytes) -> str:
 
 def _platform(listed: Any) -> str:
     platform = _mapping(listed).get("platform") or {}
-    return f"{platform.get('os')}/{platform.get('architecture')}"
+    variant = f"/{platform['variant']}" if platform.get("variant") else ""
+    return f"{platform.get('os')}/{platform.get('architecture')}{variant}"
 
 
 def _blob(tree: Any) -> Blob:

@@ -10,10 +10,9 @@ from typing import Final
 from pybernetes.api.core_v1 import Node
 from pybernetes.machinery import names, node_agents, node_labels
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.platforms import go_architecture
 from pybernetes.machinery.resource import Json
 
-ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64"}
-"""Go's names of what the kernel calls otherwise."""
 EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 UNINITIALIZED: Final = "node.cloudprovider.kubernetes.io/uninitialized"
 PROVIDED_NODE_IP: Final = "alpha.kubernetes.io/provided-node-ip"
@@ -110,11 +109,6 @@ class Registration:
             "kubernetes.io/hostname": self.name,
             "kubernetes.io/os": "linux",
         }
-
-
-def go_architecture(machine: str) -> str:
-    """Return what Kubernetes calls a processor architecture."""
-    return ARCHITECTURES.get(machine, machine)
 
 
 def labels(given: Iterable[str]) -> dict[str, str]:

@@ -14,13 +14,13 @@ import msgspec
 from pybernetes.api.core_v1 import Node, NodeStatus
 from pybernetes.machinery import quantity
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.platforms import go_architecture
 from pybernetes.machinery.resource import Json
 
 from ..pods.observed import Handler, Image
 from ..resources.allocatable import allocatable
 from ..resources.pressure import DISK, MEMORY, PIDS
 from .conditions import Health, known
-from .registration import go_architecture
 from .settings import Settings
 
 VERSION = "v1.36.0"

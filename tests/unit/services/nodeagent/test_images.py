@@ -90,9 +90,25 @@ def test_of_several_manifests_the_machines_own_is_taken() -> None:
     }
     for machine, digit in (("x86_64", "1"), ("armv7l", "3"), ("armv6l", "2"), ("aarch64", "4")):
         assert manifests.choose(listing, machine) == Blob(f"sha256:{digit * 64}", 7)
-    with pytest.raises(ImageError, match="it has linux/amd64, linux/arm, linux/arm64, and this"):
+    with pytest.raises(ImageError, match="linux/arm/v6, linux/arm/v7, linux/arm64/v8, and this"):
         manifests.choose(listing, "riscv64")
     assert manifests.choose({"config": {}, "layers": []}, "x86_64") is None
+
+
+@pytest.mark.parametrize(
+    ("machine", "architecture", "baseline", "newer"),
+    [
+        ("x86_64", "amd64", "v1", "v3"),
+        ("x86_64", "x86_64", "", "v2"),
+        ("aarch64", "arm64", "v8.0", "v9"),
+        ("aarch64", "aarch64", "8", "v8.2"),
+        ("armv7l", "arm", "7", "8"),
+    ],
+)
+def test_platforms_are_normalised_as_in_containerd(machine, architecture, baseline, newer) -> None:
+    too_new = listed("1", architecture=architecture, variant=newer)
+    listing = {"manifests": [too_new, listed("2", architecture=architecture, variant=baseline)]}
+    assert manifests.choose(listing, machine) == Blob(f"sha256:{'2' * 64}", 7)
 
 
 @pytest.mark.parametrize(

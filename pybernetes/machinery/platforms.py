@@ -1,0 +1,33 @@
+"""Processor architectures by their names in Go, which Kubernetes and image indexes use.
+
+Source: containerd, platforms/database.go (normalizeArch).
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+_ALIASES: Final[Mapping[str, tuple[str, str]]] = {
+    "x86_64": ("amd64", ""),
+    "x86-64": ("amd64", ""),
+    "aarch64": ("arm64", ""),
+    "armv7l": ("arm", "v7"),
+    "armhf": ("arm", "v7"),
+    "armv6l": ("arm", "v6"),
+    "armel": ("arm", "v6"),
+    "i386": ("386", ""),
+    "i686": ("386", ""),
+}
+_BASELINES: Final = {"amd64": ("v1",), "arm64": ("v8", "v8.0")}
+"""The variants that mean the same as none."""
+
+
+def normalise(architecture: str, variant: str = "") -> tuple[str, str]:
+    """Return the canonical architecture and variant of an image, or of what `uname -m` prints."""
+    architecture, implied = _ALIASES.get(architecture.lower(), (architecture.lower(), ""))
+    variant = f"v{variant}" if variant.isdigit() else variant.lower() or implied
+    return architecture, "" if variant in _BASELINES.get(architecture, ()) else variant
+
+
+def go_architecture(machine: str) -> str:
+    """Return what Kubernetes calls a processor architecture."""
+    return normalise(machine)[0]
