@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.component.pids import pidfd_open
 from pybernetes.testing.machines.lab import Lab, Machine
 
 PORT = 9000
@@ -87,7 +88,7 @@ def test_power_off_is_silent_and_keeps_only_the_disk(lab: Lab) -> None:
 def test_machines_end_when_the_test_process_is_killed(tmp_path: Path) -> None:
     command = (sys.executable, "-c", KILLED, tmp_path / "killed")
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as test:
-        sleeper = os.pidfd_open(int(test.stdout.readline()))
+        sleeper = pidfd_open(int(test.stdout.readline()))
         test.kill()
     assert select.select([sleeper], [], [], 30)[0] == [sleeper]
     os.close(sleeper)

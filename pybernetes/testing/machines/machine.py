@@ -4,6 +4,7 @@ Machines share the host's other files. Each has its own /run, /proc, /sys, cgrou
 boot ID and home directory.
 """
 
+import ctypes
 import hashlib
 import json
 import os
@@ -30,6 +31,8 @@ Word = str | Path
 BIN = Path(sys.executable).parent
 INIT = Path(__file__).with_name("init.py")
 LOG_LINES = 40
+PIDFD_SEND_SIGNAL = 424
+"""Number of the system call: the Pythons of uv and conda lack signal.pidfd_send_signal."""
 
 
 class Machine:
@@ -179,7 +182,9 @@ class Machine:
         """Signal a process by its pid on the machine, which means another one to `os.kill`."""
         process = os.open(self.path(f"/proc/{pid}"), os.O_RDONLY | os.O_DIRECTORY)
         try:
-            signal.pidfd_send_signal(process, number)
+            libc = ctypes.CDLL(None, use_errno=True)
+            if libc.syscall(PIDFD_SEND_SIGNAL, process, number, None, 0):
+                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
         finally:
             os.close(process)
 
