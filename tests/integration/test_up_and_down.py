@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 import subprocess
+import sys
 from base64 import b64decode
 from dataclasses import replace
 from pathlib import Path
@@ -25,8 +26,8 @@ from pybernetes.testing.traces import interfaces, traces
 
 pytestmark = pytest.mark.timeout(180)
 
-IDLE_MIB_MAX = 170
-"""It is 150 once the services have given back what only their start needed."""
+IDLE_MIB_MAX = 170 if sys.version_info < (3, 12) else 215
+"""It is about 155 on Python 3.11, and 190 on 3.14."""
 
 
 def pids_of(cluster: LocalCluster) -> dict[str, int]:
