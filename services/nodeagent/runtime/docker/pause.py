@@ -13,7 +13,7 @@ from collections.abc import Mapping
 
 import orjson
 
-from ...core.node.registration import ARCHITECTURES
+from pybernetes.machinery.platforms import go_architecture
 
 IMAGE = "pybernetes/pause:2"
 PROGRAM = "/pause"
@@ -70,7 +70,7 @@ def archive(machine: str) -> bytes:
     """
     layer = root_file_system(machine)
     config = {
-        "architecture": ARCHITECTURES[machine],
+        "architecture": go_architecture(machine),
         "os": "linux",
         "created": "1970-01-01T00:00:00Z",
         "config": {"Entrypoint": [PROGRAM]},
