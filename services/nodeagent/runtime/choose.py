@@ -79,7 +79,7 @@ async def cleanup(config: Config, clock: Clock) -> None:
     """End and remove all that this node runs, whichever runtime ran it."""
     if (config.data_dir / "pods").is_dir():
         await process.cleanup(config, clock)
-    if _may_have_used_docker(config) and (await detect_runtime(START_TIMEOUT_S)).engine_answered:
+    if await _needs_docker_cleanup(config):
         from .docker import runtime as docker
 
         await docker.cleanup(config)
@@ -102,11 +102,14 @@ def _inherited(data_dir: Path) -> RuntimeChoice | None:
     return None
 
 
-def _may_have_used_docker(config: Config) -> bool:
-    if config.runtime == "docker" or (config.data_dir / "docker").is_dir():
-        return True
-    recorded = recorded_runtime(_image_store(config))
-    return config.runtime == "auto" and (recorded is None or recorded.runtime == "docker")
+async def _needs_docker_cleanup(config: Config) -> bool:
+    if (config.data_dir / "docker").is_dir():  # it has had pods there
+        return (await detect_runtime(START_TIMEOUT_S)).engine_answered
+    recorded = recorded_runtime(_image_store(config)) if config.runtime == "auto" else None
+    if (recorded.runtime if recorded else config.runtime) not in ("auto", "docker"):
+        return False
+    # A foreign engine may run another cluster with the same data directory, and so our labels.
+    return (await detect_runtime(START_TIMEOUT_S)).runtime == "docker"
 
 
 def _image_store(config: Config) -> Path:
