@@ -15,7 +15,6 @@ from pybernetes.services.nodeagent.core.http.cadvisor import (
     cadvisor_metrics,
     disk_metrics,
     groups_of,
-    total,
 )
 from pybernetes.services.nodeagent.core.http.configuration import configuration
 from pybernetes.services.nodeagent.core.http.families import Family, text_of
@@ -24,7 +23,7 @@ from pybernetes.services.nodeagent.core.http.summary import cpu_and_memory
 from pybernetes.services.nodeagent.core.http.volume_metrics import VolumeCapacity, volume_metrics
 from pybernetes.services.nodeagent.core.node.settings import Settings, settings_of
 from pybernetes.services.nodeagent.core.node.stats import Summary
-from pybernetes.services.nodeagent.core.resources.files import DiskIo, Usage
+from pybernetes.services.nodeagent.core.resources.files import DiskIo, Usage, total
 from pybernetes.services.nodeagent.core.resources.psi import stalls_of
 from pybernetes.services.nodeagent.core.resources.storage import Disk, DiskUsage, Storage
 from pybernetes.services.nodeagent.core.resources.summary import (
