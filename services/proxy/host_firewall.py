@@ -4,6 +4,7 @@ Everything here blocks.
 """
 
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -24,6 +25,7 @@ from .nftables import NO_NFTABLES, Nftables
 FIREWALLD: Final = "firewalld"
 """Its table, and the prefix of those that it has during a reload."""
 LEGACY_TABLES: Final = Path("/proc/thread-self/net/ip_tables_names")
+INCOMPATIBLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
 PROGRAM_TIMEOUT_S: Final = 60.0
 INTERFACE_NAME_BYTES: Final = 16
 
@@ -46,30 +48,31 @@ class HostFirewall:
         """Make these our only rules; return what stays closed. Raises OSError."""
         chains = filter_chains()
         found: list[Restriction] = []
-        if "filter" in _legacy_tables():
-            found += self._apply_iptables("legacy", _iptables("legacy"), wanted)
-        if any(each.is_iptables for each in chains):
+        for backend in _backends(chains):
             try:
-                listing = _iptables("nft")
+                found += self._apply_iptables(backend, _iptables(backend), wanted)
             except OSError as error:
-                log.debug("treating the table ip filter as native", error=str(error))
-            else:
-                found += self._apply_iptables("nft", listing, wanted)
+                if INCOMPATIBLE.search(str(error)):
+                    continue  # only nft can edit it; otherwise its rules would break iptables
+                if wanted and (
+                    backend == "legacy" or any(x.is_iptables and x.denies for x in chains)
+                ):
+                    cause = f"cannot open the host's iptables-{backend} rules for pods: {error}"
+                    found.append(Restriction(cause, "install iptables where the cluster runs"))
+            if backend == "nft":
                 chains = [each for each in chains if not each.is_iptables]
         for (_, table), group in groupby(chains, lambda each: (each.family, each.table)):
             if table == FIREWALLD:
                 found += self._apply_firewalld(wanted)
             elif not table.startswith(FIREWALLD):
                 found += self._apply_nftables([*group], wanted)
-        if self._guarded and not any(each.table.startswith(FIREWALLD) for each in chains):
+        if not any(each.table.startswith(FIREWALLD) for each in chains):
             self._set_guard(())
         return found
 
     def remove(self) -> None:
         """Delete all our rules. Raises OSError."""
-        failures = self.apply(())
-        self._nftables.remove(self._guard)
-        if failures:
+        if failures := self.apply(()):
             raise OSError("; ".join(each.cause for each in failures))
 
     def _apply_iptables(
@@ -149,7 +152,7 @@ class HostFirewall:
 def active() -> list[str]:
     """Return the names of the firewalls that deny by default. Raises PermissionError."""
     chains, names = filter_chains(), []
-    if "filter" in _legacy_tables() and any(x.endswith(" DROP") for x in _iptables("legacy")):
+    if "legacy" in _backends(chains) and any(x.endswith(" DROP") for x in _iptables("legacy")):
         names.append("iptables-legacy")
     for chain in (each for each in chains if each.denies):
         if chain.is_iptables:
@@ -182,10 +185,13 @@ def filter_chains() -> list[Chain]:
         return []
 
 
-def _legacy_tables() -> list[str]:
+def _backends(chains: Sequence[Chain]) -> Iterator[str]:
+    """Yield the variants of iptables that have a filter table."""
     with suppress(FileNotFoundError, PermissionError):  # no such module, or a user namespace
-        return LEGACY_TABLES.read_text().split()
-    return []
+        if "filter" in LEGACY_TABLES.read_text().split():
+            yield "legacy"
+    if any(each.is_iptables for each in chains):
+        yield "nft"
 
 
 def _iptables(backend: str) -> list[str]:

@@ -78,7 +78,9 @@ class Nftables:
         """Return whether a table exists. Blocks."""
         try:
             self._request(_frame(SUBSYSTEM << 8 | nft.GET_TABLE, NLM_F_ACK, {1: name}))
-        except FileNotFoundError:
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, *NO_NFTABLES):
+                raise
             return False
         return True
 

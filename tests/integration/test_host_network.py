@@ -13,7 +13,7 @@ from pybernetes.services.proxy.core import wire
 from pybernetes.testing.machines.endpoints import PORT, Endpoint, until
 from pybernetes.testing.machines.namespaces import entered
 
-from .test_two_machines import CLOSED, RUNTIME
+from .test_two_machines import CLOSED, RUNTIME, Worker, up
 
 pytestmark = [pytest.mark.needs("iptables"), pytest.mark.timeout(240)]
 
@@ -41,6 +41,9 @@ table inet host {
     chain forward { type filter hook forward priority 0; jump user-forward; counter drop; }
     chain user-forward {}
 }
+table ip second {
+    chain forward { type filter hook forward priority 1; policy drop; }
+}
 """
 KILL_SWITCH = """table inet vpn {
     chain output { type filter hook output priority 0; policy drop; oif lo accept; }
@@ -49,11 +52,11 @@ KILL_SWITCH = """table inet vpn {
 """
 
 
-def pod(name):
+def pod(name, **more):
     container = {"name": "main", "image": "busybox", "command": ["sleep", "1000"]}
     spec = {"terminationGracePeriodSeconds": 0, "dnsPolicy": "Default", "containers": [container]}
     metadata = {"name": name, "labels": {"app": name}}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec | more}
 
 
 @contextmanager
@@ -101,19 +104,15 @@ def test_firewalls_that_deny_by_default_are_opened_for_the_cluster_only(lab):
     host, outside = lab.add("host"), lab.add("outside")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
     host.run("iptables-restore", stdin=LIKE_UFW)
+    tables = ["nftables table inet host", "nftables table ip second"]
     with cluster(host, outside) as pods, host_server(host) as port:
-        for load, text, forbid, name in (
-            ("iptables-restore", LIKE_UFW, "iptables -A user-forward -j DROP", "iptables"),
-            (
-                "nft -f -",
-                DEFAULT_DENY,
-                "nft add rule inet host user-forward drop",
-                "nftables table inet host",
-            ),
+        for load, text, forbid, names in (
+            ("iptables-restore", LIKE_UFW, "iptables -A user-forward -j DROP", ["iptables"]),
+            ("nft -f -", DEFAULT_DENY, "nft add rule inet host user-forward drop", tables),
         ):
             host.run(*load.split(), stdin=text)
             pods.wait()
-            assert host.call(host_network.firewalls) == [name]
+            assert host.call(host_network.firewalls) == names
             assert host_network.firewall_restrictions(host.spec) == []
             for address in (host.spec.node_ip(1), pods.service, host.address):
                 assert not connects(pods.client, address, port)
@@ -122,7 +121,9 @@ def test_firewalls_that_deny_by_default_are_opened_for_the_cluster_only(lab):
             assert not connects(pods.client, outside.address, PORT)
             assert pods.client.ask(pods.server.address) == ("host", pods.client.address)
 
-        host.run("nft", "-f", "-", stdin=DEFAULT_DENY + KILL_SWITCH)
+        host.run("nft", "flush", "chain", "inet", "host", "user-forward")
+        saved = "".join(host.run("nft", "list", *each.split()[1:]) for each in tables)
+        host.run("nft", "-f", "-", stdin=f"flush ruleset\n{saved}{KILL_SWITCH}")
         until(lambda: len(host_network.firewall_restrictions(host.spec)), 1)
         ((cause, fix),) = host_network.firewall_restrictions(host.spec)
         assert "table inet vpn" in cause
@@ -136,6 +137,7 @@ def test_firewalls_that_deny_by_default_are_opened_for_the_cluster_only(lab):
     assert "pybernetes" not in host.run("nft", "list", "ruleset")
 
 
+@pytest.mark.long
 def test_legacy_iptables_and_docker_28_let_other_machines_reach_an_open_cluster(lab):
     host, outside = lab.add("host"), lab.add("outside")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
@@ -157,6 +159,29 @@ def test_legacy_iptables_and_docker_28_let_other_machines_reach_an_open_cluster(
     host.pybernetes("down")
     assert host.run("iptables-legacy", "-S") == before
     assert "pybernetes" not in host.run("iptables", "-S")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("subnet", [0, 1], ids=["direct", "vxlan"])
+def test_machines_behind_firewalls_need_only_allow_each_other(lab, subnet):
+    one, two = lab.add("one"), lab.add("two", subnet)
+    for machine, peer in ((one, two), (two, one)):
+        rule = f"add rule inet host input ip saddr {peer.address} accept\n"
+        machine.run("nft", "-f", "-", stdin=DEFAULT_DENY + rule)
+    up(one)
+    worker = Worker(two, one)
+    for name, node in (("client", "node-1"), ("server", "two")):
+        one.kubectl("create", "-f", "-", stdin=yaml.safe_dump(pod(name, nodeName=node)))
+    one.kubectl("expose", "pod/server", f"--port={PORT}")
+    one.kubectl("wait", "pods", "--all", "--for=condition=Ready", "--timeout=60s")
+    first, second = one.kubectl_json("get", "pods")["items"]
+    client = Endpoint.of_pod(one, one.data_dir / "nodes/node-1", first)
+    service = one.kubectl("get", "service/server", "-o=jsonpath={.spec.clusterIP}")
+    with (server := Endpoint.of_pod(two, worker.directory, second)).serving():
+        until(lambda: client.reaches(server.address) and client.reaches(service))
+        assert Endpoint.of_machine(one).ask(service)[0] == "two"
+    kubelet = (second["status"]["hostIP"], 10250)
+    one.call(socket.create_connection, kubelet, timeout=60).close()
 
 
 def test_a_cluster_works_beside_a_vpn_networkd_and_a_loopback_resolver(lab):

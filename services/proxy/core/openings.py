@@ -53,7 +53,7 @@ class Opening(NamedTuple):
     @property
     def expressions(self) -> bytes:
         """The matches as nftables expressions."""
-        parts = [nft.meta(nft.META_NFPROTO) + nft.compare(bytes([nft.IPV4]))]
+        parts = []
         for key, name in (
             (nft.META_IIFNAME, self.interface_in),
             (nft.META_OIFNAME, self.interface_out),
@@ -188,10 +188,13 @@ def nftables_changes(
         for rule, tag in zip(chain.rules, tags, strict=True)
         if tag.startswith(_prefix(pods))
     ]
+    # In a table of the family `ip`, this match would crash `nft list`.
+    is_ipv4 = nft.meta(nft.META_NFPROTO) + nft.compare(bytes([nft.IPV4]))
+    head = is_ipv4 if chain.family == nft.INET else b""
     for each in wanted:
         comment = _tag(pods, each).encode() + b"\0"
         flags, content = nft.CREATE, place | {7: bytes([0, len(comment)]) + comment}
-        content[4] = each.expressions + nft.verdict(nft.ACCEPT)
+        content[4] = head + each.expressions + nft.verdict(nft.ACCEPT)
         if each.is_last and end < len(tags):
             content[6] = chain.rules[end].handle
         elif each.is_last:

@@ -75,6 +75,21 @@ def test_what_does_not_fit_is_left_out_with_a_warning() -> None:
     ]
 
 
+@pytest.mark.parametrize(
+    ("dns", "host_network", "expected"),
+    [
+        ("10.96.0.10", False, ("10.96.0.10", "192.0.2.1")),
+        ("10.96.0.10", True, ("127.0.1.1", "::1", "192.0.2.1")),
+        ("127.96.0.10", False, ("127.96.0.10", "192.0.2.1", "127.0.1.1")),
+    ],
+)
+def test_a_loopback_resolver_is_reached_through_cluster_dns(dns, host_network, expected) -> None:
+    spec = {"dnsPolicy": "Default", "hostNetwork": host_network, "containers": []}
+    node = Resolver(("127.0.1.1", "::1", "192.0.2.1"))
+    fitted = resolver_of(msgspec.convert({"spec": spec}, Pod), node, dns, "cluster.local")
+    assert fitted == Fitted(Resolver(expected))
+
+
 def test_whom_the_local_stub_asks_is_asked_by_pods_directly(tmp_path: Path) -> None:
     own, behind = tmp_path / "resolv.conf", tmp_path / "behind.conf"
     own.write_text("nameserver 127.0.0.53\n")
