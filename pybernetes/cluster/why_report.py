@@ -24,6 +24,7 @@ from pybernetes.rpc.scheduling.v1_pb2 import ExplainReply
 
 from . import places, why
 from .commands import control_plane
+from .doctor.findings import of_host, with_hint
 from .spec import LOOPBACK, ClusterError, ClusterSpec
 
 COMPONENTS = ("scheduler", "controller", "proxy")
@@ -77,7 +78,7 @@ async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
 
                 target = (arguments.to, arguments.to_namespace, arguments.port)
                 return await answer(connection.client, spec, Question(namespace, name, *target))
-            inquiry = _Inquiry(connection, addresses_of(spec), namespace, name, arguments.json)
+            inquiry = _Inquiry(connection, spec, namespace, name, arguments.json)
             if arguments.node:
                 return await inquiry.pod_on(arguments.node)
             return await (inquiry.pod() if kind == "pods" else inquiry.other(kind))
@@ -116,10 +117,16 @@ class _Inquiry:
     """One question; each public method returns the whole output."""
 
     def __init__(
-        self, connection: Connection, addresses: Addresses, namespace: str, name: str, json: bool
+        self,
+        connection: Connection,
+        spec: ClusterSpec | None,
+        namespace: str,
+        name: str,
+        json: bool,
     ) -> None:
         self._connection = connection
-        self._addresses = addresses
+        self._spec = spec
+        self._addresses = addresses_of(spec)
         self._namespace = namespace
         self._name = name
         self._json = json
@@ -128,7 +135,8 @@ class _Inquiry:
         connection, addresses, namespace = self._connection, self._addresses, self._namespace
         if not kind:
             found = await report.of_cluster(connection, addresses, namespace)
-            return self._output(found, f"namespace {namespace}" if namespace else "the cluster")
+            subject = f"namespace {namespace}" if namespace else "the cluster"
+            return await self._output(found, subject)
         resource = await connection.resources.resolve(kind)
         if resource == Pod.resource:
             return await self.pod()
@@ -137,7 +145,7 @@ class _Inquiry:
             found = await report.of_object(connection, addresses, resource, self._name, namespace)
         except errors.NotFound as error:
             raise _missing(ref) from error
-        return self._output(found, str(ref))
+        return await self._output(found, str(ref))
 
     async def pod(self) -> str:
         """Return the scheduler's explanation, also without the API server, and the findings."""
@@ -157,7 +165,7 @@ class _Inquiry:
             if reply is None:
                 raise
             found = Report([], [Gap.of("API server", error)])
-        return self._output(Report(found.findings, found.gaps + gaps), str(ref), reply)
+        return await self._output(Report(found.findings, found.gaps + gaps), str(ref), reply)
 
     async def pod_on(self, node: str) -> str:
         try:
@@ -170,7 +178,11 @@ class _Inquiry:
         call = partial(why.ask, namespace=self._namespace, name=self._name)
         return await evidence.ask("scheduler", self._connection.access, self._addresses, call)
 
-    def _output(self, found: Report, subject: str, reply: ExplainReply | None = None) -> str:
+    async def _output(self, found: Report, subject: str, reply: ExplainReply | None = None) -> str:
+        if spec := self._spec:
+            client = self._connection.client
+            hinted = [await with_hint(spec, client, each) for each in found.findings]
+            found = found._replace(findings=of_host(spec) + hinted)
         if self._json:
             tree: Json = {
                 "findings": [to_json(each) for each in found.findings],

@@ -2,11 +2,23 @@
 
 from collections.abc import Iterator
 
-from .. import rootless
 from ..spec import ClusterSpec
 
 
 def notes(spec: ClusterSpec) -> Iterator[str]:
     """Yield what the user of a cluster that has just started must know about the host."""
+    from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
+
+    from .. import host_network, rootless
+
+    choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
+    if choice and choice.engine_answered:
+        yield f"Runtime: {choice.runtime}, because {choice.reason}."
     if note := rootless.note(spec):
         yield note
+    found = [*host_network.firewall_restrictions(spec), *host_network.route_restrictions(spec)]
+    if not spec.privileged and spec.images == "always":
+        from ..host_isolation import subordinate_id_restriction
+
+        found += filter(None, [subordinate_id_restriction()])
+    yield from (f"Warning: {each}" for each in found)

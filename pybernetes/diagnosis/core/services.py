@@ -61,7 +61,7 @@ def _unbound(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
             is_expected = not service.spec.selector or route.port_name in served
             if is_expected and not inquiry.is_explaining:
                 continue
-            advice = "Use root or --rootless-network isolated, or choose a port from 1024"
+            advice = "Use root or `pybernetes up --full`, or choose a port from 1024"
         summary = f"The proxy cannot listen on {route.address} for {ref.title}."
         step = f"{advice}: {kubectl('edit', ref)}"
         yield Cause("FailedListen", summary, (ref,), [route.error], step)

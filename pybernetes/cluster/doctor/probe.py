@@ -1,0 +1,80 @@
+"""The program of doctor's pods. It uses only the standard library, and is passed with `-c`.
+
+`serve` listens on PORT. `probe TARGETS` tries each target of a JSON object. If one fails, it
+prints the errors by target and exits with 1, so that they become its termination message.
+"""
+
+import json
+import os
+import socket
+import sys
+import threading
+import time
+
+PORT = 8080
+DEADLINE_S = 10.0
+RETRY_S = 0.05
+"""The server may still be starting, and the proxy may not have its endpoint yet."""
+GREETING = b"pybernetes doctor"
+CA = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
+
+
+def serve(address: str) -> None:
+    """Greet each client."""
+    with socket.create_server((address, PORT)) as server:
+        while True:
+            with server.accept()[0] as client:
+                client.sendall(GREETING)
+
+
+def attempt(name: str, host: str, port: int) -> None:
+    """Try a target once. Raises OSError."""
+    if name == "dns":
+        socket.gethostbyname(host)
+        return
+    with socket.create_connection((host, port)) as connection:
+        # The proxy accepts a connection before it has reached the backend, so wait for data.
+        if name == "api":
+            import ssl
+
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.load_verify_locations(CA)
+            context.wrap_socket(connection, server_hostname="kubernetes").close()
+        elif name != "egress":
+            if connection.recv(len(GREETING)) != GREETING:
+                raise OSError("the connection was closed")
+        else:
+            connection.settimeout(1)
+            try:
+                connection.recv(1)  # a rootless cluster resets it if the server is unreachable
+            except TimeoutError:
+                return
+
+
+def probe(targets: dict[str, tuple[str, int]]) -> dict[str, str]:
+    """Try all targets at once; return the last error of each one that never worked."""
+    errors = dict.fromkeys(targets, "timed out")
+
+    def repeat(name: str) -> None:
+        while name in errors:
+            try:
+                attempt(name, *targets[name])
+                del errors[name]
+            except (OSError, UnicodeError) as error:
+                errors[name] = str(error)
+                time.sleep(1 if name == "egress" else RETRY_S)
+
+    threads = [threading.Thread(target=repeat, args=(each,), daemon=True) for each in targets]
+    deadline = time.monotonic() + DEADLINE_S
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(deadline - time.monotonic())
+    return dict(errors)
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "serve":
+        serve(os.environ["POD_IP"])
+    if failed := probe(json.loads(sys.argv[2])):
+        sys.exit(json.dumps(failed))
