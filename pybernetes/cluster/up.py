@@ -5,7 +5,7 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -313,7 +313,11 @@ def _fork(spec: ClusterSpec, held: list[socket.socket], owner: int | None) -> in
         os.setsid()
         programs.write_to(spec.logs / "supervisor.log")
         os.chdir(spec.data_dir)
-        return supervise(spec, held, owner)
+        if spec.privileged or os.geteuid() == 0:
+            return supervise(spec, held, owner)
+        from .systemd import scope
+
+        return supervise(spec, held, owner, scope.enter(spec.data_dir))
 
     pid = forks.fork(run)
     for each in held:
@@ -321,7 +325,12 @@ def _fork(spec: ClusterSpec, held: list[socket.socket], owner: int | None) -> in
     return pid
 
 
-def supervise(spec: ClusterSpec, held: list[socket.socket], owner: int | None = None) -> int:
+def supervise(
+    spec: ClusterSpec,
+    held: list[socket.socket],
+    owner: int | None = None,
+    wait_for_scope: Callable[[], None] = lambda: None,
+) -> int:
     """Run a cluster until SIGTERM; return the exit code.
 
     `held` are its control socket and what `prepare` reserved.
@@ -333,6 +342,7 @@ def supervise(spec: ClusterSpec, held: list[socket.socket], owner: int | None = 
         return 1
     from .supervisor import Supervisor
 
+    wait_for_scope()  # systemd has worked during the import
     set_process_title("pybernetes", f"{leftovers.SUPERVISE}{spec.data_dir}")
     try:
         Supervisor(spec, held).run(issuing, owner)
@@ -409,6 +419,7 @@ def stop(spec: ClusterSpec, supervisor: int | None) -> None:
 def purge(directory: Path) -> None:
     """Remove a cluster's data; those with names, which live below the home directory, stay."""
     from pybernetes.services.nodeagent.images.folders import remove
+    from pybernetes.services.nodeagent.node import private_dirs
 
     systemd.remove(directory)
     for each in directory.iterdir():
@@ -417,6 +428,7 @@ def purge(directory: Path) -> None:
                 remove(each)
         else:
             each.unlink()
+    private_dirs.prune()
     named = [directory.parent, directory.parent.parent] if directory.parent.name == CLUSTERS else []
     for each in (directory, *named):
         if any(each.iterdir()):

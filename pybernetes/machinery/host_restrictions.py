@@ -65,7 +65,7 @@ NOT_DELEGATED: Final = Restriction(
     " | sudo tee /etc/systemd/system/user@.service.d/delegate.conf && sudo systemctl daemon-reload",
 )
 NO_SCOPE: Final = Restriction(
-    "the node was not started in a delegated systemd scope", "pybernetes down && pybernetes up"
+    "this node was started without cgroups", "stop the cluster, and start it with `pybernetes up`"
 )
 
 _WAITING: Final = re.compile(r"the container needs namespaces for \w+, but (.*)")

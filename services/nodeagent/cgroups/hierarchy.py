@@ -27,9 +27,12 @@ from ..core.resources.files import (
 )
 from ..core.resources.groups import Values
 from ..core.resources.psi import KINDS, Stalls, stalls_of
+from .delegation import LEAF, missing_controllers
 
 TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
-CONTROLLERS: Final = ("cpu", "cpuacct", "memory", "pids", "hugetlb")
+CONTROLLERS: Final = ("memory", "cpu", "cpuacct", "pids", "hugetlb")
+"""Memory comes first. A cgroup v2 with processes refuses it, but would accept cpu or pids and then
+allow its children only threads."""
 IO_V1: Final = "blkio"
 IO_V2: Final = "io"
 """Only counts disk I/O: where it is not delegated to us, limits apply without it."""
@@ -52,6 +55,10 @@ class Hierarchy(Protocol):
 
     def change(self, group: str, values: Values) -> None:
         """Give other settings to a group that is there."""
+        ...
+
+    def missing_controllers(self) -> set[str]:
+        """Return those of cpu and memory that cannot be limited."""
         ...
 
     def remove(self, group: str) -> None:
@@ -111,14 +118,33 @@ class V2:
         for name in filter(None, group.split("/")):
             offered = _read(path / "cgroup.controllers").split()
             on = _read(path / "cgroup.subtree_control").split()
-            for controller in {*CONTROLLERS} & {*offered} - {*on}:
-                (path / "cgroup.subtree_control").write_text(f"+{controller}")
+            for controller in CONTROLLERS:
+                if controller in offered and controller not in on:
+                    self._enable(path, controller)
             if IO_V2 in offered and IO_V2 not in on:
                 with suppress(OSError):
                     (path / "cgroup.subtree_control").write_text(f"+{IO_V2}")
             path /= name
             path.mkdir(exist_ok=True)
         self.change(group, values)
+
+    def _enable(self, path: Path, controller: str) -> None:
+        """Pass a controller on. The cgroup of a container or a scope must first be emptied."""
+        must_be_empty = path == self._mount.path and (path / "cgroup.type").exists()
+        until_s = time.monotonic() + ENDING_S
+        while True:
+            if must_be_empty:
+                _move_processes(path, path / LEAF)
+            try:
+                return _write(path, Setting(controller, "cgroup.subtree_control", f"+{controller}"))
+            except OSError as error:  # EBUSY: a process has forked meanwhile, or is still exiting
+                if not must_be_empty or error.errno != errno.EBUSY or time.monotonic() > until_s:
+                    raise
+                time.sleep(LOOK_S)
+
+    def missing_controllers(self) -> set[str]:
+        """Return those of cpu and memory that cannot be limited."""
+        return missing_controllers(self._mount.path)
 
     def change(self, group: str, values: Values) -> None:
         """Give other settings to a group that is there."""
@@ -194,6 +220,10 @@ class V1:
         for each in settings_v1(values):
             if each.controller in self._mounts:
                 _write(_at(self._mounts[each.controller], group), each)
+
+    def missing_controllers(self) -> set[str]:
+        """Return those of cpu and memory that cannot be limited."""
+        return {"cpu", "memory"} - self._mounts.keys()
 
     def remove(self, group: str) -> None:
         """Remove a group and all below it, and end what still runs there."""
@@ -300,6 +330,13 @@ def _read(path: Path) -> str:
         if error.errno in (errno.ENODEV, errno.EOPNOTSUPP):  # it is being removed
             return ""
         raise
+
+
+def _move_processes(source: Path, target: Path) -> None:
+    for pid in _read(source / PROCESSES).split():
+        target.mkdir(exist_ok=True)
+        with suppress(ProcessLookupError):
+            (target / PROCESSES).write_text(pid)
 
 
 def _groups(path: Path) -> set[str]:

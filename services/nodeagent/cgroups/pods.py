@@ -16,6 +16,7 @@ from typing import Any, Final
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings
+from pybernetes.machinery import host_restrictions
 
 from ..config import Config
 from ..core.node.report import memory_of
@@ -38,9 +39,10 @@ from ..core.resources.groups import (
     shares_of,
 )
 from ..core.resources.psi import Stalls
+from ..privileges import is_root
 from ..uninterrupted import in_thread
-from . import leftovers
-from .hierarchy import Hierarchy, Unavailable, find
+from . import delegation, leftovers
+from .hierarchy import V2, Hierarchy, Mount, Unavailable, find
 
 MOUNTS: Final = Path("/proc/self/mountinfo")
 MEMINFO: Final = Path("/proc/meminfo")
@@ -82,6 +84,18 @@ class PodGroups:
         """Of the operations on the cgroups of pods and QoS classes."""
         self.why_not = why_not
         """Why nothing is limited here; empty where it is."""
+
+    def not_enforced(self, pod_group: str, limits: Limits) -> str:
+        """Return which of a container's limits have no effect, and why; empty if all have."""
+        amounts = {"cpu": limits.cpu_milli, "memory": limits.memory_bytes}
+        ignored = [name for name, amount in amounts.items() if amount]
+        why = self.why_not or "the pod has no cgroup"
+        if ignored and pod_group and self._hierarchy is not None and not self.why_not:
+            ignored = sorted(self._hierarchy.missing_controllers().intersection(ignored))
+            why = str(host_restrictions.NO_CONTROLLERS)
+            if delegation.own_scope():
+                why = str(host_restrictions.NOT_DELEGATED)
+        return f"{' and '.join(ignored)} limits are not enforced: {why}" if ignored else ""
 
     def limit_all(self) -> None:
         """Keep all pods together out of what is reserved for the node's own programs."""
@@ -252,17 +266,24 @@ def open_groups(config: Config, settings: Settings) -> PodGroups:
     if config.runtime == "fake":
         return PodGroups()
     try:
-        if config.node_ip.startswith("127."):
-            raise Unavailable("cgroups require root")
-        hierarchy = find(MOUNTS.read_text())
+        hierarchy = _scope() if config.node_ip.startswith("127.") else find(MOUNTS.read_text())
         held = leftovers.hold(hierarchy, root)
         leftovers.clear(hierarchy)
     except (Unavailable, OSError) as error:
-        why_not = str(error)
+        is_read_only = isinstance(error, OSError) and error.errno == errno.EROFS
+        why_not = str(host_restrictions.CGROUPS_READ_ONLY if is_read_only else error)
         log.warning("pod resource limits are not enforced on this node", why=why_not)
     groups = PodGroups(hierarchy, root, settings, why_not, held)
     groups.limit_all()
     return groups
+
+
+def _scope() -> Hierarchy:
+    """Return the cgroups that systemd has delegated to a rootless cluster. Raises Unavailable."""
+    if scope := delegation.own_scope():
+        return V2(Mount(delegation.MOUNT / scope.lstrip("/"), scope))
+    found = delegation.restriction(is_privileged=is_root())
+    raise Unavailable(found or host_restrictions.NO_SCOPE)
 
 
 def _own_root(config: Config) -> str:

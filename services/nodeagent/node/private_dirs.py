@@ -44,9 +44,7 @@ def register(directory: Path) -> None:
     try:
         (directory / MARKER).touch()
         registry.mkdir(parents=True, exist_ok=True, mode=MODE)
-        for link in registry.iterdir():
-            if not is_private(link):
-                link.unlink(missing_ok=True)
+        prune()
         link = registry / hashlib.sha256(os.fsencode(directory)).hexdigest()[:16]
         link.symlink_to(directory)
     except FileExistsError:  # by another node of the cluster, or an earlier start
@@ -63,11 +61,21 @@ def register(directory: Path) -> None:
 
 def registered() -> list[Path]:
     """Return the registered directories that still hold data."""
+    return [link.resolve() for link in _links() if is_private(link)]
+
+
+def prune() -> None:
+    """Unregister the directories that no longer hold data. Raises OSError."""
+    for link in _links():
+        if not is_private(link):
+            link.unlink(missing_ok=True)
+
+
+def _links() -> list[Path]:
     try:
-        links = list(_registry().iterdir())
-    except OSError:  # `register` has reported why
+        return list(_registry().iterdir())
+    except OSError:  # there are none, or `register` has reported why
         return []
-    return [link.resolve() for link in links if is_private(link)]
 
 
 def is_private(directory: Path) -> bool:

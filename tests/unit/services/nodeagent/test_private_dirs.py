@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from pybernetes.cluster.up import purge
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.node import private_dirs
 
@@ -32,3 +33,10 @@ def test_a_directory_that_is_reused_for_something_else_is_forgotten(
     assert private_dirs.registered() == []
     private_dirs.protect(Config(data_dir=tmp_path / "new"))
     assert [each.resolve() for each in registry.iterdir()] == [tmp_path / "new"]
+
+
+def test_purge_unregisters_only_its_own_directory(tmp_path: Path, registry: Path) -> None:
+    for name in ("purged", "kept"):
+        private_dirs.protect(Config(data_dir=tmp_path / name))
+    purge(tmp_path / "purged")
+    assert [each.resolve() for each in registry.iterdir()] == [tmp_path / "kept"]
