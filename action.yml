@@ -39,6 +39,23 @@ runs:
         ln -sf "$home/venv/bin/pybernetes" "$home/bin/pybernetes"
         ln -sf "$home/venv/bin/pybernetes" "$home/bin/kind"
         echo "$home/bin" >>"$GITHUB_PATH"
+    # Ubuntu 24.04 allows user namespaces only to programs with an AppArmor profile that says so.
+    - name: Allow user namespaces
+      shell: bash
+      run: |
+        bin=$(realpath -- "$RUNNER_TEMP/pybernetes/venv/bin")
+        is_restricted=$("$bin/python" -P -c '
+        from pybernetes.cluster.host_isolation import namespace_restriction
+        from pybernetes.machinery.host_restrictions import APPARMOR
+        print(namespace_restriction() == APPARMOR)')
+        [ "$is_restricted" = True ] || exit 0
+        profile="abi <abi/4.0>, profile \"$bin/pybernetes\" flags=(unconfined) { userns, }"
+        if sudo -n apparmor_parser --replace --skip-cache <<<"$profile"; then
+          echo "Used sudo to load an AppArmor profile that allows $bin/pybernetes user namespaces."
+        else
+          echo "::warning::AppArmor restricts user namespaces, so pods have no images, volumes or" \
+            "cluster DNS. Fix: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0"
+        fi
     - name: Create the cluster
       shell: bash
       env:

@@ -17,6 +17,9 @@ from typing import Any
 import aiohttp
 import yaml
 
+from pybernetes.cluster.host_isolation import namespace_restriction
+from pybernetes.machinery.host_restrictions import Restriction
+
 MANIFEST = Path(__file__).with_name("guestbook.yaml")
 PORT = 30080
 NAMESPACE = "default"
@@ -60,8 +63,15 @@ class Api:
         body = json.dumps(tree)
         name = tree["metadata"]["name"]
         async with self.http.patch(f"{path}/{name}", data=body, headers=kind) as answer:
+            if answer.status != 422 or tree["kind"] != "StatefulSet":
+                await check(answer)
+                return "configured"
+        # An earlier run could not use volumes, and volumeClaimTemplates are immutable.
+        async with self.http.delete(f"{path}/{name}") as answer:
             await check(answer)
-            return "configured"
+        async with self.http.post(path, json=tree) as answer:
+            await check(answer)
+            return "replaced"
 
     async def rolled_out(self, kind: str, name: str) -> None:
         """Return once every replica is updated and available."""
@@ -171,12 +181,11 @@ async def ask(url: str, times: int) -> Counter[str]:
     return pods
 
 
-async def main(kubeconfig: Path) -> None:
+async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
     """Tell the story."""
     async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
-        can_mount = os.geteuid() == 0 or (kubeconfig.parent / "run" / "network.sock").exists()
         for each in yaml.safe_load_all(MANIFEST.read_text()):
-            tree = each if can_mount else without_volumes(each)
+            tree = without_volumes(each) if restriction else each
             print(f"{tree['kind'].lower()}/{tree['metadata']['name']} {await api.apply(tree)}")
         for kind, name in (("statefulset", "guestbook-db"), ("deployment", "guestbook")):
             await api.rolled_out(kind, name)
@@ -193,7 +202,9 @@ async def main(kubeconfig: Path) -> None:
         print("60 more, none failed:", dict(await ask(url, 60)))
         await api.rolled_out("deployment", "guestbook")
         print("three replicas are available again:", dict(await ask(url, 60)))
-        if can_mount:
+        if restriction:
+            print(f"the database has no volume, and would lose its entries, because {restriction}")
+        else:
             print("deleting the database's pod ...")
             await api.replace_pod("guestbook-db-0")
             await reachable(url)
@@ -205,6 +216,5 @@ async def main(kubeconfig: Path) -> None:
 
 if __name__ == "__main__":
     default = Path.home() / ".pybernetes" / "kubeconfig"
-    asyncio.run(
-        main(Path(sys.argv[1] if len(sys.argv) > 1 else os.environ.get("KUBECONFIG", default)))
-    )
+    given = sys.argv[1] if len(sys.argv) > 1 else os.environ.get("KUBECONFIG", default)
+    asyncio.run(main(Path(given), namespace_restriction()))

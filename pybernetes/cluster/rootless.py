@@ -21,14 +21,24 @@ READY = b"ready"
 
 
 def note(spec: ClusterSpec) -> str:
-    """Return what the user of a running cluster must know about its pod network, if anything."""
+    """Return what the user of a running cluster must know about its pods, if anything."""
     if spec.privileged or not spec.nodes or spec.runtime == "fake":
         return ""
-    shared = "Pods share the host's network and have no cluster DNS"
-    if not spec.has_rootless_network:
-        return f"{shared}; --rootless-network=isolated changes that."
-    why = failure(spec.run)
-    return why and f"{shared}: {why}."
+    shared, why = "share the host's network and have no cluster DNS", failure(spec.run)
+    is_shared = bool(why) or not spec.has_rootless_network
+    if is_shared:
+        from pybernetes.services.nodeagent.runtime.process import namespaces
+
+        if restriction := namespaces.restriction(network=False):
+            return (
+                f"Pods {shared}. Those that need an image or a volume wait, because {restriction}\n"
+                "After that, run `pybernetes down` and `pybernetes up --full`."
+            )
+    if why:
+        return f"Pods {shared}: {why}"
+    effects = [f"pods {shared}"] * is_shared
+    effects += ["a container's `command` may run on the host's files"] * (spec.images == "auto")
+    return f"Without --full, {', and '.join(effects)}." if effects else ""
 
 
 def start(spec: ClusterSpec, let_go: Callable[[], None]) -> int | None:

@@ -55,7 +55,8 @@ def test_the_steps_install_the_package_and_create_a_cluster(tmp_path: Path) -> N
     env |= {"PIP_NO_BUILD_ISOLATION": "0", "PIP_NO_COMPILE": "0"}
     try:
         for step in STEPS:
-            names = {key: re.findall(r"inputs\.(\w+)", it)[0] for key, it in step["env"].items()}
+            variables = step.get("env", {})
+            names = {key: re.findall(r"inputs\.(\w+)", it)[0] for key, it in variables.items()}
             own = {key: inputs[name] for key, name in names.items()}
             script = ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]]
             subprocess.run(script, cwd=tmp_path, env=env | own, check=True)

@@ -16,6 +16,7 @@ import pytest
 from pybernetes.cluster import faults, leftovers
 from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import ClusterSpec, load
+from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.services.proxy.firewall import is_bridge_filtered
 from pybernetes.testing.local_cluster import PYBERNETES, run
@@ -277,7 +278,7 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
 
 
 def test_without_user_namespaces_an_event_names_the_cause(rootless: Rootless) -> None:
-    cause = "cannot create a user namespace: a limit in /proc/sys/user is reached"
+    cause = str(NAMESPACE_LIMIT)
     rootless.wrapper = NO_USER_NAMESPACES
     assert cause in rootless.run("up", f"--owner={os.getpid()}")
     for name in "ab":  # they cannot listen on port 80 here

@@ -12,7 +12,7 @@ from pybernetes.api.core_v1 import (
     Pod,
     Secret,
 )
-from pybernetes.machinery import names
+from pybernetes.machinery import host_restrictions, names
 
 from . import probes
 from .findings import LogRequest, Ref, command, kubectl
@@ -44,6 +44,11 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
     """Return what is wrong with one container of a pod that is not finished."""
     status = run.status
     held, end = status.state.waiting, status.state.terminated
+    if held is not None and (restriction := host_restrictions.parse_waiting(held.message)):
+        summary = f"{run.title} cannot start on its node: {restriction.cause}."
+        evidence = [held.message.removesuffix(f", but {restriction}")]
+        step = f"On the node's host: {restriction.fix}"
+        return Cause("HostRestriction", summary, (Ref.of(run.pod),), evidence, step)
     if held is not None and held.reason != "CrashLoopBackOff" and held.message:
         return _cannot_start(inquiry, run, held.reason, held.message)
     if end is not None and end.exit_code == 0 and run.restart_policy != "Always":

@@ -17,11 +17,14 @@ from typing import Any
 from pybernetes.machinery.dataclass import dataclass
 
 from ..core.images.manifests import Blob, ImageError, layer_names
+from ..runtime.process import namespaces
 from ..uninterrupted import in_thread
 from .folders import FOLDER
 from .store import Store
 
 UNPACK = Path(__file__).with_name("unpack.py")
+FORBIDDEN = 3
+"""Its exit code where it cannot confine itself."""
 UNPACKERS = ("isal", "backports.zstd")
 """Packages that it uses; a Python of 3.14 has the second in its library."""
 DOWNLOADS = 3
@@ -139,6 +142,8 @@ async def _unpack(
             if child.returncode is None:
                 child.kill()
                 await child.wait()
+    if code == FORBIDDEN and (restriction := namespaces.restriction(network=False)):
+        raise ImageError(f"unpacking an image needs a user namespace, but {restriction}")
     if code != 0:
         raise ImageError(f"layer {layer.blob.digest}: {said or f'unpacking it ended with {code}'}")
     report: dict[str, Any] = json.loads(said)

@@ -78,22 +78,20 @@ class LocalImages:
             await in_thread(self._store.open)
             self._settle()
 
-    async def root_of(
-        self, config: ContainerConfig, held: ExitStack, tell: Tell
-    ) -> ImageRoot | None:
-        """Return the image that a container runs on, kept until `held` ends.
-
-        None: it runs on the machine's own files. Pulls the image if need be. Raises StartError.
-        """
+    def is_needed(self, config: ContainerConfig) -> bool:
+        """Return whether a container runs on its image, not the host's files. Raises StartError."""
         if self._mode == NEVER:
-            return None
-        name = _reference(config.image)
+            return False
         is_here = self.usable(config) is not None
         has_program = bool(config.command) and _has_program(config)
-        if not wants_image(self._mode, config.command, is_here=is_here, has_program=has_program):
-            return None
+        return wants_image(self._mode, config.command, is_here=is_here, has_program=has_program)
+
+    async def root_of(self, config: ContainerConfig, held: ExitStack, tell: Tell) -> ImageRoot:
+        """Return a container's image, pulled if need be, until `held` ends. Raises StartError."""
         image = await self._held(config, held, tell)
-        return ImageRoot(image, name, tuple(map(self._store.layer, image.layers)))
+        return ImageRoot(
+            image, _reference(config.image), tuple(map(self._store.layer, image.layers))
+        )
 
     async def layers_of(
         self, config: ContainerConfig, held: ExitStack, tell: Tell

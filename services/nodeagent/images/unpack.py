@@ -3,7 +3,7 @@
 Started by file path with a bare interpreter: `unpack DIRECTORY BYTES_MAX PACKAGES...`. The layer
 comes at standard input, as tar, packed or not. Says in the end, as JSON, what came and what it was
 when unpacked (digests, bytes), and which directories it has only because of what is in them; or
-exits with 1 and says what is wrong.
+exits with 1 and says what is wrong, or with FORBIDDEN if it cannot confine itself.
 
 Names in a layer may lead anywhere, by `..` and by links: the directory is our root before the first
 file is made. What the kernel's overlay file system makes of whiteouts is made of those of the
@@ -16,6 +16,7 @@ import ctypes
 import hashlib
 import json
 import os
+import re
 import resource
 import stat
 import sys
@@ -29,11 +30,15 @@ WHITEOUT, OPAQUE, RESERVED = ".wh.", ".wh..wh..opq", ".wh..wh."
 XATTR = "SCHILY.xattr."
 OWN_XATTRS = ("trusted.overlay.", "user.overlay.")
 """What the overlay file system believes; a layer must not tell it."""
+NESTED_WHITEOUTS_SINCE = (6, 8)
+"""Of Linux."""
 MEMORY_BYTES_MAX = 1 << 30
 """Headers may claim to be of any size."""
 CLONE_NEWUSER, CLONE_NEWNS = 0x10000000, 0x00020000
-KEPT_CAPABILITIES = 1 << 0 | 1 << 1 | 1 << 3 | 1 << 4 | 1 << 21 | 1 << 27 | 1 << 31
+CAP_CHOWN, CAP_SYS_ADMIN = 1 << 0, 1 << 21
+KEPT_CAPABILITIES = CAP_CHOWN | 1 << 1 | 1 << 3 | 1 << 4 | CAP_SYS_ADMIN | 1 << 27 | 1 << 31
 """CHOWN, DAC_OVERRIDE, FOWNER, FSETID, SYS_ADMIN (for trusted xattrs), MKNOD and SETFCAP."""
+FORBIDDEN = 3
 CAPABILITY_VERSION = 0x20080522
 DEVICES = {tarfile.CHRTYPE: stat.S_IFCHR, tarfile.BLKTYPE: stat.S_IFBLK}
 
@@ -42,6 +47,10 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 class LayerError(Exception):
     """The layer cannot be unpacked; the text says why."""
+
+
+class Forbidden(LayerError):
+    """The host does not let this process confine itself."""
 
 
 class Stream:
@@ -106,7 +115,9 @@ class Layer:
         self._parents = {"/"}
         self._times = {}
         self._is_root = is_root
-        self._opaque = f"{'trusted' if self._is_root else 'user'}.overlay.opaque"
+        self._xattr = f"{'trusted' if self._is_root else 'user'}.overlay"
+        self._opaque = set()
+        self._whiteouts = set()
 
     def unpack(self):
         """Make all that the archive has."""
@@ -128,7 +139,7 @@ class Layer:
         if not name.startswith(WHITEOUT):
             self._make(member, path)
         elif name == OPAQUE:
-            os.setxattr(parent, self._opaque, b"y")
+            self._make_opaque(parent)
         elif not name.startswith(RESERVED):
             self._hide(f"{parent.rstrip('/')}/{name[len(WHITEOUT) :]}")
 
@@ -146,7 +157,27 @@ class Layer:
             os.mknod(path, stat.S_IFCHR, 0)
         except FileExistsError:
             if os.path.isdir(path) and not os.path.islink(path):
-                os.setxattr(path, self._opaque, b"y")
+                self._make_opaque(path)
+        except PermissionError:
+            self._hide_nested(path)
+
+    def _hide_nested(self, path):
+        """Write the other kind of whiteout: overlayfs, a container's root, refuses the device."""
+        if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < NESTED_WHITEOUTS_SINCE:
+            raise LayerError("images cannot be stored on overlayfs; put --data-dir on a volume")
+        if (parent := split_path(path)[0]) not in self._opaque:
+            os.mknod(path)
+            os.setxattr(path, f"{self._xattr}.whiteout", b"y")
+            os.setxattr(parent, f"{self._xattr}.opaque", b"x")
+            self._whiteouts.add(path)
+
+    def _make_opaque(self, directory):
+        """Hide what the layers below have in a directory."""
+        os.setxattr(directory, f"{self._xattr}.opaque", b"y")
+        self._opaque.add(directory)
+        for path in [each for each in self._whiteouts if split_path(each)[0] == directory]:
+            os.unlink(path)  # it would now be listed as a file
+            self._whiteouts.remove(path)
 
     def _make(self, member, path):
         was_hidden = False
@@ -156,10 +187,13 @@ class Layer:
                 self.implied.discard(path)
                 self._describe(member, path)
                 return
-            was_hidden = stat.S_ISCHR(old.st_mode) and old.st_rdev == 0
+            was_hidden = path in self._whiteouts or (stat.S_ISCHR(old.st_mode) and not old.st_rdev)
+            self._whiteouts.discard(path)
             if stat.S_ISDIR(old.st_mode):
                 rmtree(path)
                 self._parents = {"/"}
+                self._opaque = set(filter(os.path.lexists, self._opaque))
+                self._whiteouts = set(filter(os.path.lexists, self._whiteouts))
             else:
                 os.unlink(path)
         if member.islnk():
@@ -169,7 +203,7 @@ class Layer:
         if member.isdir():
             os.mkdir(path, 0o700)
             if was_hidden:
-                os.setxattr(path, self._opaque, b"y")
+                self._make_opaque(path)
         elif member.issym():
             os.symlink(member.linkname, path)
         elif member.isfifo():
@@ -237,32 +271,46 @@ class Layer:
 
 
 def is_machine_root():
-    """Tell root of the machine from root of a user namespace."""
+    """Tell root of the machine from root of a user namespace or of an unprivileged container."""
     with open("/proc/self/uid_map") as file:
-        return os.geteuid() == 0 and file.read().split()[2] == "4294967295"
+        is_root = os.geteuid() == 0 and file.read().split()[2] == "4294967295"
+    return is_root and bool(capabilities() & CAP_SYS_ADMIN)
+
+
+def capabilities():
+    """Return the first 32 of our effective capabilities."""
+    data = (ctypes.c_uint32 * 6)()
+    libc.capget((ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0), data)
+    return data[0]
+
+
+def enter_user_namespace():
+    """Become root of a new user namespace. Raises OSError."""
+    uid, gid = os.geteuid(), os.getegid()
+    if libc.unshare(CLONE_NEWUSER | CLONE_NEWNS):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    for name, text in (("setgroups", "deny"), ("uid_map", f"0 {uid} 1"), ("gid_map", f"0 {gid} 1")):
+        with open(f"/proc/self/{name}", "w") as file:
+            file.write(text)
 
 
 def confine(directory):
     """Make the directory our root, and keep only what unpacking needs."""
-    uid, gid = os.geteuid(), os.getegid()
-    if uid and libc.unshare(CLONE_NEWUSER | CLONE_NEWNS):
-        raise LayerError("rootless images need user namespaces, which this machine does not allow")
-    if uid:
-        for name, text in (
-            ("setgroups", "deny"),
-            ("uid_map", f"0 {uid} 1"),
-            ("gid_map", f"0 {gid} 1"),
-        ):
-            with open(f"/proc/self/{name}", "w") as file:
-                file.write(text)
-    os.chroot(directory)
+    try:
+        if os.geteuid() != 0:
+            enter_user_namespace()
+        os.chroot(directory)
+    except OSError as error:
+        raise Forbidden(f"cannot chroot to unpack it: {error.strerror}") from error
     os.chdir("/")
     os.umask(0)
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
     sys.meta_path.clear()  # an import would run the layer's code
     header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0)
-    low, high = KEPT_CAPABILITIES & 0xFFFFFFFF, KEPT_CAPABILITIES >> 32
-    if libc.capset(header, (ctypes.c_uint32 * 6)(low, low, 0, high, high, 0)):
+    kept = KEPT_CAPABILITIES & capabilities()
+    if not kept & CAP_SYS_ADMIN:  # containers then have one user, who must own every file
+        kept &= ~CAP_CHOWN
+    if libc.capset(header, (ctypes.c_uint32 * 6)(kept, kept, 0, 0, 0, 0)):
         raise LayerError(f"capset: {os.strerror(ctypes.get_errno())}")
 
 
@@ -293,7 +341,7 @@ def run(arguments):
     try:
         said, code = json.dumps(main(*arguments)), 0
     except LayerError as error:
-        said, code = str(error), 1
+        said, code = str(error), FORBIDDEN if isinstance(error, Forbidden) else 1
     except Exception as error:
         said, code = f"damaged: {error or type(error).__name__}", 1
     os.write(1, said.encode(errors="replace"))

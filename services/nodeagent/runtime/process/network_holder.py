@@ -22,7 +22,7 @@ from pybernetes.component import rootless_network as protocol
 from pybernetes.component.netlink import Netlink
 
 from ..localhost import socket_inside
-from . import network
+from . import namespaces, network
 from .shim import system, users
 
 BACKLOG = 1_024
@@ -40,6 +40,8 @@ def create(directory: Path, bridge: str, node: IPv4Interface, services: str) -> 
 
     The caller has one thread. Raises Forbidden, OSError.
     """
+    if restriction := namespaces.restriction(network=True):
+        raise Forbidden(restriction)
     _step("cannot create a user namespace", users.enter_own)
     kinds = system.CLONE_NEWNET | system.CLONE_NEWNS
     _step("cannot create a network namespace", lambda: system.call("unshare", kinds))
@@ -58,8 +60,7 @@ def _step(what: str, work: Callable[[], object]) -> None:
     except (OSError, system.StartError) as error:
         cause = error.__cause__ or error
         number = getattr(cause, "errno", None) or errno.EPERM
-        why = "a limit in /proc/sys/user is reached" if number == errno.ENOSPC else ""
-        raise Forbidden(f"{what}: {why or os.strerror(number)}") from error
+        raise Forbidden(f"{what}: {os.strerror(number)}") from error
 
 
 def _set_up(bridge: str, node: IPv4Interface, services: IPv4Network) -> None:

@@ -60,7 +60,7 @@ def warning(failure: str, files: PodFiles, container: str) -> str:
         if PORT_CONFLICT in _tail(run.log).lower():
             return (
                 f"{SHARED}. Listen on the pod's IP only, or start the cluster with"
-                " `pybernetes up --rootless-network=isolated`"
+                " `pybernetes up --full`"
             )
     return ""
 

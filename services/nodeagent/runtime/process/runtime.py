@@ -19,6 +19,7 @@ from pathlib import Path
 from pybernetes.component.clock import Clock
 from pybernetes.component.pids import end, pidfd_open
 from pybernetes.component.rootless_network import RootlessNetwork, failure
+from pybernetes.machinery.host_restrictions import Restriction
 
 from ... import log_links
 from ...cgroups.pods import PodGroups
@@ -46,6 +47,7 @@ from .attach import ProcessAttach, attach
 from .exec import ProcessExec, start_exec
 from .files import PodFiles, RunFiles
 from .logs import read_log
+from .modes import refuse
 from .sandbox import create_shared, first_user, refused, remove_shared, set_sysctls
 from .shims import ENTER, ShimServer, end_run, end_unready
 from .spec import spec_of
@@ -207,10 +209,15 @@ class ProcessRuntime(ContainerRuntime):
         is_shared = self.shares_network and not sandbox.get("host_network")
         if is_shared and (warning := rootless.warning(self._no_holder, files, config.name)):
             tell("SharedHostNetwork", warning)
+        restriction, image = await self._restriction(), None
         with ExitStack() as held:
-            image = await self._images.root_of(config, held, tell)
+            if self._images.is_needed(config):
+                refuse("images", restriction)
+                image = await self._images.root_of(config, held, tell)
             target_pid = target["pid"] if target else None
-            spec = spec_of(self._config, self._settings, sandbox, config, image, target_pid)
+            spec = spec_of(
+                self._config, self._settings, sandbox, config, image, target_pid, restriction
+            )
             try:
                 spec |= await in_thread(self._groups.place, group, config.name, config.limits)
             except OSError as error:
@@ -223,12 +230,19 @@ class ProcessRuntime(ContainerRuntime):
                 digest = sha256(f"{uid}/{config.name}/{config.attempt}".encode()).hexdigest()
                 log_links.add(config.log_link, digest)
             await finish(self._start(uid, files.new_run(config.name, config.attempt, spec)))
-        if "cgroups" not in spec and (config.limits.cpu_milli or config.limits.memory_bytes):
-            why = self._groups.why_not or "the pod has no cgroup"
-            tell("LimitsNotEnforced", f"cpu and memory limits are not enforced: {why}")
+        if text := self._groups.not_enforced(group, config.limits):
+            tell("LimitsNotEnforced", text)
         if image is None and self._config.images != NEVER:
             text = f'the host\'s file system, not on image "{config.image}"'
             tell("Created", f"Container created on {text}")
+
+    async def _restriction(self) -> Restriction | None:
+        """Return what forbids namespaces on a rootless node. Raises StartError."""
+        try:
+            async with asyncio.timeout(SHIM_START_TIMEOUT_S):
+                return None if self._privileged else await self._shims.restriction()
+        except TimeoutError as error:
+            raise StartError("RunContainerError", "the container did not start in time") from error
 
     async def _start(self, uid: str, run: RunFiles) -> None:
         """Start a shim; return once its program runs, and its end will be noticed."""
@@ -309,6 +323,7 @@ class ProcessRuntime(ContainerRuntime):
         self, uid: str, config: ContainerConfig, tell: Tell = tell_nobody
     ) -> Sequence[Path]:
         """Return an image's layers, kept until the sandbox is removed. Raises StartError."""
+        refuse("volumes", await self._restriction())
         with ExitStack() as held:
             found = await self._images.layers_of(config, held, tell)
             kept = self._mounted.setdefault(uid, {})
@@ -332,7 +347,10 @@ class ProcessRuntime(ContainerRuntime):
         state = running.state()
         if state is None:
             raise StartError("ContainerNotRunning", f"container {name} is not running")
-        terminals = Path(f"/proc/{state['pid']}/root/dev/ptmx") if tty else None
+        terminals = None
+        if tty:
+            root = "/" if running.spec()["mode"] == "plain" else f"/proc/{state['pid']}/root"
+            terminals = Path(root, "dev/ptmx")
         start = partial(self._shims.ask, ENTER, running.path, argv=list(command), tty=tty)
         return await start_exec(start, terminals=terminals, stdin=stdin)
 

@@ -13,12 +13,15 @@ from contextlib import suppress
 from pathlib import Path
 
 from pybernetes.component.pids import gone, start_time
+from pybernetes.machinery.host_restrictions import Restriction
 
+from ...privileges import is_root
 from ...uninterrupted import in_thread
+from . import namespaces
 from .files import PodFiles, RunFiles
 
 SHIM = Path(__file__).with_name("shim") / "main.py"
-SERVE, RUN, PAUSE, ENTER, USERS = "serve", "run", "pause", "enter", "users"
+SERVE, RUN, PAUSE, ENTER, USERS, PROBE = "serve", "run", "pause", "enter", "users", "probe"
 """What a shim's process is for: the word before a directory in its command line."""
 ROOM = " " * 512
 """Each process writes that directory over this."""
@@ -34,6 +37,7 @@ class ShimServer:
         self._root = root
         self._process: subprocess.Popen[bytes] | None = None
         self._control: socket.socket | None = None
+        self._has_namespaces = False
 
     def start(self) -> socket.socket:
         """Start the server unless it is there; return the socket to it."""
@@ -76,6 +80,17 @@ class ShimServer:
     async def make_users(self, pod: Path, first: int) -> str:
         """Make a pod's namespaces of users, network and messages; return `ok`, or why not."""
         return await self._told(USERS, pod, first=first)
+
+    async def restriction(self) -> Restriction | None:
+        """Return what forbids the namespaces of containers. It may be lifted at any time."""
+        if self._has_namespaces:
+            return None
+        said = await self._told(PROBE, self._root, is_root=is_root())
+        if not said.isdigit():  # out of processes, or killed: starting the container will tell
+            return None
+        found = namespaces.explain(int(said))
+        self._has_namespaces = found is None
+        return found
 
     async def _told(self, verb: str, directory: Path, **more: int) -> str:
         reader, writer = await self.ask(verb, directory, (), **more)

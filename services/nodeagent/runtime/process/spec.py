@@ -4,6 +4,8 @@ import os
 from dataclasses import asdict
 from typing import Any, Final
 
+from pybernetes.machinery.host_restrictions import Restriction
+
 from ...config import Config
 from ...core.images.configuration import STANDARD_PATH
 from ...core.node.settings import Settings
@@ -25,6 +27,7 @@ def spec_of(
     config: ContainerConfig,
     image: ImageRoot | None,
     target_pid: int | None,
+    restriction: Restriction | None,
 ) -> dict[str, object]:
     """Return all but its control groups. Raises StartError for what cannot be."""
     if not config.command and image is None:
@@ -35,7 +38,7 @@ def spec_of(
         )
     has_network = not node.node_ip.startswith("127.")
     own_root = image is not None or bool(sandbox["netns"])  # for the cluster's resolv.conf
-    mode = "root" if has_network else rootless_mode(config, has_own_root=own_root)
+    mode = "root" if has_network else rootless_mode(config, restriction, has_own_root=own_root)
     mounts = config.mounts
     if mode == "plain":
         mounts = [each for each in mounts if not is_dispensable(each)]
@@ -80,9 +83,11 @@ def spec_of(
 
 def _environment(mode: str, sandbox: dict[str, Any], config: ContainerConfig) -> dict[str, str]:
     """Return what a container's environment has unless it says otherwise."""
+    is_switched = mode == "plain" and config.user not in (None, os.getuid())
+    home = "/" if is_switched else os.environ.get("HOME", "/")
     return {
         "PATH": f"{STANDARD_PATH}:{os.environ.get('PATH', '')}".rstrip(":"),
-        "HOME": "/root" if mode == "root" else os.environ.get("HOME", "/"),
+        "HOME": "/root" if mode == "root" else home,
         "HOSTNAME": str(sandbox["hostname"]),
         **({"TERM": "xterm"} if config.tty else {}),
     }

@@ -31,4 +31,4 @@ def test_only_a_port_conflict_is_explained_where_sharing_was_chosen(tmp_path: Pa
     run = files.new_run("web", 0, {})
     assert warning("", files, "web") == ""
     run.log.write_text("listening\n" * 1000 + "OSError: [Errno 98] Address already in use\n")
-    assert "--rootless-network=isolated" in warning("", files, "web")
+    assert "up --full" in warning("", files, "web")

@@ -18,7 +18,7 @@ PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL = 47, 4
 SECCOMP_MODE_FILTER = 2
 CAPABILITY_VERSION = 0x20080522
 INSTRUCTION_BYTES = 8
-CAP_SYS_PTRACE, CAP_SYS_ADMIN = 19, 21
+CAP_SETPCAP, CAP_SYS_PTRACE, CAP_SYS_ADMIN = 8, 19, 21
 
 
 class Filter(ctypes.Structure):
@@ -37,9 +37,13 @@ def confine(spec: Spec) -> None:
         load(spec["seccomp"])
     if "capabilities" in spec and spec["mode"] == "root" and not spec.get("users"):
         keep(spec["capabilities"])
-    if host.is_isolated(spec) and os.geteuid() == 0:  # or root could look behind the masks
-        keep(spec["capabilities"])
-        if {CAP_SYS_PTRACE, CAP_SYS_ADMIN}.isdisjoint(spec["capabilities"]):
+    if "capabilities" in spec and spec["mode"] == "plain" and os.geteuid() == 0:
+        if host.is_isolated(spec) or has_bound(
+            CAP_SETPCAP
+        ):  # an unprivileged container may lack it
+            keep(spec["capabilities"])
+        may_inspect = {CAP_SYS_PTRACE, CAP_SYS_ADMIN}.intersection(spec["capabilities"])
+        if host.is_isolated(spec) and not may_inspect:  # or root could look behind the masks
             host.forbid_inspecting_others()
 
 

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
+from . import host
 from .container import become, execute, join
 from .system import (
     CLONE_NEWPID,
@@ -36,12 +37,15 @@ def enter(request: Spec, streams: Sequence[int], asker: socket.socket) -> int:
         spec = json.load(file)
     with open(f"{request['directory']}/state.json") as file:
         inside = json.load(file)["pid"]
+    spaces = []
     try:
-        enter_users(inside)
-        spaces = others(inside)
-        if not is_ours(inside, "pid"):
-            with open(f"/proc/{inside}/ns/pid") as file:
-                call("setns", file.fileno(), CLONE_NEWPID)
+        # Otherwise it has no namespaces, and those of another user's process are closed to us.
+        if spec["mode"] != "plain" or host.can_isolate():
+            enter_users(inside)
+            spaces = others(inside)
+            if not is_ours(inside, "pid"):
+                with open(f"/proc/{inside}/ns/pid") as file:
+                    call("setns", file.fileno(), CLONE_NEWPID)
     except OSError as error:  # it has just ended
         os.write(streams[2], f"cannot enter the container: {error}\n".encode())
         asker.sendall(str(NOT_ALLOWED).encode())

@@ -50,6 +50,9 @@ def take(spec: Spec) -> None:
     uid, gid, groups = spec.get("uid"), spec.get("gid"), spec.get("groups") or []
     if spec["mode"] == "root":
         give_streams((uid or 0) + spec.get("first_user", 0))
+    elif spec["mode"] == "plain" and uid and os.geteuid() == 0:
+        with suppress(PermissionError):  # without CAP_CHOWN only /dev/stdout cannot be opened
+            give_streams(uid)
     if spec.get("users"):  # from here on, numbers are those of the pod
         call("setns", spec["users"], CLONE_NEWUSER)
         uid, gid = uid or 0, gid or 0

@@ -12,6 +12,7 @@ from contextlib import suppress
 
 from . import host
 from .pseudo import (
+    CGROUPS,
     QUIET,
     control_groups,
     devices,
@@ -67,6 +68,8 @@ def make_root(spec: Spec) -> None:
     others = machine_devices() if is_privileged else []
     if not is_root:  # the network that /sys shows is the machine's: only root may mount that
         given["/sys"] = copy_mount("/sys", MS_RDONLY)
+        if spec.get("cgroups"):  # where programs look for their limits
+            given[CGROUPS] = copy_mount(os.path.dirname(spec["cgroups"][0]), MS_RDONLY)
     if spec.get("shm"):
         given["/dev/shm"] = copy_mount(spec["shm"])
     mount(None, "/", None, MS_REC | MS_PRIVATE)
@@ -218,7 +221,7 @@ def escaped(path: str) -> str:
 
 def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
     """Copy the host's mounts of real file systems, parents first, each without those below."""
-    unseen = [*spec["hidden"], *spec["masked"]]
+    unseen = [*spec["hidden"], *spec["masked"], *spec["files"]]  # a container mounts /etc/hosts
     kinds = {target: kind for target, kind, _ in mounted if kind not in PSEUDO and target != "/"}
     copies = {}
     for number, target in enumerate(sorted(kinds)):

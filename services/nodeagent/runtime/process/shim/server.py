@@ -17,6 +17,7 @@ from . import host, users
 from .descriptors import receive
 from .enter import enter
 from .pause import pause
+from .probe import probe
 from .run import run
 from .system import StartError
 from .types import Spec
@@ -65,6 +66,9 @@ def answer(asker: socket.socket) -> int:
                 return pause(asker)
             case "users":
                 return users.hold(request["directory"], request["first"], asker)
+            case "probe":
+                asker.sendall(b"%d" % probe(is_root=request["is_root"]))
+                return 0
             case "enter":
                 return enter(request, descriptors, asker)
     except (StartError, OSError) as error:

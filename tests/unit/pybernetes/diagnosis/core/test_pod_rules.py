@@ -3,6 +3,7 @@
 import pytest
 
 from pybernetes.diagnosis.core.findings import LogRequest
+from pybernetes.machinery.host_restrictions import APPARMOR, Restriction, format_waiting
 from pybernetes.testing.scenes import Scene, ago, brief, condition, crashing, exited, held, running
 
 PROBE = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 2, "failureThreshold": 3}
@@ -82,6 +83,28 @@ def test_the_summary_says_why_a_container_does_not_run(status, container, reason
     assert [(it.reason, it.summary) for it in scene.everything()] == [
         (reason, f'Container "main" {summary}')
     ]
+
+
+def test_a_restriction_of_the_host_is_reported_with_its_fix():
+    scene = Scene()
+    scene.pod("web", {"state": held("CreateContainerError", format_waiting("volumes", APPARMOR))})
+    [found] = scene.everything()
+    assert found.summary == f'Container "main" cannot start on its node: {APPARMOR.cause}.'
+    assert found.next == f"On the node's host: {APPARMOR.fix}"
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        format_waiting("volumes", Restriction(APPARMOR.cause, "sudo reboot")),
+        f'exec: "{format_waiting("volumes", APPARMOR)}',
+    ],
+)
+def test_text_from_a_pod_is_not_taken_for_a_restriction(message):
+    scene = Scene()
+    scene.pod("web", {"state": held("CreateContainerError", message)})
+    [found] = scene.everything()
+    assert "sudo" not in found.next
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,140 @@
+"""cgroup v2 under systemd and in a container, logout, and Ubuntu's AppArmor. Tests run in order."""
+
+import json
+import shlex
+
+import yaml
+
+from pybernetes.machinery.host_restrictions import APPARMOR, NOT_DELEGATED
+
+from .image import ROOT
+
+LOAD = "pybernetes load /opt/images/busybox.tar"
+SCOPES = "find /sys/fs/cgroup/user.slice -name 'pybernetes-*.scope'"
+SUPERVISOR = "$(xargs <~dev/.pybernetes/run/lock)"
+LIMITS = "cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/cpu.max"
+HOG = "dd if=/dev/zero of=/dev/null bs=200M count=1"
+OOM_KILLED = "{.status.containerStatuses[0].state.terminated.reason}=OOMKilled"
+UBUNTU = """
+abi <abi/4.0>,
+profile ubuntu flags=(attach_disconnected) {
+  deny capability,
+  userns, network, signal, dbus, unix, mqueue, ptrace,
+  /{,**} rwlkm, /** pix, /usr/bin/sudo Ux,
+}
+"""
+"""As Ubuntu 24.04's profile `unprivileged_userns`, which applies once a namespace is created."""
+
+
+def start(name, script, until="condition=Ready", **limits):
+    """Return a script that creates a pod and waits for it."""
+    container = {"name": "main", "image": "busybox", "command": ["sh", "-c", script]}
+    container |= {"imagePullPolicy": "IfNotPresent", "resources": {"limits": limits}}
+    spec = {"containers": [container], "restartPolicy": "Never", "terminationGracePeriodSeconds": 0}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+    return f"""
+    eventually sh -c 'echo "$0" | kubectl create -f -' {shlex.quote(json.dumps(pod))}
+    kubectl wait pod/{name} --timeout=200s --for={shlex.quote(until)} ||
+        {{ kubectl describe pods; exit 1; }}
+    """
+
+
+def restriction(vm, name):
+    program = f"from pybernetes.cluster import host_isolation as h; print(h.{name}_restriction())"
+    return vm.user(f"/opt/checkout/.venv/bin/python -c '{program}'")
+
+
+def configure_logind(vm, setting):
+    vm.root(f"echo {setting} >>/etc/systemd/logind.conf; systemctl restart systemd-logind")
+
+
+def test_rootless_memory_is_limited_and_an_event_says_how_to_delegate_cpu(vm):
+    configure_logind(vm, "UserStopDelaySec=0")
+    vm.root("""
+        mkdir /etc/systemd/system/user@.service.d; cd /etc/systemd/system/user@.service.d
+        printf '[Service]\\nDelegate=\\nDelegate=memory pids\\n' >as-before-252.conf
+        systemctl daemon-reload""")
+    assert restriction(vm, "cgroup") == str(NOT_DELEGATED)
+    said = vm.user(f"""
+        pybernetes up --full; cat ~/.pybernetes/logs/supervisor.log; {LOAD}
+        {start("old", "sleep 9999", memory="64Mi", cpu="500m")}
+        {start("hog", HOG, f"jsonpath={OOM_KILLED}", memory="64Mi")}
+        kubectl get events --field-selector reason=LimitsNotEnforced -o jsonpath={{..message}}""")
+    assert said.splitlines()[-1] == f"cpu limits are not enforced: {NOT_DELEGATED}"
+
+
+def test_without_lingering_the_cluster_outlives_the_login_as_other_processes_do(vm):
+    vm.root("eventually sh -c 'loginctl show-user dev -p State | grep closing'")
+    vm.root(f"systemctl is-active user@1000; grep pybernetes- /proc/{SUPERVISOR}/cgroup")
+    assert restriction(vm, "linger") == "None"
+
+
+def test_a_new_supervisor_finds_the_cgroups_and_down_removes_them(vm):
+    scope = vm.root(SCOPES)
+    vm.root(NOT_DELEGATED.fix)
+    said = vm.user(f"""
+        kill -9 {SUPERVISOR}; pybernetes up; cat ~/.pybernetes/logs/supervisor.log
+        {start("new", "sleep 9999", memory="32Mi", cpu="500m")}
+        kubectl get --raw /api/v1/nodes/node-1/proxy/stats/summary |
+            jq -e '.pods[] | select(.podRef.name == "old") | .memory.usageBytes > 0'
+        kubectl exec old -- cat /sys/fs/cgroup/memory.max; kubectl exec new -- {LIMITS}""")
+    assert said.splitlines()[-3:] == [str(64 << 20), str(32 << 20), "50000 100000"]
+    assert vm.root(SCOPES) == scope
+    vm.user(f"""pybernetes down --purge; eventually bash -c "! {SCOPES} | grep ." """)
+    vm.root("eventually sh -c '! loginctl show-user dev'")
+
+
+def test_with_lingering_the_cluster_survives_kill_user_processes(vm):
+    configure_logind(vm, "KillUserProcesses=yes")
+    vm.root("USER=dev; " + restriction(vm, "linger").partition("Fix: ")[2])
+    vm.user("pybernetes up")
+    vm.root("eventually sh -c 'loginctl show-user dev -p State | grep lingering'")
+    vm.user("pybernetes status; pybernetes down --purge")
+    assert vm.user("ls ~/.local/state/pybernetes/data-dirs") == ""
+
+
+def test_limits_are_enforced_in_a_privileged_container(vm):
+    inside = f"""
+        set -e; umount /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup
+        for each in /etc/hosts /etc/hostname /etc/resolv.conf; do mount --bind $each $each; done
+        pybernetes up --runtime process
+        {start("hog", HOG, f"jsonpath={OOM_KILLED}", memory="64Mi", cpu="1")}
+        cat /sys/fs/cgroup/cgroup.type"""
+    said = vm.root(f"""
+        export -f eventually
+        systemd-run --scope -p Delegate=yes unshare --cgroup --mount \\
+            bash -c {shlex.quote(f"trap 'pybernetes down --purge >/dev/null' EXIT; {inside}")}""")
+    assert said.splitlines()[-1] == "domain"
+
+
+def on_ubuntu(vm, script):
+    return vm.user(f"export -f eventually; aa-exec -p ubuntu -- bash -ec {shlex.quote(script)}")
+
+
+def test_under_apparmor_the_demo_finishes_and_why_names_the_restriction(vm):
+    vm.root(f"apparmor_parser --replace <<<{shlex.quote(UBUNTU)}")
+    on_ubuntu(vm, "unshare --user true; if unshare -Ur true; then exit 1; fi")
+    said = on_ubuntu(vm, "make -C /opt/checkout demo NODES=1 PYBERNETES_DATA_DIR=$HOME/.pybernetes")
+    assert f"an image or a volume wait, because {APPARMOR}" in said
+    assert f"would lose its entries, because {APPARMOR}" in said
+    assert str(APPARMOR) in on_ubuntu(vm, f"{LOAD} || true")
+    why = on_ubuntu(
+        vm,
+        """kubectl delete deployment,statefulset --all; kubectl run web --image busybox
+        eventually sh -c 'pybernetes why pod/web | grep -B9 sysctl'""",
+    )
+    assert f"On the node's host: {APPARMOR.fix}" in why
+
+
+def test_the_github_action_lifts_the_restriction_for_pybernetes_only(vm):
+    steps = yaml.safe_load((ROOT / "action.yml").read_text())["runs"]["steps"]
+    (step,) = (each["run"] for each in steps if each["name"] == "Allow user namespaces")
+    allow = f"RUNNER_TEMP=~ bash -eo pipefail -c {shlex.quote(step)}"
+    vm.user("pybernetes down --purge; mkdir pybernetes; ln -s /opt/checkout/.venv pybernetes/venv")
+    assert f"Fix: {APPARMOR.fix}" in on_ubuntu(vm, allow)
+    vm.root("echo 'dev ALL=NOPASSWD: ALL' >/etc/sudoers.d/runner")
+    on_ubuntu(
+        vm,
+        f"""{allow}; if unshare -Ur true; then exit 1; fi
+        pybernetes up --full; {LOAD}; {start("web", "sleep 9999")}""",
+    )
