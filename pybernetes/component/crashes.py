@@ -28,7 +28,7 @@ def report(program: str, error: BaseException) -> None:
     import traceback
 
     text = f"{program} crashed (pid {os.getpid()}):\n{''.join(traceback.format_exception(error))}"
-    for path in filter(None, (os.environ.get(VARIABLE), *_links)):
+    for path in (os.environ.get(VARIABLE, ""), *map(str, _links)):
         # Usually nobody collects. The traceback is in the process's log in any case.
         with suppress(OSError), open(os.open(path, os.O_WRONLY | os.O_APPEND), "wb", 0) as file:
             file.write((text + END).encode(errors="backslashreplace"))
