@@ -18,6 +18,10 @@ END = "\0"
 _links: list[Path] = []
 
 
+class Fatal(Exception):
+    """Ends a service by design. It exits with 1 and the message, which is not a crash."""
+
+
 def report_through(link: Path) -> None:
     """Make this process and its forks also report to whoever collects at `link`."""
     _links.append(link)

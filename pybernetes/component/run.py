@@ -110,7 +110,8 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
         uvloop.run(main())
     except Exception as error:
         causes = _causes(error)
-        if started.is_set() or any(isinstance(each, BUGS) for each in causes):
+        unplanned = [each for each in causes if not isinstance(each, crashes.Fatal)]
+        if any(started.is_set() or isinstance(each, BUGS) for each in unplanned):
             log.exception("crashed")
             crashes.report(program, error)
         for cause in causes:

@@ -15,6 +15,7 @@ from queue import SimpleQueue
 from threading import Thread as OsThread
 from typing import Protocol, TypeVar, cast
 
+from pybernetes.component.crashes import Fatal
 from pybernetes.component.files import sync_directory
 
 from .space import Space
@@ -37,7 +38,7 @@ DAMAGE_ADVICE = (
 """To whoever has files that are not as they were written."""
 
 
-class DiskFailed(Exception):
+class DiskFailed(Fatal):
     """The disk did not take what must be kept: nobody knows what it holds, so the process ends.
 
     Not an OSError: nobody may take it for a connection that broke.

@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 
 from pybernetes.component.clock import Clock
+from pybernetes.component.crashes import Fatal
 from pybernetes.component.logs import get_logger
 from pybernetes.component.tls import TlsFiles
 
@@ -45,7 +46,7 @@ LAST_WORDS_S = 0.2
 log = get_logger("store")
 
 
-class RemovedFromCluster(Exception):
+class RemovedFromCluster(Fatal):
     """The others have let us go: there is nothing left to do."""
 
 
