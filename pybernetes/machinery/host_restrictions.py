@@ -62,7 +62,8 @@ NOT_DELEGATED: Final = Restriction(
     "systemd does not delegate both the cpu and the memory controller to users",
     "sudo mkdir -p /etc/systemd/system/user@.service.d"
     " && printf '[Service]\\nDelegate=cpu memory pids\\n'"
-    " | sudo tee /etc/systemd/system/user@.service.d/delegate.conf && sudo systemctl daemon-reload",
+    " | sudo tee /etc/systemd/system/user@.service.d/delegate.conf && sudo systemctl daemon-reload"
+    " && systemctl --user daemon-reexec",
 )
 NO_SCOPE: Final = Restriction(
     "this node was started without cgroups", "stop the cluster, and start it with `pybernetes up`"

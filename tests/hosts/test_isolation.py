@@ -10,6 +10,7 @@ from pybernetes.machinery.host_restrictions import APPARMOR, NOT_DELEGATED
 from .image import ROOT
 
 LOAD = "pybernetes load /opt/images/busybox.tar"
+ALLOW_SUDO = "echo 'dev ALL=NOPASSWD: ALL' >/etc/sudoers.d/dev"
 SCOPES = "find /sys/fs/cgroup/user.slice -name 'pybernetes-*.scope'"
 SUPERVISOR = "$(xargs <~dev/.pybernetes/run/lock)"
 LIMITS = "cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/cpu.max"
@@ -71,7 +72,8 @@ def test_without_lingering_the_cluster_outlives_the_login_as_other_processes_do(
 
 def test_a_new_supervisor_finds_the_cgroups_and_down_removes_them(vm):
     scope = vm.root(SCOPES)
-    vm.root(NOT_DELEGATED.fix)
+    vm.root(ALLOW_SUDO)
+    vm.user(f"{NOT_DELEGATED.fix}; sudo rm /etc/sudoers.d/dev")
     said = vm.user(f"""
         kill -9 {SUPERVISOR}; pybernetes up; cat ~/.pybernetes/logs/supervisor.log
         {start("new", "sleep 9999", memory="32Mi", cpu="500m")}
@@ -89,7 +91,7 @@ def test_with_lingering_the_cluster_survives_kill_user_processes(vm):
     vm.root("USER=dev; " + restriction(vm, "linger").partition("Fix: ")[2])
     vm.user("pybernetes up")
     vm.root("eventually sh -c 'loginctl show-user dev -p State | grep lingering'")
-    vm.user("pybernetes status; pybernetes down --purge")
+    vm.user("eventually pybernetes status; pybernetes down --purge")
     assert vm.user("ls ~/.local/state/pybernetes/data-dirs") == ""
 
 
@@ -132,7 +134,7 @@ def test_the_github_action_lifts_the_restriction_for_pybernetes_only(vm):
     allow = f"RUNNER_TEMP=~ bash -eo pipefail -c {shlex.quote(step)}"
     vm.user("pybernetes down --purge; mkdir pybernetes; ln -s /opt/checkout/.venv pybernetes/venv")
     assert f"Fix: {APPARMOR.fix}" in on_ubuntu(vm, allow)
-    vm.root("echo 'dev ALL=NOPASSWD: ALL' >/etc/sudoers.d/runner")
+    vm.root(ALLOW_SUDO)
     on_ubuntu(
         vm,
         f"""{allow}; if unshare -Ur true; then exit 1; fi

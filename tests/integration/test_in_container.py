@@ -55,8 +55,8 @@ async def story(registry):
     async with running("process", pathlib.Path(sys.argv[1]), images="auto") as bench:
         await bench.sandbox(hosts="10.0.0.1 web", resolv_conf="nameserver 10.0.0.2")
         print(*await bench.run("cat /etc/hostname /etc/hosts; echo; cat /etc/resolv.conf"))
-        made = registry.add("app:1", image(busybox(), BASE, OVER, Cmd=["/bin/sh", "-c", "echo /[abc]/*"]))
-        print(*await bench.run("", image=made, command=[]))
+        made = image(busybox(), BASE, OVER, Cmd=["/bin/sh", "-c", "echo /[abc]/*"])
+        print(*await bench.run("", image=registry.add("app:1", made), command=[]))
 
 with ImageRegistry() as registry:
     asyncio.run(story(registry))
