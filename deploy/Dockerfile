@@ -1,12 +1,19 @@
 # From the root of the repository: docker build -f deploy/Dockerfile -t pybernetes .
 ARG BASE=python:3.11-slim
-
-FROM $BASE AS build
-COPY . /src
-RUN python3 -m pip install --no-cache-dir --root=/installed --constraint=/src/constraints.txt /src
-
 FROM $BASE
-COPY --from=build /installed /
+ARG PIP_BREAK_SYSTEM_PACKAGES=1
+
+# The dependencies come first, so that their layer stays cached when only the code changes.
+COPY pyproject.toml constraints.txt /src/
+RUN cd /src && python3 -c 'import tomllib; \
+        print(*tomllib.load(open("pyproject.toml", "rb"))["project"]["dependencies"], sep="\n")' \
+        >requirements.txt \
+    && python3 -m pip install --no-cache-dir --constraint=constraints.txt -r requirements.txt
+
+# `pybernetes up --in-docker` passes a wheel of the installed package.
+ARG PACKAGE=/src
+COPY . /src
+RUN python3 -m pip install --no-cache-dir --no-deps "$PACKAGE"
 COPY deploy/entrypoint.sh /usr/local/bin/entrypoint.sh
 ENV PYBERNETES_DATA_DIR=/var/lib/pybernetes
 # Pods' overlay mounts cannot be on the container's own overlay.

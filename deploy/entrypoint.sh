@@ -11,15 +11,6 @@ run() { "$@" & wait $!; }
 trap 'kill ${!-} 2>/dev/null || true; pybernetes down; exit $?' TERM INT
 rm -f /run/ready
 
-# In cgroup v2, a group with processes cannot pass controllers on to the pods' groups.
-if [ -e /sys/fs/cgroup/cgroup.type ]; then
-    mkdir -p /sys/fs/cgroup/init
-    for pid in $(cat /sys/fs/cgroup/cgroup.procs); do
-        echo "$pid" >/sys/fs/cgroup/init/cgroup.procs || [ ! -e "/proc/$pid" ]
-    done 2>/dev/null
-    sed 's/[^ ][^ ]*/+&/g' /sys/fs/cgroup/cgroup.controllers >/sys/fs/cgroup/cgroup.subtree_control
-fi
-
 # `join` needs a quorum, which may need this machine.
 if [ "$1" = join ] && [ -e "$data/machine-servers" ] && [ ! -e "$data/join.partial" ]; then
     set -- up

@@ -4,7 +4,8 @@ import argparse
 import os
 import shlex
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -56,8 +57,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             arguments = argparse.Namespace(command=_kind, rest=given[1:])
         else:
             build_parser().parse_args(given or ["--help"], arguments)
-        command: Callable[[argparse.Namespace], int] = arguments.command
-        code = command(arguments)
+        code = _run(given, arguments)
         sys.stdout.flush()
         return code
     except (ClusterError, UnicodeError) as error:
@@ -76,6 +76,23 @@ def main(argv: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt:
         print("pybernetes: interrupted", file=sys.stderr)
         return 130
+
+
+def _run(given: Sequence[str], arguments: argparse.Namespace) -> int:
+    is_in_docker = getattr(arguments, "in_docker", False)
+    with suppress(ClusterError):  # the command reports an invalid directory, if it needs one
+        is_in_docker |= "data_dir" in arguments and places.is_in_docker(data_dir(arguments))
+    if is_in_docker:
+        from .in_docker import commands
+
+        return commands.run(given, arguments)
+    is_start = given[0] in ("up", "restore", "join") or (given[0] == "kind" and "create" in given)
+    if is_start and sys.platform != "linux":
+        raise ClusterError(
+            f"a cluster needs Linux, and this is {sys.platform}; run one in Docker with"
+            " `pybernetes up --in-docker`"
+        )
+    return int(arguments.command(arguments))
 
 
 def _open_standard_streams() -> None:
@@ -269,7 +286,7 @@ def _list(arguments: argparse.Namespace) -> int:
     rows = [
         {
             "name": found.name,
-            "state": found.state,
+            "state": _state_of(found),
             "nodes": found.spec.nodes if found.spec else 0,
             "simulated_nodes": found.spec.simulated_nodes if found.spec else None,
             "api": _api_of(found.spec),
@@ -287,6 +304,14 @@ def _list(arguments: argparse.Namespace) -> int:
         lines.append([str(cell or "-") for cell in cells])
     print(*table(("NAME", "STATE", "NODES", "API", "DATA DIRECTORY"), lines), sep="\n")
     return 0
+
+
+def _state_of(found: places.Found) -> str:
+    if found.supervisor or not places.is_in_docker(found.directory):
+        return found.state
+    from .in_docker import container
+
+    return "unsupervised" if container.of(found.directory).is_running() else "down"
 
 
 def _api_of(spec: ClusterSpec | None) -> str:

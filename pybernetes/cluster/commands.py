@@ -12,7 +12,7 @@ from pathlib import Path
 from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 
 from . import leftovers, places
-from .spec import ClusterError, ClusterSpec, load
+from .spec import ClusterError, ClusterSpec
 
 UP_TIMEOUT_S = 120
 UP_TIMEOUT_MAX_S = 10**9
@@ -93,7 +93,7 @@ def data_dir(arguments: argparse.Namespace) -> Path:
 def existing(arguments: argparse.Namespace) -> ClusterSpec:
     """Return the selected cluster, and use its transport. Raises ClusterError."""
     directory = data_dir(arguments)
-    spec = load(directory)
+    spec = places.cluster_in(directory)
     if spec is None:
         raise ClusterError(
             f"there is no cluster in {directory}; create one with `pybernetes up`"

@@ -5,15 +5,21 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.machinery.dataclass import dataclass
 
 from . import leftovers
-from .spec import CLUSTERS, CONTEXT, ClusterError, ClusterSpec, load
+from .spec import CLUSTERS, CONTEXT, ISOLATED, ClusterError, ClusterSpec, load
 
 DEFAULT = "default"
 """The cluster of whoever gives no name: it lives in the home directory itself."""
+
+IN_DOCKER = "in-docker.json"
+"""Names a cluster's container. It replaces cluster.json, so `load` refuses the directory."""
+MIRROR = "container"
+"""For a cluster in Docker, the directory with a copy of the container's cluster.json."""
 
 _NAME = re.compile(r"[a-z0-9]([-.a-z0-9]{0,61}[a-z0-9])?")
 
@@ -81,6 +87,25 @@ def context_of(directory: Path) -> str:
     return f"{CONTEXT}-{hashlib.sha256(os.fsencode(directory)).hexdigest()[:8]}"
 
 
+def is_in_docker(directory: Path) -> bool:
+    """Return whether `up --in-docker` made a data directory."""
+    return os.path.exists(directory / IN_DOCKER)
+
+
+def mirrored(directory: Path) -> ClusterSpec | None:
+    """Return a cluster in Docker as the host sees it; None until it has started once.
+
+    Like an isolated rootless cluster, it has no routes or firewall rules on the host.
+    """
+    spec = load(directory / MIRROR)
+    return spec and replace(spec, data_dir=directory, privileged=False, rootless_network=ISOLATED)
+
+
+def cluster_in(directory: Path) -> ClusterSpec | None:
+    """Return the cluster of a data directory, for its clients. Raises ClusterError."""
+    return mirrored(directory) if is_in_docker(directory) else load(directory)
+
+
 def find() -> Iterator[Found]:
     """Yield the clusters of the home directory; and those elsewhere that run, if they are ours."""
     seen = set()
@@ -88,7 +113,7 @@ def find() -> Iterator[Found]:
     names = sorted(each.name for each in named.iterdir()) if named.is_dir() else []
     for name in (DEFAULT, *names):
         directory = home() if name == DEFAULT else named / name
-        if (directory / "cluster.json").exists():
+        if (directory / "cluster.json").exists() or is_in_docker(directory):
             seen.add(directory)
             yield _look(name, directory)
     for directory in sorted(leftovers.supervised() - seen):
@@ -110,7 +135,7 @@ def networks_last_used() -> dict[str, float]:
 
 def _look(name: str, directory: Path) -> Found:
     try:
-        spec = load(directory)
+        spec = cluster_in(directory)
     except ClusterError:
         spec = None
     return Found(name, directory, spec, leftovers.locked_by(directory / "run"))

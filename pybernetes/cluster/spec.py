@@ -314,8 +314,7 @@ def validate(spec: ClusterSpec) -> None:
         raise ClusterError("--context: Required value")
     _validate_lifetime(spec)
     _validate_no_masquerade(spec)
-    _validate_load_balancer(spec)
-    _validate_ingress(spec)
+    _validate_exposure(spec)
     _validate_backups(spec)
     _validate_machine(spec)
     if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
@@ -382,14 +381,11 @@ def _validate_backups(spec: ClusterSpec) -> None:
         raise ClusterError(f"--backup-keep: Invalid value: {spec.backup_keep}: must be at least 1")
 
 
-def _validate_ingress(spec: ClusterSpec) -> None:
+def _validate_exposure(spec: ClusterSpec) -> None:
     try:
         ingress_ports.parse(spec.ingress)
     except ValueError as error:
         raise ClusterError(f"--ingress: Invalid value: {spec.ingress!r}: {error}") from error
-
-
-def _validate_load_balancer(spec: ClusterSpec) -> None:
     if cidr := spec.load_balancer_cidr:
         try:
             ipaddress.IPv4Network(cidr)
@@ -417,8 +413,7 @@ def load(data_dir: Path) -> ClusterSpec | None:
         raise ClusterError(f"{data_dir} is a file; --data-dir must be a directory")
     if not path.exists():
         there = [entry.name for entry in data_dir.iterdir()] if data_dir.is_dir() else []
-        strangers = [name for name in there if name != CLUSTERS and not name.endswith(".partial")]
-        if strangers:
+        if strangers := [name for name in there if not _is_leftover(data_dir / name)]:
             raise ClusterError(
                 f"{data_dir} is not a cluster's data directory: it has no cluster.json but"
                 f" contains {', '.join(sorted(strangers)[:5])}; use a different --data-dir"
@@ -443,6 +438,12 @@ def load(data_dir: Path) -> ClusterSpec | None:
             f"{path} is damaged ({error}); repair it, or remove {data_dir} to start over"
         ) from error
     raise ClusterError(f"{path} has format {found}, this version reads format 1 or 2")
+
+
+def _is_leftover(path: Path) -> bool:
+    """`kind delete cluster` leaves $KUBECONFIG without a cluster, and that may point here."""
+    is_unused = path.name == "kubeconfig" and path.is_file() and b"server" not in path.read_bytes()
+    return is_unused or path.name == CLUSTERS or path.name.endswith(".partial")
 
 
 def save(spec: ClusterSpec) -> None:
@@ -486,5 +487,4 @@ def reconcile(saved: ClusterSpec | None, wanted: ClusterSpec, given: frozenset[s
             "--etcd-servers: the cluster's data would stay behind; move it with `pybernetes backup`"
             " and `pybernetes restore` (docs/backup.md)"
         )
-    changes = {name: getattr(wanted, name) for name in CHANGEABLE}
-    return replace(saved, **{name: changes[name] for name in changes if name in given})
+    return replace(saved, **{name: getattr(wanted, name) for name in CHANGEABLE if name in given})

@@ -23,6 +23,7 @@ SHAPE = (
     *("cloud_provider", "provider_id", *BACKUP_SCHEDULE),
 )
 
+IS_UP = "The cluster is up"
 FULL = {"rootless_network": ISOLATED, "images": "always"}
 """The fields that --full sets."""
 
@@ -42,6 +43,15 @@ def add_commands(commands: Commands) -> None:
         " short for --images always --rootless-network isolated"
     )
     up.add_argument("--full", action="store_true", help=help)
+    help = (
+        "create the cluster in one privileged Docker container, which needs no root; later"
+        " commands remember it"
+    )
+    up.add_argument("--in-docker", action="store_true", help=help)
+    help = (
+        "with --in-docker: base image with Python and pip; '' unsets it (default python:3.11-slim)"
+    )
+    up.add_argument("--base-image", metavar="IMAGE", help=help)
     _add_shape(up)
     add_schedule_flags(up)
     _add_machines(up)
@@ -165,6 +175,8 @@ def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) ->
 
 def _up(arguments: argparse.Namespace) -> int:
     started_s = time.monotonic()
+    if arguments.base_image is not None:
+        raise ClusterError("--base-image needs --in-docker")
     given = {name: getattr(arguments, name) for name in SHAPE}
     given = {name: value for name, value in given.items() if value is not None}
     for field, value in FULL.items() if arguments.full else ():
@@ -194,8 +206,13 @@ def _up(arguments: argparse.Namespace) -> int:
     if spec.worker:
         print(f"The worker {spec.machine} is up ({time.monotonic() - started_s:.2f} s).")
         return 0
-    print(f"The cluster is up ({time.monotonic() - started_s:.2f} s). Use it with:\n")
-    print(f"  export KUBECONFIG={shlex.quote(str(spec.kubeconfig))}\n  kubectl get nodes\n")
+    announce(spec, started_s)
     if arguments.multi_machine:
         print("To add a machine: pybernetes token create [--control-plane]")
     return 0
+
+
+def announce(spec: ClusterSpec, started_s: float) -> None:
+    """Print that a cluster is up, and how to use it."""
+    print(f"{IS_UP} ({time.monotonic() - started_s:.2f} s). Use it with:\n")
+    print(f"  export KUBECONFIG={shlex.quote(str(spec.kubeconfig))}\n  kubectl get nodes\n")

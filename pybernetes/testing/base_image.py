@@ -4,7 +4,9 @@ It has this Python, pip, the host's shell tools, and wheels repacked from this e
 """
 
 import io
+import json
 import shutil
+import sys
 import tarfile
 import zipfile
 from collections.abc import Iterable
@@ -15,6 +17,7 @@ from pathlib import Path
 from packaging.requirements import Requirement
 
 from .image_layers import Entry, folder, layer
+from .machines.systemd_machine import SystemdMachine
 from .python_image import python_layer, shared_libraries
 
 PROGRAMS = (
@@ -32,6 +35,42 @@ ENV = (
     "PYTHONPATH=/pip",
 )
 PIP_CONF = b"[global]\nno-index = true\nfind-links = /wheels\n"
+NAME = "base"
+RUNC = f"""#!{sys.executable} -IS
+import json, os, sys
+if "--bundle" in sys.argv:
+    file = sys.argv[sys.argv.index("--bundle") + 1] + "/config.json"
+elif "--process" in sys.argv:
+    file = sys.argv[sys.argv.index("--process") + 1]
+else:
+    os.execvp("runc", ["runc", *sys.argv[1:]])
+tree = json.load(open(file))
+for names in tree.get("process", tree)["capabilities"].values():
+    names[:] = set(names) - {{"CAP_SYS_" + it for it in ("BOOT", "MODULE", "RESOURCE", "TIME")}}
+with open(file, "w") as out:
+    json.dump(tree, out)
+os.execvp("runc", ["runc", *sys.argv[1:]])
+"""
+"""Docker 20.10 asks for every capability for a privileged container; lab machines lack some."""
+
+
+def start_docker(machine: SystemdMachine) -> None:
+    """Start a Docker Engine that runs privileged containers and has the image NAME."""
+    machine.env |= {"DOCKER_HOST": "unix:///run/docker.sock", "DOCKER_CONTEXT": "default"}
+    machine.env["DOCKER_BUILDKIT"] = "0"  # BuildKit needs a plugin
+    runc, settings = machine.directory / "runc", machine.directory / "daemon.json"
+    runc.write_text(RUNC)
+    runc.chmod(0o755)
+    runtimes = {"runtimes": {"lab": {"path": str(runc)}}, "default-runtime": "lab"}
+    settings.write_text(json.dumps(runtimes))
+    machine.run(
+        *("systemd-run", "--unit=docker", "--service-type=notify", "--property=Delegate=yes"),
+        *("dockerd", f"--data-root={machine.directory}/docker", f"--config-file={settings}"),
+        "--exec-opt=native.cgroupdriver=cgroupfs",
+    )
+    write(base := machine.directory / "base.tar")
+    changes = [f"--change=ENV {each}" for each in ENV]
+    machine.run("docker", "import", *changes, base, NAME)
 
 
 def write(file: Path) -> None:

@@ -4,7 +4,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -21,22 +20,6 @@ ROOT = Path(__file__).parents[2]
 SERVERS = ("server-1", "server-2", "server-3")
 USER_ID = 1234
 BUILD_TIMEOUT_S = 900
-RUNC = f"""#!{sys.executable} -IS
-import json, os, sys
-if "--bundle" in sys.argv:
-    file = sys.argv[sys.argv.index("--bundle") + 1] + "/config.json"
-elif "--process" in sys.argv:
-    file = sys.argv[sys.argv.index("--process") + 1]
-else:
-    os.execvp("runc", ["runc", *sys.argv[1:]])
-tree = json.load(open(file))
-for names in tree.get("process", tree)["capabilities"].values():
-    names[:] = set(names) - {{"CAP_SYS_" + it for it in ("BOOT", "MODULE", "RESOURCE", "TIME")}}
-with open(file, "w") as out:
-    json.dump(tree, out)
-os.execvp("runc", ["runc", *sys.argv[1:]])
-"""
-"""Docker 20.10 asks for every capability for a privileged container; lab machines lack some."""
 WEB = f"""
 apiVersion: apps/v1
 kind: DaemonSet
@@ -85,21 +68,8 @@ class Host:
         shutil.copytree(ROOT, self.deploy.parent, symlinks=True, ignore=ignored)
         os.chown(self.deploy, USER_ID, USER_ID)
         machine.kubeconfig = self.deploy / "kubeconfig"
-        machine.env |= {"DOCKER_HOST": "unix:///run/docker.sock", "DOCKER_CONTEXT": "default"}
-        machine.env |= {"BASE": "base", "DOCKER_BUILDKIT": "0"}  # BuildKit needs a plugin
-        runc, settings = machine.directory / "runc", machine.directory / "daemon.json"
-        runc.write_text(RUNC)
-        runc.chmod(0o755)
-        runtimes = {"runtimes": {"lab": {"path": str(runc)}}, "default-runtime": "lab"}
-        settings.write_text(json.dumps(runtimes))
-        machine.run(
-            *("systemd-run", "--unit=docker", "--service-type=notify", "--property=Delegate=yes"),
-            *("dockerd", f"--data-root={machine.directory}/docker", f"--config-file={settings}"),
-            "--exec-opt=native.cgroupdriver=cgroupfs",
-        )
-        base_image.write(base := machine.directory / "base.tar")
-        changes = [f"--change=ENV {each}" for each in base_image.ENV]
-        machine.run("docker", "import", *changes, base, "base")
+        machine.env["BASE"] = base_image.NAME
+        base_image.start_docker(machine)
 
     def compose(self, *arguments: str, stdin: str = "") -> str:
         file = self.deploy / "compose.yaml"

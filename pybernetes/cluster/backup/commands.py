@@ -79,16 +79,22 @@ def _location(text: str) -> str:
     return location(text)
 
 
+def place_of(spec: ClusterSpec, destination: str) -> tuple[str, str]:
+    """Return the directory or S3 prefix of a new archive, and its name. Raises ClusterError."""
+    from . import destinations, saving
+
+    location = _location(destination)
+    if location.endswith(destinations.SUFFIXES) and not os.path.isdir(location):
+        return destinations.split(location)
+    return location, saving.archive_name(saving.name_prefix(spec))
+
+
 def _backup(arguments: argparse.Namespace) -> int:
     from . import destinations, history, progress, saving, settings
 
     spec = require_control_plane(existing(arguments))
     progress.refuse_half_restored(spec.data_dir)
-    location = settings.location(arguments.destination or spec.backup_to or ".")
-    if location.endswith(destinations.SUFFIXES) and not os.path.isdir(location):
-        location, name = destinations.split(location)
-    else:
-        name = saving.archive_name(saving.name_prefix(spec))
+    location, name = place_of(spec, arguments.destination or spec.backup_to or ".")
     settings.default_to_saved_credentials(spec)
     target = destinations.destination(location, spec.data_dir)
     is_down = leftovers.locked_by(spec.run) is None and not leftovers.living(spec.run)

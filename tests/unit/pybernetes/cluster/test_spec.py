@@ -91,3 +91,11 @@ def test_nodes_own_disjoint_pod_networks() -> None:
 def test_a_bad_certificate_lifetime_is_refused(tmp_path: Path, lifetime: str) -> None:
     with pytest.raises(ClusterError, match=f"--certificate-lifetime: Invalid value: {lifetime!r}"):
         validate(ClusterSpec(data_dir=tmp_path, certificate_lifetime=lifetime))
+
+
+def test_a_kubeconfig_that_kind_has_emptied_does_not_block_the_directory(tmp_path: Path) -> None:
+    (tmp_path / "kubeconfig").write_text("apiVersion: v1\nclusters: []\n")
+    assert load(tmp_path) is None
+    (tmp_path / "kubeconfig").write_text("clusters: [{cluster: {server: https://a}}]\n")
+    with pytest.raises(ClusterError, match="contains kubeconfig"):
+        load(tmp_path)

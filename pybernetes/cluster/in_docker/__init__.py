@@ -1,0 +1,5 @@
+"""`pybernetes up --in-docker`: a whole cluster in one privileged container.
+
+Commands run in the container through `docker exec`. On the host, the data directory names the
+container and holds copies of the admin credentials. The host side uses nothing specific to Linux.
+"""

@@ -1,0 +1,51 @@
+"""The protocol between the forwarder on the host and the agent in the container.
+
+Docker publishes ports only when it creates a container, but Services and pods open theirs at any
+time. So the container publishes one port. A client sends `TOKEN PORT` and a newline to it, and is
+connected to that port of the container's loopback. For the port REPORTS it gets a line of JSON
+whenever the listening ports or FILES change.
+"""
+
+import asyncio
+import resource
+from contextlib import closing, suppress
+
+PORT = 9_443
+"""Below the ports that a cluster allocates."""
+REPORTS = 0
+TOKEN_VARIABLE = "PYBERNETES_TUNNEL_TOKEN"
+TOKEN_BYTES = 24
+FILES = ("cluster.json", "pki/ca.crt", "pki/admin.crt", "pki/admin.key", "pki/rotation.json")
+"""What the host needs of the data directory to write a kubeconfig."""
+CHUNK_BYTES = 256 << 10
+BACKLOG = 1024
+DESCRIPTORS = 10_240
+"""The most that every version of macOS allows."""
+
+Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+async def join(one: Stream, other: Stream) -> None:
+    """Copy in both directions until both have ended or one fails; then close the streams."""
+    with closing(one[1]), closing(other[1]):
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(_copy(one, other[1]))
+            tasks.create_task(_copy(other, one[1]))
+
+
+async def _copy(source: Stream, target: asyncio.StreamWriter) -> None:
+    with suppress(OSError):
+        while chunk := await source[0].read(CHUNK_BYTES):
+            target.write(chunk)
+            await target.drain()
+        target.write_eof()
+        return
+    source[1].transport.abort()  # which also ends the other direction
+    target.transport.abort()
+
+
+def raise_descriptor_limit() -> None:
+    """Allow many connections: each takes two descriptors, and macOS starts with 256."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = DESCRIPTORS if hard == resource.RLIM_INFINITY else min(hard, DESCRIPTORS)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, wanted), hard))

@@ -1,0 +1,104 @@
+"""The parts of `pybernetes up --in-docker` that need no Docker."""
+
+import socket
+
+import pytest
+
+from pybernetes.cluster import cli
+from pybernetes.cluster.in_docker import agent, container, engine, ports, starting
+from pybernetes.cluster.in_docker.commands import without_selection
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+
+
+@pytest.fixture
+def error(tmp_path, monkeypatch, capsys):
+    """Run a command that fails, on a machine without Docker; return its message."""
+    monkeypatch.setenv("PYBERNETES_DATA_DIR", str(tmp_path))
+    monkeypatch.setenv("PATH", "")
+
+    def run(command):
+        assert cli.main(command.split()) == 1
+        return capsys.readouterr().err
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("command", "message"),
+    [
+        ("up --runtime docker", "--runtime: a cluster in Docker always uses process"),
+        ("up --owner 0", "--owner is not supported"),
+        ("up --multi-machine", "--multi-machine is not supported"),
+        ("up --etcd-cafile ca.crt", "--etcd-cafile is not supported"),
+        ("up --stores 2", "--stores: Invalid value: 2"),
+        ("up --full", "the docker command is not installed"),
+        ("restore file --machine-name a", "--machine-name is not supported"),
+        ("restore s3://bucket/key", "cannot read from S3"),
+        ("env --store", "--store is not supported"),
+        ("token create", "`pybernetes token` is not supported"),
+    ],
+)
+def test_what_cannot_work_in_docker_is_refused(tmp_path, error, command, message):
+    container.of(tmp_path).save()
+    assert message in error(command)
+
+
+def test_a_variable_that_names_a_directory_of_the_host_is_refused(tmp_path, error, monkeypatch):
+    monkeypatch.setenv("PYBERNETES_NODEAGENT_POD_MANIFEST_PATH", str(tmp_path))
+    assert f"cannot use {tmp_path} on the host" in error("up --in-docker")
+
+
+def test_a_remote_engine_is_refused_before_it_is_contacted(error, monkeypatch):
+    monkeypatch.setenv("DOCKER_HOST", "ssh://builder.invalid")
+    assert "the engine at ssh://builder.invalid is remote" in error("up --in-docker")
+
+
+def test_only_a_new_cluster_can_be_put_in_docker(tmp_path, error):
+    assert "--base-image needs --in-docker" in error("up --base-image python")
+    save(ClusterSpec(tmp_path))
+    assert "does not run in Docker" in error("up --in-docker")
+
+
+def test_the_data_directory_is_not_mistaken_for_an_ordinary_one(tmp_path):
+    container.of(tmp_path).save()
+    with pytest.raises(ClusterError, match="contains in-docker.json"):
+        load(tmp_path)
+
+
+def test_the_flags_for_the_container_mean_what_the_user_gave():
+    flags = ["--nodes=2", "--tls-san=a,b", "--no-load-balancer", "--scheduler-config="]
+    given = starting.given_fields(cli.build_parser().parse_args(["up", "--in-docker", *flags]))
+    assert sorted(starting.flags(given)) == sorted(flags)
+    command = ["why", "pod", "--data", "d", "-n", "ns", "web", "--name=two", "--namespace=x"]
+    assert without_selection(command) == ["why", "pod", "-n", "ns", "web", "--namespace=x"]
+
+
+@pytest.mark.parametrize("endpoint", ["unix:///run/docker.sock", "tcp://[::1]:2375", ":2375"])
+def test_local_engines_are_accepted(endpoint):
+    assert engine.of_endpoint(endpoint) is None
+
+
+@pytest.mark.parametrize(
+    ("info", "fix"),
+    [
+        ({"ServerErrors": ["dial unix: connect: permission denied"]}, "usermod -aG docker"),
+        ({"ServerErrors": ["Cannot connect to the Docker daemon"]}, "start docker"),
+        ({"ServerVersion": "28", "SecurityOptions": ["name=rootless"]}, "up --full"),
+    ],
+)
+def test_an_unusable_engine_gets_its_fix(info, fix):
+    assert fix in engine.of_info(info, "", "unix:///run/docker.sock").fix
+
+
+def test_only_listeners_that_the_loopback_reaches_are_forwarded():
+    rows = ["0: 0100007F:0050 - 0A", "1: 0A00600A:0035 - 0A", "2: 00000000:1F90 - 0A"]
+    assert list(agent.listening([*rows, "3: 0100007F:0016 - 01"])) == [80, 8080]
+
+
+def test_a_busy_port_is_replaced_by_another_on_the_loopback():
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        port = busy.getsockname()[1]
+        assert ports.choose(port, port, {port + 1}) > port + 1
+        with ports.listen(port, port) as other:
+            assert other.getsockname()[0] == "127.0.0.1"
+            assert other.getsockname()[1] != port
