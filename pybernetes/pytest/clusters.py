@@ -25,6 +25,7 @@ from pybernetes.cluster.spec import (
 )
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 
+from . import in_docker
 from .access import Access
 from .background import Background
 
@@ -56,6 +57,7 @@ class Cluster:
         spec: ClusterSpec | None = None,
         life: "asyncio.Task[None] | None" = None,
         end: Callable[[], Awaitable[None]] | None = None,
+        container: str = "",
     ) -> None:
         """`life` completes when the cluster has stopped for any reason; `end` stops it."""
         self.kubeconfig = kubeconfig
@@ -64,6 +66,8 @@ class Cluster:
         """A directory for the files of tests."""
         self.spec = spec
         """The locations of its services, data and logs; None for an existing cluster."""
+        self.container = container
+        """For a cluster in Docker, the name of its container."""
         self._background = background
         self._life = life
         self._end = end
@@ -100,6 +104,8 @@ class Cluster:
         """The coroutine behind `settle`; use it within `run` only."""
         from .settling import components_of, settle
 
+        if self.container:
+            return await asyncio.to_thread(in_docker.settle, self.container, timeout_s)
         if self.spec is None:
             raise ValueError("settle: requires a cluster that is running on this machine")
         if self._components is None:
@@ -325,6 +331,13 @@ class Clusters:
     def existing(self, kubeconfig: Path) -> Cluster:
         """Return the cluster that a kubeconfig names; it stays up."""
         home = kubeconfig.parent
+        if places.is_in_docker(home):
+            from pybernetes.cluster.in_docker import container
+
+            name = container.of(home).name
+            return self._keep(
+                Cluster(kubeconfig, self._directory, self._background, container=name)
+            )
         spec = load(home) if (home / "cluster.json").exists() else None
         return self._keep(Cluster(kubeconfig, self._directory, self._background, spec=spec))
 

@@ -5,7 +5,7 @@ import os
 import shutil
 import subprocess
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -19,7 +19,7 @@ from pybernetes.component import rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
-from . import accounts, waiting
+from . import accounts, in_docker, waiting
 from .clusters import SETTLE_S, Cluster
 from .manifests import Manifest, objects
 
@@ -44,6 +44,7 @@ class Namespace:
         self.cluster = cluster
         self.name = name
         self._strays: list[tuple[Resource, str, str]] = []
+        self._listeners = ExitStack()
 
     async def apply(self, *manifests: Manifest) -> Sequence[Json]:
         """Apply objects with server-side apply; return them as stored.
@@ -198,8 +199,8 @@ class Namespace:
         """Return the `host:port` of a Service, once an endpoint is ready.
 
         `port` is the name or number of a port, if there are several. For a privileged port in a
-        rootless cluster, it returns another port or the address of an endpoint. Raises
-        AssertionError when no endpoint becomes ready.
+        rootless cluster, it returns another port or the address of an endpoint; for a cluster in
+        Docker, a local port that is forwarded. Raises AssertionError if no endpoint becomes ready.
         """
         spec = (await self.get("services", service))["spec"]
         ports = [each for each in spec["ports"] if port in ("", each.get("name"), each["port"])]
@@ -211,9 +212,12 @@ class Namespace:
             return any(each.get("addresses") for each in endpoints.get("subsets") or ())
 
         endpoints = await self.wait("endpoints", service, is_ready, WAIT_S)
-        if self.cluster.spec is not None:
+        container = self.cluster.container
+        if self.cluster.spec is not None or container:
             await self.cluster.settled(WAIT_S)  # the proxy knows them, too
         host, number = spec["clusterIP"], ports[0]["port"]
+        if container:
+            return self._listeners.enter_context(in_docker.forwarding(container, host, number))
         shape = self.cluster.spec
         if shape and shape.has_rootless_network and not rootless_network.failure(shape.run):
             return f"{host}:{rootless_network.port_on_host(number)}"
@@ -247,6 +251,7 @@ class Namespace:
 
     async def close(self) -> None:
         """Delete the namespace and what `apply` created elsewhere, without waiting."""
+        await asyncio.to_thread(self._listeners.close)
         resource, client = await self._find("namespaces")
         for each, name, namespace in (*reversed(self._strays), (resource, self.name, "")):
             with suppress(errors.NotFound):  # the test has done it itself

@@ -1,6 +1,7 @@
 """pytest with `pyb`, `pyb_cluster` and `pyb_factory`, run as users do who are not root."""
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -9,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster import leftovers
+from pybernetes.cluster.in_docker.container import Container
 
 pytest_plugins = "pytester"
 
@@ -214,13 +216,17 @@ def test_an_old_pytest_on_windows_fails_only_tests_with_fixtures(
 
 
 ON_MACOS = """
+from urllib.request import urlopen
+
 import pytest
 from pybernetes.pytest import Pyb
 
 
 def test_the_shared_cluster(pyb: Pyb):
-    pyb.apply(WEB)
-    pyb.wait("deployment", "web", "Available")
+    pyb.apply(WEB.replace("port: 80,", "port: 8000,"))
+    assert (address := pyb.address("web")).startswith("127.0.0.1:")
+    with urlopen(f"http://{address}/") as response:
+        assert b"Directory listing" in response.read()
     name = pyb.list("pods")[0]["metadata"]["name"]
     assert pyb.exec(name, "cat", stdin="said") == "said"
     assert "Serving HTTP" in pyb.logs(name)
@@ -236,11 +242,18 @@ def test_a_dedicated_cluster(pyb: Pyb): ...
 """
 
 
-def test_a_kubeconfig_is_enough_without_linux(pytester: pytest.Pytester, pyb_cluster) -> None:
+def test_a_cluster_in_docker_can_be_used_without_linux(pytester, pyb_cluster, monkeypatch) -> None:
+    """The shared cluster stands for it, and this `docker exec` runs commands on the host."""
+    docker = pytester.path / "docker"
+    docker.write_text(f'#!/bin/sh\nshift 4\nexec {sys.executable} "$@"\n')
+    docker.chmod(0o755)
+    monkeypatch.setenv("PATH", str(pytester.path), prepend=os.pathsep)
+    monkeypatch.setenv("PYBERNETES_DATA_DIR", str(pyb_cluster.spec.data_dir))
+    Container(pytester.path / "data", "name").save()
+    shutil.copy(pyb_cluster.kubeconfig, pytester.path / "data")
     (pytester.path / "test_it.py").write_text(WEB + ON_MACOS)
-    (pytester.path / "kubeconfig").write_text(pyb_cluster.kubeconfig.read_text())
     command = (sys.executable, "-m", "pybernetes.testing.without_linux", "pytest")
-    run = pytester.run(*command, "--pyb-kubeconfig=kubeconfig")
+    run = pytester.run(*command, "--pyb-kubeconfig=data/kubeconfig")
     run.assert_outcomes(passed=1, failed=1, errors=1)
     run.stdout.fnmatch_lines(["only Linux can start a cluster*", "Objects, events and logs: *"])
     run.stdout.no_fnmatch_line("*No diagnosis*")
