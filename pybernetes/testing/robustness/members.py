@@ -123,7 +123,10 @@ class Member:
         self.process, self.is_stopping = None, False
 
     def kill(self) -> None:
-        """Take its life without a word."""
+        """Kill it and wait for its end, even while another thread waits for it to stop."""
+        if self.is_stopping and (process := self.process) is not None:
+            process.kill()
+            process.wait(STOP_S)
         self.signal(signal.SIGKILL)
 
     def pause(self) -> None:
