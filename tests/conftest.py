@@ -54,6 +54,8 @@ def pytest_configure(config: pytest.Config) -> None:
     """Collect the crash reports of all processes that this lane starts."""
     text = "crashes(pattern): services may exit with a traceback that matches"
     config.addinivalue_line("markers", text)
+    # After gc.freeze(), Hypothesis does not see on Python 3.14 what refers to its own generator.
+    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
     held = ExitStack()
     config.add_cleanup(held.close)
     config.stash[CRASH_REPORTS] = held.enter_context(crashes.collecting())

@@ -58,7 +58,7 @@ def layer(*entries: Entry) -> bytes:
             member.devmajor, member.devminor = each.device
             member.mtime = 1_000_000_000
             member.pax_headers = {f"SCHILY.xattr.{key}": text for key, text in each.xattrs.items()}
-            tar.addfile(member)
+            archive.write(member.tobuf(tar.format))  # `addfile` would insist on the claimed size
             archive.write(each.content)
             archive.write(b"\0" * (-len(each.content) % tarfile.BLOCKSIZE))
             tar.offset = archive.tell()
