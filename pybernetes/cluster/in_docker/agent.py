@@ -4,9 +4,12 @@ import asyncio
 import hmac
 import json
 import os
+import re
 import signal
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
+from functools import lru_cache
 from pathlib import Path
 
 from .. import leftovers, places
@@ -15,6 +18,8 @@ from . import tunnel
 
 POLL_S = 0.25
 """The kernel has no event for a new listener."""
+RESCAN_S = 3
+"""One socket may replace another between two polls."""
 GREETING_TIMEOUT_S = 10
 STOP_TIMEOUT_S = 50
 """Shorter than Docker's, which kills the container."""
@@ -34,17 +39,30 @@ def listening(table: Iterable[str]) -> Iterator[int]:
             yield int(port, 16)
 
 
-def _report(data: Path) -> bytes:
+def _sockets_in_use() -> tuple[str, ...]:
+    """Return the numbers of TCP sockets in this network namespace."""
+    text = "".join(each.read_text() for each in Path("/proc/net").glob("sockstat*"))
+    return tuple(re.findall(r"TCP6?: inuse (\d+)", text))
+
+
+@lru_cache(maxsize=1)
+def _ports(_version: object) -> list[int]:
+    """Return the listening ports. That takes 10 ms, so the result is kept for a `_version`."""
     ports: set[int] = set()
     for name in ("tcp", "tcp6"):
         with suppress(FileNotFoundError), open(f"/proc/net/{name}") as table:  # IPv6 may be off
             next(table)
             ports.update(listening(table))
+    return sorted(ports - {tunnel.PORT})
+
+
+def _report(data: Path) -> bytes:
+    ports = _ports((_sockets_in_use(), time.monotonic() // RESCAN_S))
     files = {}
     for name in tunnel.FILES:
         with suppress(FileNotFoundError):
             files[name] = (data / name).read_text()
-    return json.dumps({"ports": sorted(ports - {tunnel.PORT}), "files": files}).encode() + b"\n"
+    return json.dumps({"ports": ports, "files": files}).encode() + b"\n"
 
 
 async def _serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -97,8 +97,9 @@ class Container:
     def _run_privileged(self, *arguments: str) -> None:
         done = engine.attempt(*arguments)
         if done.returncode != 0:
+            error = done.stderr.strip().partition("\n")[0]
             refusal = Restriction(
-                f"Docker cannot {arguments[0]} a privileged container: {done.stderr.strip()}",
+                f"Docker cannot {arguments[0]} a privileged container: {error}",
                 "use an engine that allows `docker run --privileged`, or on Linux run `pybernetes"
                 " down --purge` and `pybernetes up --full`",
             )

@@ -6,6 +6,7 @@ It holds the data directory's lock, as a supervisor does, and exits when the con
 import asyncio
 import json
 import os
+import socket
 import sys
 from contextlib import closing, suppress
 from functools import partial
@@ -59,6 +60,8 @@ class Forwarder:
         self, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         with closing(writer), suppress(OSError):  # the container is stopping
+            # asyncio sets this only on sockets that were created with the protocol number.
+            writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await tunnel.join((reader, writer), await self._connect(port))
 
     async def _follow(self, line: bytes) -> None:

@@ -33,7 +33,8 @@ def is_free(port: int) -> bool:
 def choose(usual: int, earlier: int | None, taken: Collection[int]) -> int:
     """Return a free port: the earlier one, the usual one, or one after it. Raises ClusterError."""
     first = port_on_host(usual)
-    for port in [earlier or usual, usual, *range(first, first + ALTERNATIVES)]:
+    candidates: list[int] = [earlier or usual, usual, *range(first, first + ALTERNATIVES)]
+    for port in candidates:
         if port not in taken and is_free(port):
             return port
     raise ClusterError(f"the ports from {first} to {first + ALTERNATIVES - 1} are all in use")
