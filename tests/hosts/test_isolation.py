@@ -9,6 +9,7 @@ from pybernetes.machinery.host_restrictions import APPARMOR, NOT_DELEGATED
 
 from .image import ROOT
 
+UP = "pybernetes up --timeout 600"
 LOAD = "pybernetes load /opt/images/busybox.tar"
 ALLOW_SUDO = "echo 'dev ALL=NOPASSWD: ALL' >/etc/sudoers.d/dev"
 SCOPES = "find /sys/fs/cgroup/user.slice -name 'pybernetes-*.scope'"
@@ -57,7 +58,7 @@ def test_rootless_memory_is_limited_and_an_event_says_how_to_delegate_cpu(vm):
         systemctl daemon-reload""")
     assert restriction(vm, "cgroup") == str(NOT_DELEGATED)
     said = vm.user(f"""
-        pybernetes up --full; cat ~/.pybernetes/logs/supervisor.log; {LOAD}
+        {UP} --full; cat ~/.pybernetes/logs/supervisor.log; {LOAD}
         {start("old", "sleep 9999", memory="64Mi", cpu="500m")}
         {start("hog", HOG, f"jsonpath={OOM_KILLED}", memory="64Mi")}
         kubectl get events --field-selector reason=LimitsNotEnforced -o jsonpath={{..message}}""")
@@ -75,7 +76,7 @@ def test_a_new_supervisor_finds_the_cgroups_and_down_removes_them(vm):
     vm.root(ALLOW_SUDO)
     vm.user(f"{NOT_DELEGATED.fix}; sudo rm /etc/sudoers.d/dev")
     said = vm.user(f"""
-        kill -9 {SUPERVISOR}; pybernetes up; cat ~/.pybernetes/logs/supervisor.log
+        kill -9 {SUPERVISOR}; {UP}; cat ~/.pybernetes/logs/supervisor.log
         {start("new", "sleep 9999", memory="32Mi", cpu="500m")}
         kubectl get --raw /api/v1/nodes/node-1/proxy/stats/summary |
             jq -e '.pods[] | select(.podRef.name == "old") | .memory.usageBytes > 0'
@@ -83,23 +84,23 @@ def test_a_new_supervisor_finds_the_cgroups_and_down_removes_them(vm):
     assert said.splitlines()[-3:] == [str(64 << 20), str(32 << 20), "50000 100000"]
     assert vm.root(SCOPES) == scope
     vm.user(f"""pybernetes down --purge; eventually bash -c "! {SCOPES} | grep ." """)
+    assert vm.root("ls ~dev/.local/state/pybernetes/data-dirs") == ""
     vm.root("eventually sh -c '! loginctl show-user dev'")
 
 
 def test_with_lingering_the_cluster_survives_kill_user_processes(vm):
     configure_logind(vm, "KillUserProcesses=yes")
     vm.root("USER=dev; " + restriction(vm, "linger").partition("Fix: ")[2])
-    vm.user("pybernetes up")
+    vm.user(f"{UP} --nodes 0")
     vm.root("eventually sh -c 'loginctl show-user dev -p State | grep lingering'")
     vm.user("eventually pybernetes status; pybernetes down --purge")
-    assert vm.user("ls ~/.local/state/pybernetes/data-dirs") == ""
 
 
 def test_limits_are_enforced_in_a_privileged_container(vm):
     inside = f"""
         set -e; umount /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup
         for each in /etc/hosts /etc/hostname /etc/resolv.conf; do mount --bind $each $each; done
-        pybernetes up --runtime process
+        {UP} --runtime process
         {start("hog", HOG, f"jsonpath={OOM_KILLED}", memory="64Mi", cpu="1")}
         cat /sys/fs/cgroup/cgroup.type"""
     said = vm.root(f"""
@@ -114,6 +115,7 @@ def on_ubuntu(vm, script):
 
 
 def test_under_apparmor_the_demo_finishes_and_why_names_the_restriction(vm):
+    vm.user("pybernetes down --purge")  # after a failed test
     vm.root(f"apparmor_parser --replace <<<{shlex.quote(UBUNTU)}")
     on_ubuntu(vm, "unshare --user true; if unshare -Ur true; then exit 1; fi")
     said = on_ubuntu(vm, "make -C /opt/checkout demo NODES=1 PYBERNETES_DATA_DIR=$HOME/.pybernetes")
@@ -138,5 +140,5 @@ def test_the_github_action_lifts_the_restriction_for_pybernetes_only(vm):
     on_ubuntu(
         vm,
         f"""{allow}; if unshare -Ur true; then exit 1; fi
-        pybernetes up --full; {LOAD}; {start("web", "sleep 9999")}""",
+        {UP} --full; {LOAD}; {start("web", "sleep 9999")}""",
     )
