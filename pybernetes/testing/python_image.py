@@ -75,8 +75,12 @@ def _content() -> Iterator[tuple[Path, str]]:
         yield path, f"{name}/{relative}"
         if path.suffix == ".so":
             binaries.append(path)
-    for library in sorted(shared_libraries(binaries)):
-        yield Path(library), library.lstrip("/")
+    libraries = {  # those of conda and uv are found relative to the binary that links them
+        f"usr/local/lib/{Path(each).name}" if "/../" in each else each.lstrip("/"): Path(each)
+        for each in sorted(shared_libraries(binaries))
+    }
+    for target, library in libraries.items():
+        yield library, target
     yield busybox_program(), "bin/busybox"
 
 
