@@ -105,7 +105,7 @@ def test_limits_are_enforced_in_a_privileged_container(vm):
         cat /sys/fs/cgroup/cgroup.type"""
     said = vm.root(f"""
         export -f eventually
-        systemd-run --scope -p Delegate=yes unshare --cgroup --mount \\
+        systemd-run --scope --expand-environment=no -p Delegate=yes unshare --cgroup --mount \\
             bash -c {shlex.quote(f"trap 'pybernetes down --purge >/dev/null' EXIT; {inside}")}""")
     assert said.splitlines()[-1] == "domain"
 
