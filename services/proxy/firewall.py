@@ -124,7 +124,8 @@ class Firewall:
                 last_error = str(error)
             self.opened.set()
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._changed.wait(), CHECK_S)
+                async with asyncio.timeout(CHECK_S):
+                    await self._changed.wait()
             await asyncio.sleep(PAUSE_S)
 
     def _report(self, closed: list[Restriction]) -> None:

@@ -199,7 +199,7 @@ def slow_request(machine):
 
 def test_an_upgrade_of_one_machine_is_seamless_and_survives_failures_of_both_proxies(lab):
     machine = lab.add("one")
-    script = "ip -4 route show table all; nft list tables | grep -v 'ip filter$'; true"  # iptables'
+    script = "ip -4 route show table all; nft list tables"
     network_state = partial(machine.run, "sh", "-c", script)
     before = network_state()
     machine.pybernetes("up", RUNTIME)
