@@ -127,6 +127,7 @@ def test_firewalls_that_deny_by_default_are_opened_for_the_cluster_only(lab):
         until(lambda: len(host_network.firewall_restrictions(host.spec)), 1)
         ((cause, fix),) = host_network.firewall_restrictions(host.spec)
         assert "table inet vpn" in cause
+        assert fix in host.pybernetes("up")
         assert not connects(pods.client, outside.address, PORT)
         host.run("sh", "-c", fix.removeprefix("sudo "))
         pods.wait()
