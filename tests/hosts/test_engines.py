@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+UP = "pybernetes up --timeout 600"
 RUNTIME = "kubectl get node node-1 -o jsonpath={.status.nodeInfo.containerRuntimeVersion}"
 DEPLOY = """
 kubectl create deployment web --image=busybox:latest --dry-run=client -o yaml -- \
@@ -27,6 +28,7 @@ sandbox_image = "docker.io/pybernetes/pause:2"
 runtime_type = "io.containerd.runc.v2"
 options = {SystemdCgroup = true}
 END
+rm /etc/cni/net.d/*podman*  # or its plugins would connect the pods
 systemctl restart containerd
 docker save pybernetes/pause:2 | ctr -n k8s.io images import -
 """
@@ -39,19 +41,19 @@ def purged(vm):
 
 
 def test_a_cluster_keeps_its_runtime_and_images_when_docker_is_enabled(vm):
-    vm.root(f"pybernetes up; pybernetes load /opt/images/busybox.tar; {DEPLOY}")
+    vm.root(f"{UP}; pybernetes load /opt/images/busybox.tar; {DEPLOY}")
     vm.root("systemctl enable docker")
     vm.reboot()
-    vm.root(f"docker version; pybernetes up; {FILLED}")
+    vm.root(f"docker version; {UP}; {FILLED}")
     assert vm.root(RUNTIME).startswith("process://")
 
 
 def test_a_member_of_the_docker_group_gets_the_process_runtime_and_dockers_images(vm):
     vm.root("systemctl start docker; usermod -aG docker dev")
-    vm.user("docker load -i /opt/images/busybox.tar; pybernetes up")
+    vm.user(f"docker load -i /opt/images/busybox.tar; {UP}")
     assert vm.user(RUNTIME).startswith("process://")
     vm.user(f"pybernetes load busybox:latest; {DEPLOY} {FILLED}; pybernetes down")
-    said = vm.user("! pybernetes up --runtime docker")
+    said = vm.user(f"! {UP} --runtime docker")
     assert "the Docker runtime needs root" in said
     assert "--in-docker" in said
     vm.user("pybernetes down --purge")
@@ -59,21 +61,21 @@ def test_a_member_of_the_docker_group_gets_the_process_runtime_and_dockers_image
 
 def test_podmans_socket_is_not_taken_for_docker(vm):
     podman = "export DOCKER_HOST=unix:///run/podman/podman.sock"
-    vm.root(f"systemctl start podman.socket; {podman}; pybernetes up")
+    vm.root(f"systemctl start podman.socket; {podman}; {UP}")
     assert vm.root(RUNTIME).startswith("process://")
     assert "is Podman, not Docker" in vm.root("grep chosen ~/.pybernetes/logs/node-1.log")
 
 
 def test_pod_totals_on_docker(vm):
     assert vm.root("systemctl start docker; docker info -f '{{.CgroupDriver}}'") == "systemd"
-    vm.root("pybernetes up --nodes 2")
+    vm.root(f"{UP} --nodes 2")
     assert vm.root(RUNTIME).startswith("docker://")
     check_totals(vm)
     assert vm.root("docker images --quiet --filter dangling=true") == ""
 
 
 def test_pod_totals_on_containerd(vm):
-    vm.root(f"{CONTAINERD} pybernetes up --runtime cri")
+    vm.root(f"{CONTAINERD} {UP} --runtime cri")
     check_totals(vm)
 
 

@@ -89,7 +89,10 @@ async def test_containers_outlive_their_runtime_and_are_followed_again(
     assert run.phase is Phase.EXITED
 
 
-def test_a_cluster_lives_on_containerd(containerd: str, kubectl: None, tmp_path: Path) -> None:
+@pytest.mark.parametrize("cni", ["ours", pytest.param("other", marks=pytest.mark.long)])
+def test_a_cluster_lives_on_containerd(cni, request, kubectl: None, tmp_path: Path) -> None:
+    get = request.getfixturevalue
+    containerd = get("containerd") if cni == "ours" else get("engine").address
     cluster = LocalCluster(tmp_path / "cluster", runtime="cri")
     run(*cluster.up_command, f"--cri-socket={containerd}")
     try:

@@ -8,6 +8,7 @@ import socket
 from dataclasses import replace
 from pathlib import Path
 
+from pybernetes.component.netlink import Netlink
 from pybernetes.rpc.cri import v1_pb2 as pb
 
 from ...config import Config
@@ -52,6 +53,8 @@ class CriSandboxes:
         self.joins = await in_thread(network.is_ours, where)
         if self.joins:
             await in_thread(network.install, where)
+        # With another CNI plugin too, such as Podman's: the agent listens on the node's IP.
+        if self.joins or not await in_thread(_is_local, self._config.node_ip):
             node = bridges.within(self._config.node_ip, self._config.cluster_cidr)
             await in_thread(bridges.ensure_bridge, self._config.bridge, node)
 
@@ -167,6 +170,12 @@ class CriSandboxes:
                 if not left:
                     raise
             await asyncio.sleep(REMOVAL_S)
+
+
+def _is_local(ip: str) -> bool:
+    with Netlink() as links:
+        own = {str(address.ip) for _, address in links.all_addresses()}
+    return ip in own or ip.startswith("127.")
 
 
 def _has_network(status: pb.StatusResponse) -> bool:
