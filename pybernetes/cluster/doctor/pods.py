@@ -103,7 +103,7 @@ class _Trial:
         """Run the client; return each target's error, empty if it works."""
         name = (await self._create_pod("client", node, "probe", json.dumps(targets)))["name"]
         client = await self._wait_for_pod(name, "Succeeded")
-        return dict.fromkeys(targets, "") | json.loads(_message(client) or "{}")
+        return {**dict.fromkeys(targets, ""), **json.loads(_message(client) or "{}")}
 
     async def _create_pod(self, role: str, node: str, *arguments: str) -> Json:
         """Create a pod; return its metadata."""
