@@ -10,6 +10,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError
+from pybernetes.machinery.host_restrictions import Restriction
 
 from .networks import conflicts, load_balancer_problems
 from .plan import host_of
@@ -46,7 +47,7 @@ def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
 
 
 def check_flags(spec: ClusterSpec, given: Collection[str]) -> None:
-    """Raise ClusterError for a flag that names an unusable file, before the flag is saved."""
+    """Raise ClusterError for a flag that names an unusable file or engine, before the flag is saved."""
     if "scheduler_config" in given and spec.scheduler_config:
         from pybernetes.component import yaml_text
         from pybernetes.services.scheduler.core.settings import settings_of
@@ -55,6 +56,13 @@ def check_flags(spec: ClusterSpec, given: Collection[str]) -> None:
             settings_of(yaml_text.read(Path(spec.scheduler_config)))
         except ValueError as error:
             raise ClusterError(f"--scheduler-config: {spec.scheduler_config}: {error}") from error
+    if spec.runtime == "docker" and "runtime" in given and not is_privileged():
+        import asyncio
+
+        from pybernetes.services.nodeagent.runtime.choice import detect_runtime
+
+        if (found := asyncio.run(detect_runtime())).runtime != "docker":
+            raise ClusterError(f"--runtime docker: {Restriction(found.reason, found.fix)}")
     if spec.runtime == "cri" and ("runtime" in given or "cri_socket" in given):
         path = Path(spec.cri_socket.removeprefix("unix:"))
         if path.is_absolute() and not path.is_socket():

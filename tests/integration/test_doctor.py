@@ -101,6 +101,15 @@ def test_bad_flags_are_refused(home, arguments, code, message):
     assert message in done.stderr
 
 
+@pytest.mark.needs("setpriv")
+def test_runtime_docker_without_root_is_refused_before_it_is_saved(home, monkeypatch):
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{home}/docker.sock")
+    done = run(*somebody(), PYBERNETES, "up", "--runtime=docker")
+    assert done.returncode == 1
+    assert "--in-docker" in done.stderr
+    assert not (home / ".pybernetes").exists()
+
+
 @pytest.mark.needs("root")
 def test_a_healthy_cluster_passes_and_keeps_no_objects(cluster):
     found = checks(run(PYBERNETES, "doctor", "--json", f"--data-dir={cluster.data_dir}"))
