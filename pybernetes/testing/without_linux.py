@@ -60,6 +60,7 @@ def _main() -> None:
         for name in [each for each in vars(module) if each.startswith(prefixes)]:
             delattr(module, name)
     vars(import_module("tempfile"))["_O_TMPFILE_WORKS"] = False
+    vars(os)["process_cpu_count"] = os.cpu_count  # from Python 3.13 on, it uses sched_getaffinity
     os.stat, os.readlink = _guarded(os.stat), _guarded(os.readlink)
     sys.addaudithook(_audit)
     sys.platform = "darwin"
