@@ -179,7 +179,7 @@ class _Inquiry:
         return await evidence.ask("scheduler", self._connection.access, self._addresses, call)
 
     async def _output(self, found: Report, subject: str, reply: ExplainReply | None = None) -> str:
-        if spec := self._spec:
+        if (spec := self._spec) and not places.is_in_docker(spec.data_dir):
             client = self._connection.client
             hinted = [await with_hint(spec, client, each) for each in found.findings]
             found = found._replace(findings=of_host(spec) + hinted)

@@ -1,27 +1,76 @@
-"""The README's first commands, for a user without sudo on a host with ufw and Docker."""
+"""The README's first commands, directly and in Docker: no sudo, with ufw. Tests run in order."""
 
 import json
 
 from ..integration.document_steps import steps
 from .image import ROOT
 
-*START, FETCH, STOP = (it.command for it in steps((ROOT / "README.md").read_text(), "quick start"))
+UP, *DEPLOY, FETCH, DOWN = (
+    each.command for each in steps((ROOT / "README.md").read_text(), "quick start")
+)
 # The VM has no registry, so an image of the same name is loaded from Docker.
 STAND_IN = """
 mkdir -p image/www; cp /bin/busybox image; echo hello >image/www/index.html
 tar -C image -c . |
     docker import -c 'ENTRYPOINT ["/busybox", "httpd", "-f", "-h", "/www"]' - traefik/whoami
 """
+HOG = """{"spec": {"containers": [{"name": "hog", "image": "traefik/whoami",
+"command": ["/busybox", "dd", "if=/dev/zero", "of=/dev/null", "bs=200M", "count=1"],
+"resources": {"limits": {"memory": "32Mi"}}}]}}"""
+FETCH_INGRESS = """
+url=$(eventually sh -c "pybernetes status --json | jq -er '.urls[][0]'")
+eventually curl -fsS -H 'Host: web.localhost' "$url"
+"""
+
+
+def passed_checks(vm):
+    checks = json.loads(vm.user("pybernetes doctor --json"))["checks"]
+    assert [each for each in checks if each["status"] != "ok"] == []
+    return {each["name"] for each in checks}
+
+
+def quick_start(vm, up):
+    """Run the commands, and return the output of `up`."""
+    output = vm.user(up)
+    vm.user("\n".join(["pybernetes load traefik/whoami", *DEPLOY]))
+    assert vm.user(f"eventually {FETCH} --silent --fail") == "hello"
+    assert passed_checks(vm) >= {"pod-to-pod", "service", "dns", "api"}
+    return output
+
+
+def test_without_the_docker_group_the_message_names_the_fix(vm):
+    vm.root("ufw --force enable; systemctl start docker")
+    assert "usermod -aG docker" in vm.user("! pybernetes up --in-docker")
 
 
 def test_an_image_serves_a_page(vm):
-    vm.root("ufw --force enable; systemctl enable --now docker; usermod -aG docker dev")
+    vm.root("usermod -aG docker dev")
     vm.user(STAND_IN)
-    before = json.loads(vm.user("pybernetes doctor --json"))["checks"]
-    assert [each for each in before if each["status"] != "ok"] == []
-    vm.user("\n".join([START[0], "pybernetes load traefik/whoami", *START[1:]]))
-    assert vm.user(f"eventually {FETCH} --silent --fail") == "hello"
-    after = json.loads(vm.user("pybernetes doctor --json"))["checks"]
-    assert [each for each in after if each["status"] != "ok"] == []
-    assert after[-1]["name"] == "api"
-    vm.user(STOP)
+    assert "pod" not in passed_checks(vm)
+    assert "Runtime: process, because the Docker runtime needs root" in quick_start(vm, UP)
+    vm.user(f"{DOWN} --purge")
+
+
+def test_an_image_serves_a_page_in_docker_on_the_loopback_only(vm):
+    vm.user("pybernetes down --purge; docker import /opt/images/python.tar python:3.11-slim")
+    quick_start(vm, UP.replace("--full", "--in-docker"))
+    vm.user("kubectl create ingress web --rule 'web.localhost/*=web:80'")
+    assert vm.user(FETCH_INGRESS) == "hello"
+    assert vm.root("ss -Hltn | grep -v ' 127\\.\\|:22 ' || true") == ""
+
+
+def test_a_memory_limit_is_enforced_in_docker(vm):
+    vm.user(f"""
+        kubectl run hog --image traefik/whoami --restart Never --overrides '{HOG}'
+        kubectl wait pod/hog --timeout 240s \\
+            --for 'jsonpath={{.status.containerStatuses[0].state.terminated.reason}}=OOMKilled'
+    """)
+
+
+def test_data_in_docker_survives_down_and_purge_removes_everything(vm):
+    assert "refused" in vm.user(f"{DOWN}; ! kubectl get nodes")
+    vm.user("pybernetes up")
+    assert vm.user(FETCH_INGRESS) == "hello"
+    vm.user("pybernetes down --purge; test ! -e ~/.pybernetes")
+    left = "docker ps -aq; docker volume ls -q; docker images -a --format '{{.Repository}}'"
+    assert sorted(vm.user(left).split()) == ["python", "traefik/whoami"]
