@@ -47,7 +47,7 @@ def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
 
 
 def check_flags(spec: ClusterSpec, given: Collection[str]) -> None:
-    """Raise ClusterError for a flag that names an unusable file or engine, before the flag is saved."""
+    """Raise ClusterError for a flag that names an unusable file or engine, before it is saved."""
     if "scheduler_config" in given and spec.scheduler_config:
         from pybernetes.component import yaml_text
         from pybernetes.services.scheduler.core.settings import settings_of
