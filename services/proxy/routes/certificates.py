@@ -1,7 +1,6 @@
 """Validates TLS Secrets, and creates the Ingress controller's self-signed default certificate."""
 
 import base64
-import os
 import ssl
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -14,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from pybernetes.api.core_v1 import Secret
 from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
+from pybernetes.transport import key_pairs
 
 from ..core.gateway.model import Certificate
 from ..core.routes.references import TlsSecret
@@ -55,11 +55,7 @@ def parse_secret(secret: Secret) -> TlsSecret | str:
 
 def _checked(certificate: Certificate) -> Certificate:
     """Load it as the gateway will, without writing the key to disk. Raises ssl.SSLError."""
-    with open(os.memfd_create("certificate"), "wb") as file:
-        file.write(certificate.chain + b"\n" + certificate.key)
-        file.flush()
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password=b"")
+    key_pairs.load(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), (certificate.chain, certificate.key))
     return certificate
 
 
