@@ -86,28 +86,35 @@ async def _have(
     held: ExitStack,
 ) -> None:
     """Find a layer, or make it once the one `below` is in place."""
-    while (found := await in_thread(store.hold, layer.name)) is None:
-        begun = await in_thread(store.begin, layer.name)
-        if begun is None:
+    # The thread stores its lock itself: a cancelled `in_thread` drops its result.
+    begun: list[tuple[Path, int]] = []
+
+    def hold_or_begin() -> bool:
+        if (lock := store.hold(layer.name)) is not None:
+            held.callback(os.close, lock)
+        elif started := store.begin(layer.name):
+            begun.append(started)
+        return lock is not None or bool(begun)
+
+    try:
+        while not await in_thread(hold_or_begin):  # noqa: ASYNC110 - another process has it
             await asyncio.sleep(LOOK_S)
-            continue
-        directory, found = begun
-        is_whole = False
-        try:
-            async with gate:
-                implied = await _unpack(store, layer, directory, found, content)
-            if below is not None:
-                await asyncio.wait([below])
-                below.result()
-            lower = [store.layer(name) for name in layer.below]
-            await in_thread(_adopt_all, directory, lower, implied)
-            store.finish(layer.name, found)
-            is_whole = True
-        finally:
-            if not is_whole:
-                await in_thread(store.abandon, directory, found)
-        break
-    held.callback(os.close, found)
+        if not begun:
+            return
+        directory, lock = begun[0]
+        async with gate:
+            implied = await _unpack(store, layer, directory, lock, content)
+        if below is not None:
+            await asyncio.wait([below])
+            below.result()
+        lower = [store.layer(name) for name in layer.below]
+        await in_thread(_adopt_all, directory, lower, implied)
+        store.finish(layer.name, lock)
+        begun.clear()
+        held.callback(os.close, lock)
+    finally:
+        if begun:
+            await in_thread(store.abandon, *begun[0])
 
 
 async def _unpack(
