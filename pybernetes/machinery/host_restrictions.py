@@ -63,7 +63,7 @@ NOT_DELEGATED: Final = Restriction(
     "sudo mkdir -p /etc/systemd/system/user@.service.d"
     " && printf '[Service]\\nDelegate=cpu memory pids\\n'"
     " | sudo tee /etc/systemd/system/user@.service.d/delegate.conf && sudo systemctl daemon-reload"
-    " && systemctl --user daemon-reexec",
+    "  # then reboot",
 )
 NO_SCOPE: Final = Restriction(
     "this node was started without cgroups", "stop the cluster, and start it with `pybernetes up`"

@@ -53,9 +53,9 @@ def test_a_member_of_the_docker_group_gets_the_process_runtime_and_dockers_image
     vm.user(f"docker load -i /opt/images/busybox.tar; {UP}")
     assert vm.user(RUNTIME).startswith("process://")
     vm.user(f"pybernetes load busybox:latest; {DEPLOY} {FILLED}; pybernetes down")
-    said = vm.user(f"! {UP} --runtime docker")
-    assert "the Docker runtime needs root" in said
-    assert "--in-docker" in said
+    output = vm.user(f"! {UP} --runtime docker")
+    assert "the Docker runtime needs root" in output
+    assert "--in-docker" in output
     vm.user("pybernetes down --purge")
 
 

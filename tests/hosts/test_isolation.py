@@ -57,12 +57,12 @@ def test_rootless_memory_is_limited_and_an_event_says_how_to_delegate_cpu(vm):
         printf '[Service]\\nDelegate=\\nDelegate=memory pids\\n' >as-before-252.conf
         systemctl daemon-reload""")
     assert restriction(vm, "cgroup") == str(NOT_DELEGATED)
-    said = vm.user(f"""
+    output = vm.user(f"""
         {UP} --full; cat ~/.pybernetes/logs/supervisor.log; {LOAD}
         {start("old", "sleep 9999", memory="64Mi", cpu="500m")}
         {start("hog", HOG, f"jsonpath={OOM_KILLED}", memory="64Mi")}
         kubectl get events --field-selector reason=LimitsNotEnforced -o jsonpath={{..message}}""")
-    assert said.splitlines()[-1] == f"cpu limits are not enforced: {NOT_DELEGATED}"
+    assert output.splitlines()[-1] == f"cpu limits are not enforced: {NOT_DELEGATED}"
 
 
 def test_without_lingering_the_cluster_outlives_the_login_as_other_processes_do(vm):
@@ -73,27 +73,27 @@ def test_without_lingering_the_cluster_outlives_the_login_as_other_processes_do(
 
 def test_a_new_supervisor_finds_the_cgroups_and_down_removes_them(vm):
     scope = vm.root(SCOPES)
-    vm.root(ALLOW_SUDO)
-    vm.user(f"{NOT_DELEGATED.fix}; sudo rm /etc/sudoers.d/dev")
-    said = vm.user(f"""
+    output = vm.user(f"""
         kill -9 {SUPERVISOR}; {UP}; cat ~/.pybernetes/logs/supervisor.log
-        {start("new", "sleep 9999", memory="32Mi", cpu="500m")}
+        {start("new", "sleep 9999", memory="32Mi")}
         kubectl get --raw /api/v1/nodes/node-1/proxy/stats/summary |
             jq -e '.pods[] | select(.podRef.name == "old") | .memory.usageBytes > 0'
-        kubectl exec old -- cat /sys/fs/cgroup/memory.max; kubectl exec new -- {LIMITS}""")
-    assert said.splitlines()[-3:] == [str(64 << 20), str(32 << 20), "50000 100000"]
+        for pod in old new; do kubectl exec $pod -- cat /sys/fs/cgroup/memory.max; done""")
+    assert output.splitlines()[-2:] == [str(64 << 20), str(32 << 20)]
     assert vm.root(SCOPES) == scope
     vm.user(f"""pybernetes down --purge; eventually bash -c "! {SCOPES} | grep ." """)
     assert vm.root("ls ~dev/.local/state/pybernetes/data-dirs") == ""
     vm.root("eventually sh -c '! loginctl show-user dev'")
 
 
-def test_with_lingering_the_cluster_survives_kill_user_processes(vm):
+def test_cpu_is_limited_after_the_fix_and_lingering_beats_kill_user_processes(vm):
+    vm.root(NOT_DELEGATED.fix)  # the user's systemd is not running, as after a reboot
     configure_logind(vm, "KillUserProcesses=yes")
     vm.root("USER=dev; " + restriction(vm, "linger").partition("Fix: ")[2])
-    vm.user(f"{UP} --nodes 0")
+    vm.user(f"{UP} --full; {LOAD}; {start('web', 'sleep 9999', memory='32Mi', cpu='500m')}")
     vm.root("eventually sh -c 'loginctl show-user dev -p State | grep lingering'")
-    vm.user("eventually pybernetes status; pybernetes down --purge")
+    assert vm.user(f"kubectl exec web -- {LIMITS}").split() == [str(32 << 20), "50000", "100000"]
+    vm.user("pybernetes down --purge")
 
 
 def test_limits_are_enforced_in_a_privileged_container(vm):
@@ -103,11 +103,11 @@ def test_limits_are_enforced_in_a_privileged_container(vm):
         {UP} --runtime process
         {start("hog", HOG, f"jsonpath={OOM_KILLED}", memory="64Mi", cpu="1")}
         cat /sys/fs/cgroup/cgroup.type"""
-    said = vm.root(f"""
+    output = vm.root(f"""
         export -f eventually
         systemd-run --scope --expand-environment=no -p Delegate=yes unshare --cgroup --mount \\
             bash -c {shlex.quote(f"trap 'pybernetes down --purge >/dev/null' EXIT; {inside}")}""")
-    assert said.splitlines()[-1] == "domain"
+    assert output.splitlines()[-1] == "domain"
 
 
 def on_ubuntu(vm, script):
@@ -118,9 +118,11 @@ def test_under_apparmor_the_demo_finishes_and_why_names_the_restriction(vm):
     vm.user("pybernetes down --purge")  # after a failed test
     vm.root(f"apparmor_parser --replace <<<{shlex.quote(UBUNTU)}")
     on_ubuntu(vm, "unshare --user true; if unshare -Ur true; then exit 1; fi")
-    said = on_ubuntu(vm, "make -C /opt/checkout demo NODES=1 PYBERNETES_DATA_DIR=$HOME/.pybernetes")
-    assert f"an image or a volume wait, because {APPARMOR}" in said
-    assert f"would lose its entries, because {APPARMOR}" in said
+    output = on_ubuntu(
+        vm, "make -C /opt/checkout demo NODES=1 PYBERNETES_DATA_DIR=$HOME/.pybernetes"
+    )
+    assert f"an image or a volume wait, because {APPARMOR}" in output
+    assert f"would lose its entries, because {APPARMOR}" in output
     assert str(APPARMOR) in on_ubuntu(vm, f"{LOAD} || true")
     why = on_ubuntu(
         vm,

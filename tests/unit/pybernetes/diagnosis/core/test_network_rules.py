@@ -104,7 +104,7 @@ def test_a_privileged_port_of_a_rootless_cluster_is_reported_only_if_it_cuts_off
     scene.snapshot.routes = {"shop/web": denied, "shop/kubernetes": denied}
     (found,) = scene.everything()
     assert brief([found]) == ["error FailedListen Service/web"]
-    assert "--rootless-network isolated" in found.next
+    assert "pybernetes up --full" in found.next
     scene.snapshot.routes = {"shop/web": [*denied, RouteReport("", ":30080", 1, 1)]}
     assert scene.everything() == []
 
