@@ -38,9 +38,8 @@ def confine(spec: Spec) -> None:
     if "capabilities" in spec and spec["mode"] == "root" and not spec.get("users"):
         keep(spec["capabilities"])
     if "capabilities" in spec and spec["mode"] == "plain" and os.geteuid() == 0:
-        if host.is_isolated(spec) or has_bound(
-            CAP_SETPCAP
-        ):  # an unprivileged container may lack it
+        # An unprivileged container may lack CAP_SETPCAP.
+        if host.is_isolated(spec) or has_bound(CAP_SETPCAP):
             keep(spec["capabilities"])
         may_inspect = {CAP_SYS_PTRACE, CAP_SYS_ADMIN}.intersection(spec["capabilities"])
         if host.is_isolated(spec) and not may_inspect:  # or root could look behind the masks
