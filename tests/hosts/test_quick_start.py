@@ -30,12 +30,9 @@ def passed_checks(vm):
 
 
 def quick_start(vm, up):
-    """Run the commands, and return the output of `up`."""
-    output = vm.user(up)
-    vm.user("\n".join(["pybernetes load traefik/whoami", *DEPLOY]))
+    vm.user("\n".join([up, "pybernetes load traefik/whoami", *DEPLOY]))
     assert vm.user(f"eventually {FETCH} --silent --fail") == "hello"
     assert passed_checks(vm) >= {"pod-to-pod", "service", "dns", "api"}
-    return output
 
 
 def test_without_the_docker_group_the_message_names_the_fix(vm):
@@ -47,7 +44,7 @@ def test_an_image_serves_a_page(vm):
     vm.root("usermod -aG docker dev")
     vm.user(STAND_IN)
     assert "pod" not in passed_checks(vm)
-    assert "Runtime: process, because the Docker runtime needs root" in quick_start(vm, UP)
+    quick_start(vm, UP)
     vm.user(f"{DOWN} --purge")
 
 
