@@ -51,7 +51,7 @@ def test_a_cluster_keeps_its_runtime_and_images_when_docker_is_enabled(vm):
 def test_a_member_of_the_docker_group_gets_the_process_runtime_and_dockers_images(vm):
     vm.root("systemctl start docker; usermod -aG docker dev")
     output = vm.user(f"docker load -i /opt/images/busybox.tar; {UP}")
-    assert "Runtime: process, because the Docker runtime needs root" in output
+    assert "Runtime: process (" in output
     assert vm.user(RUNTIME).startswith("process://")
     vm.user(f"pybernetes load busybox:latest; {DEPLOY} {FILLED}; pybernetes down")
     output = vm.user(f"! {UP} --runtime docker")

@@ -163,7 +163,9 @@ def test_up_why_and_doctor_point_to_full_if_its_absence_is_the_cause(as_user):
         "files": "/app/server",
         "bug": "echo division by zero; exit 1",
     }
-    assert "--full" in as_user("pybernetes up").stdout
+    output = as_user("DOCKER_HOST=unix:///nowhere pybernetes up").stdout
+    assert "Runtime: process (cannot use the Docker engine at unix:///nowhere" in output
+    assert "--full" in output
     for name, script in scripts.items():
         as_user(f"kubectl run {name} --image=app --restart=Never --command -- sh -c '{script}'")
     as_user("kubectl wait pods --all --for=jsonpath={.status.phase}=Failed --timeout=100s")

@@ -7,13 +7,13 @@ from ..spec import ClusterSpec
 
 def notes(spec: ClusterSpec) -> Iterator[str]:
     """Yield what the user of a cluster that has just started must know about the host."""
-    from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
+    from pybernetes.services.nodeagent.runtime.choice import NO_ENGINE, recorded_runtime
 
     from .. import host_network, rootless
 
     choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
-    if choice and choice.engine_answered:
-        yield f"Runtime: {choice.runtime}, because {choice.reason}."
+    if choice and choice.reason != NO_ENGINE.cause:
+        yield f"Runtime: {choice.runtime} ({choice.reason})"
     if note := rootless.note(spec):
         yield note
     found = [*host_network.firewall_restrictions(spec), *host_network.route_restrictions(spec)]
