@@ -7,18 +7,14 @@ from .chain import Attributes
 
 
 class AlwaysDeny:
-    """The plugin."""
-
     name = "AlwaysDeny"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Everything."""
         return True
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden."""
         why = "admission control is denying all modifications"
         raise errors.forbidden(attributes.resource, attributes.shown_name, why)
 
     def basis(self, _: Attributes) -> None:
-        """Nothing is ever made."""
+        """Not cacheable; every write is rejected."""

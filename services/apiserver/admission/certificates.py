@@ -17,11 +17,11 @@ from .chain import Attributes
 
 GROUP = "certificates.k8s.io"
 CLIENTS = "kubernetes.io/kube-apiserver-client"
-"""The signer of certificates for clients of this server."""
+"""The signer of API server client certificates."""
 
 
 class _Signer:
-    """What plugins about the rights to a signer have in common."""
+    """Base class for plugins that authorize a user for a CSR's signer."""
 
     name: str
     subresource: str
@@ -31,15 +31,14 @@ class _Signer:
         self._authorizers = authorizers
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Changes of one subresource of requests."""
         return (verb, resource.group, subresource) == ("update", GROUP, self.subresource)
 
     def basis(self, attributes: Attributes) -> None:
-        """Every such write is judged."""
+        """Not cacheable: every write is authorized."""
         return
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden without a right to the signer, or to all of its domain."""
+        """Raise Forbidden unless the user is authorized for the signer or its whole domain."""
         user = attributes.user
         if user is None or not self.concerns(attributes):
             return
@@ -52,18 +51,18 @@ class _Signer:
         raise errors.forbidden(attributes.resource, attributes.name, why)
 
     def concerns(self, attributes: Attributes) -> bool:
-        """Return whether a change needs the right."""
+        """Return whether the update requires authorization."""
         return True
 
 
 class CertificateApproval(_Signer):
-    """Who approves a request may `approve` for its signer."""
+    """Approving a CSR requires the `approve` verb on its signer."""
 
     name, subresource, verb = "CertificateApproval", "approval", "approve"
 
 
 class CertificateSigning(_Signer):
-    """Who signs a request may `sign` for its signer."""
+    """Signing a CSR requires the `sign` verb on its signer."""
 
     name, subresource, verb = "CertificateSigning", "status", "sign"
 
@@ -76,17 +75,15 @@ class CertificateSigning(_Signer):
 
 
 class CertificateSubjectRestriction:
-    """Nobody becomes a master by asking for a certificate."""
+    """Rejects client CSRs for the system:masters group."""
 
     name = "CertificateSubjectRestriction"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New requests."""
         place = (verb, resource.group, resource.plural, subresource)
         return place == ("create", GROUP, "certificatesigningrequests", "")
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for the group of masters."""
         if trees.text(attributes.new, "spec.signerName") != CLIENTS:
             return
         pem = base64.b64decode(trees.text(attributes.new, "spec.request"))
@@ -95,5 +92,5 @@ class CertificateSubjectRestriction:
             raise errors.forbidden(attributes.resource, attributes.name, why)
 
     def basis(self, attributes: Attributes) -> None:
-        """Every request is judged."""
+        """Not cacheable: every CSR is checked."""
         return

@@ -1,6 +1,6 @@
 """The admission chain: mutating plugins first, then validating plugins.
 
-A write that no plugin is concerned with costs one look into a dictionary.
+A write that no plugin handles costs one dictionary lookup.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -18,83 +18,83 @@ from .reinvocation import Rounds
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Attributes:
-    """What a plugin may know of a write."""
+    """The admission attributes of a write."""
 
     user: Requester | None
-    """Who asks; None: the server itself."""
+    """The requesting user; None for the API server itself."""
     verb: str
     """create, update, delete or connect."""
     resource: Resource
     subresource: str = ""
     namespace: str = ""
     name: str = ""
-    """Empty while it is still to be generated."""
+    """Empty if the name has not been generated yet."""
     new: Json | None = None
-    """The object to be; a mutating plugin changes it in place."""
+    """The incoming object; mutating plugins change it in place."""
     old: Json | None = None
-    """The object that is there."""
+    """The currently stored object."""
     options: Json | None = None
-    """CreateOptions, UpdateOptions or DeleteOptions, as far as they are given."""
+    """CreateOptions, UpdateOptions or DeleteOptions, if given."""
     dry_run: bool = False
     is_patch: bool = False
     """The update was requested with the verb patch."""
     charge: Charge = field(default_factory=Charge)
-    """Where a validating plugin puts what has to change together with the object."""
+    """Quota updates that validating plugins want committed atomically with the object."""
     rounds: Rounds = field(default_factory=Rounds)
 
     @property
     def shown_name(self) -> str:
-        """How refusals name the object: what its name begins with, if that is all there is."""
+        """The object's name in error messages, falling back to `generateName`."""
         return self.name or trees.name_of(self.new) or trees.text(self.new, "metadata.generateName")
 
 
 class Plugin(Protocol):
-    """One concern."""
+    """An admission plugin."""
 
     name: str
-    """As Kubernetes calls it."""
+    """The upstream plugin name."""
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Return whether such writes are of any concern. The answer is remembered."""
+        """Return whether the plugin applies to such writes. The result is cached."""
         ...
 
 
 class Mutating(Plugin, Protocol):
-    """A plugin that completes objects, before their strategy judges them."""
+    """A plugin that mutates objects before their strategy validates them."""
 
     async def admit(self, attributes: Attributes) -> None:
-        """Change `attributes.new`. Raises the ApiError that refuses the write."""
+        """Mutate `attributes.new`. Raises ApiError to reject the write."""
         ...
 
     def basis(self, attributes: Attributes) -> Hashable:
-        """Return what the change depends on beside the object: equal, and it is the same change.
+        """Return a cache key for the mutation's inputs other than the object.
 
-        None: it may always be another one.
+        Equal keys give the same mutation. None means not cacheable.
         """
         ...
 
 
 class Validating(Plugin, Protocol):
-    """A plugin that judges what is about to be stored or deleted.
+    """A plugin that validates an object before it is stored or deleted.
 
-    What it finds it may say in the object's status, and nowhere else.
+    It may modify only the object's status, to report its findings.
     """
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise the ApiError that refuses the write."""
+        """Raise ApiError to reject the write."""
         ...
 
     def basis(self, attributes: Attributes) -> Hashable:
-        """Return what the judgement depends on beside the object: equal, and it is the same.
+        """Return a cache key for the validation's inputs other than the object.
 
-        None: it may always be another one.
+        Equal keys give the same result. None means not cacheable.
         """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Stages:
-    """The plugins that are concerned with one kind of write."""
+    """The plugins that handle one kind of write."""
 
     mutating: Sequence[Mutating]
     validating: Sequence[Validating]
@@ -103,9 +103,9 @@ class Stages:
         return bool(self.mutating or self.validating)
 
     async def admit(self, attributes: Attributes) -> None:
-        """Let every plugin complete the object, and again if one of them has asked for it.
+        """Run the mutating plugins, twice if one of them requests reinvocation.
 
-        Raises what the first to refuse says.
+        Raises the first rejection.
         """
         rounds = attributes.rounds
         rounds.begin()
@@ -117,22 +117,19 @@ class Stages:
                 await plugin.admit(attributes)
 
     def basis(self, attributes: Attributes) -> Hashable:
-        """Return what the plugins' part in a write depends on beside the object.
-
-        None: it may always be another one.
-        """
+        """Return the combined cache key of all plugins, or None if any is not cacheable."""
         plugins: tuple[Mutating | Validating, ...] = (*self.mutating, *self.validating)
         found = tuple(plugin.basis(attributes) for plugin in plugins)
         return None if None in found else found
 
     async def validate(self, attributes: Attributes) -> None:
-        """Let every plugin judge. Raises what the first to refuse says."""
+        """Run the validating plugins. Raises the first rejection."""
         for plugin in self.validating:
             await plugin.validate(attributes)
 
 
 class Chain:
-    """Every plugin, in order."""
+    """All admission plugins, in order."""
 
     def __init__(
         self,
@@ -140,13 +137,13 @@ class Chain:
         validating: Iterable[Validating] = (),
         acting: frozenset[str] | None = None,
     ) -> None:
-        """`acting` are the names of those that are asked; None: everybody is."""
+        """`enabled` holds the names of the enabled plugins; None enables all."""
         self._mutating = [each for each in mutating if acting is None or each.name in acting]
         self._validating = [each for each in validating if acting is None or each.name in acting]
         self._stages: dict[tuple[str, Resource, str], Stages] = {}
 
     def of(self, verb: str, resource: Resource, subresource: str = "") -> Stages:
-        """Return who is concerned with such a write."""
+        """Return the plugins that handle such a write."""
         key = (verb, resource, subresource)
         found = self._stages.get(key)
         if found is None:
@@ -157,5 +154,5 @@ class Chain:
         return found
 
     def forget(self) -> None:
-        """Ask everybody anew what they are concerned with: somebody's configuration has changed."""
+        """Clear the cached `handles` results after a plugin's configuration changed."""
         self._stages.clear()

@@ -28,12 +28,11 @@ class DeviceAdmins:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New claims and templates, and updates of a claim's status."""
         is_claim = resource.group == "resource.k8s.io" and resource.plural in SPECS
         return is_claim and (verb, subresource) in (("create", ""), ("update", "status"))
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Invalid for a claim of whom nobody has allowed it."""
+        """Raise Invalid if the namespace does not allow admin access."""
         path = next(_asking(attributes), None)
         if path is None:
             return
@@ -46,12 +45,12 @@ class DeviceAdmins:
             raise errors.invalid(attributes.resource, attributes.shown_name, [cause])
 
     def basis(self, attributes: Attributes) -> str | None:
-        """Who asks for no such access is never refused; for others the label may change."""
+        """Cacheable only without admin access, because the namespace label may change."""
         return None if any(_asking(attributes)) else ""
 
 
 def _asking(attributes: Attributes) -> Iterator[str]:
-    """Yield the paths of new requests and allocation results with such access."""
+    """Yield the field paths of new requests and allocation results with `adminAccess`."""
     if attributes.subresource:
         if trees.at(attributes.old, "status.allocation") is None:
             results = trees.indexed(attributes.new, "status.allocation.devices.results")

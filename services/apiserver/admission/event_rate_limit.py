@@ -9,12 +9,10 @@ from .chain import Attributes
 
 
 class EventRateLimit:
-    """The plugin."""
-
     name = "EventRateLimit"
 
     def __init__(self, configuration: Json, clock: Clock) -> None:
-        """Raises ValueError for a configuration without sense."""
+        """Raises ValueError for an invalid configuration."""
         limits = configuration.get("limits") or ()
         if found := event_limits.faults(limits):
             said = ", ".join(f"{cause.field}: {cause.message}" for cause in found)
@@ -23,12 +21,11 @@ class EventRateLimit:
         self._clock = clock
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Events that are made or changed."""
         place = (resource.group, resource.plural, subresource)
         return verb in ("create", "update") and place == ("", "events", "")
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise TooManyRequests for an event above any limit; all of them count it."""
+        """Raise TooManyRequests if any limit is exceeded. The Event counts against all limits."""
         if attributes.dry_run or attributes.new is None:
             return
         user = attributes.user.name if attributes.user is not None else ""
@@ -42,4 +39,4 @@ class EventRateLimit:
             raise TooManyRequests(text, retry_after_s=1)
 
     def basis(self, _: Attributes) -> None:
-        """Every event counts."""
+        """Not cacheable: every Event counts against the limits."""

@@ -30,18 +30,16 @@ _LIMITS: Final = {
     "denyTTL": (1.0, 1, 30 * 60, 30.0),
     "retryBackoff": (0.001, 0.001, 5 * 60, 0.5),
 }
-"""Unit, least, most and default, in seconds."""
+"""Unit, minimum, maximum and default, in seconds."""
 
 log = get_logger("images")
 
 
 class ImagePolicyWebhook:
-    """The plugin."""
-
     name = "ImagePolicyWebhook"
 
     def __init__(self, configuration: Json, clock: Clock) -> None:
-        """Raises ValueError for a configuration without sense."""
+        """Raises ValueError for an invalid configuration."""
         config = trees.members(configuration, "imagePolicy")
         if not config.get("kubeConfigFile"):
             raise ValueError("ImagePolicyWebhook: imagePolicy.kubeConfigFile: Required value")
@@ -52,13 +50,12 @@ class ImagePolicyWebhook:
         self._known: dict[bytes, tuple[float, Json]] = {}
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Pods that are made or changed, and containers that join them."""
         place = (resource.group, resource.plural)
         is_meant = subresource in ("", "ephemeralcontainers")
         return verb in ("create", "update") and place == ("", "pods") and is_meant
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for an image that must not run, or if nobody says that it may."""
+        """Raise Forbidden if an image is denied, or the webhook fails without `defaultAllow`."""
         spec = _review(attributes)
         try:
             status = await self._status(spec)
@@ -77,14 +74,14 @@ class ImagePolicyWebhook:
             raise _refusal(attributes, why if reason else default)
 
     def basis(self, _: Attributes) -> None:
-        """Somebody may change his mind."""
+        """Not cacheable: the webhook's decision may change."""
 
     async def close(self) -> None:
         """Close the connections."""
         await self._remote.close()
 
     async def _status(self, spec: Json) -> Json:
-        """Return what the webhook says of images, or said a while ago. Raises RemoteError."""
+        """Return the ImageReview status, from the cache or the webhook. Raises RemoteError."""
         key, now_s = orjson.dumps(spec, option=orjson.OPT_SORT_KEYS), self._clock.monotonic_s()
         until_s, status = self._known.get(key, (0.0, {}))
         if now_s < until_s:
@@ -117,7 +114,7 @@ class ImagePolicyWebhook:
 
 
 def _seconds(config: Json, key: str) -> float:
-    """Return a time of the configuration: 0 is the default, -1 none at all."""
+    """Return a configured duration: 0 means the default, -1 means zero."""
     unit, least, most, default = _LIMITS[key]
     given = config.get(key) or 0
     if given in (0, -1):
@@ -130,7 +127,7 @@ def _seconds(config: Json, key: str) -> float:
 
 
 def _review(attributes: Attributes) -> Json:
-    """Return what the webhook is told of a pod."""
+    """Return the ImageReview spec for a pod."""
     pod = attributes.new
     parts = ("ephemeralContainers",) if attributes.subresource else ("containers", "initContainers")
     containers = [each for part in parts for each in trees.items(pod, f"spec.{part}")]

@@ -14,17 +14,16 @@ _ALWAYS: Final = "Always"
 
 
 class AlwaysPullImages:
-    """The plugin, which completes and judges."""
+    """Both a mutating and a validating plugin."""
 
     name = "AlwaysPullImages"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Pods that are made or changed."""
         place = (resource.group, resource.plural, subresource)
         return verb in ("create", "update") and place == ("", "pods", "")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Have every image pulled, unless a change brings none."""
+        """Set every pull policy to Always, unless an update adds no new image."""
         if _has_new_images(attributes):
             for _, holder, key in _policies(attributes.new):
                 holder[key] = _ALWAYS
@@ -40,7 +39,7 @@ class AlwaysPullImages:
                 raise errors.forbidden(attributes.resource, attributes.shown_name, why)
 
     def basis(self, attributes: Attributes) -> str:
-        """Nothing but the pod decides."""
+        """The result depends only on the pod."""
         return ""
 
 

@@ -25,7 +25,7 @@ _HANDLED = frozenset(
 
 
 class LimitRanger:
-    """The plugin, which completes and judges."""
+    """Both a mutating and a validating plugin."""
 
     name = "LimitRanger"
 
@@ -33,16 +33,15 @@ class LimitRanger:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Pods and claims whose amounts are new."""
         return (verb, (resource.group, resource.plural), subresource) in _HANDLED
 
     async def admit(self, attributes: Attributes) -> None:
-        """Give containers what they do not state themselves."""
+        """Apply the default requests and limits to containers."""
         if attributes.new is not None and _which(attributes) == quota.PODS:
             limits.complete(attributes.new, self._ranges(attributes.namespace))
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for too much or too little; what is being deleted is left alone."""
+        """Raise Forbidden for a LimitRange violation. Terminating objects are skipped."""
         if attributes.new is None or trees.at(attributes.old, "metadata.deletionTimestamp"):
             return
         found = limits.problems(
@@ -54,7 +53,7 @@ class LimitRanger:
             raise errors.forbidden(attributes.resource, name, text)
 
     def basis(self, attributes: Attributes) -> tuple[tuple[str, int], ...]:
-        """Return which ranges hold, and of when they are."""
+        """Return the key and revision of each LimitRange in the namespace."""
         return tuple((found.key, found.revision) for found in self._entries(attributes.namespace))
 
     def _ranges(self, namespace: str) -> Iterator[Json]:

@@ -20,7 +20,7 @@ from .webhooks import MutatingWebhooks
 
 
 def mutating(caches: Caches, settings: Settings) -> Iterator[Mutating]:
-    """Yield each of them; what few enable is loaded only for them."""
+    """Yield the mutating plugins. Optional ones are imported only if enabled."""
     acting = settings.acting
     if "NamespaceAutoProvision" in acting:
         from .namespace_presence import NamespaceAutoProvision

@@ -1,7 +1,7 @@
 """NamespaceLifecycle: no new objects in terminating namespaces; protects system namespaces.
 
-That the namespace is open is part of every creating transaction (`transact.py`); here it is asked
-beforehand only where other plugins would otherwise look for what a namespace brings.
+Every create transaction verifies that the namespace is active (`transact.py`). This plugin checks
+earlier only where other plugins would otherwise look up the namespace's contents first.
 """
 
 from pybernetes.machinery.resource import Json, Resource
@@ -13,7 +13,7 @@ from .summary import Objects
 
 
 async def namespace_of(objects: Objects, name: str) -> Json | None:
-    """Return a namespace, None if there is none, however new it is."""
+    """Return a namespace, or None. A cache miss is retried on an up-to-date cache."""
     cache, key = objects.of(NAMESPACES), paths.key(NAMESPACES, "", name)
     found = cache.get(key)
     if found is None:
@@ -23,7 +23,7 @@ async def namespace_of(objects: Objects, name: str) -> Json | None:
 
 
 class OpenNamespaces:
-    """The part of the plugin that concerns new objects."""
+    """The part of NamespaceLifecycle that checks new objects."""
 
     name = "NamespaceLifecycle"
 
@@ -31,11 +31,10 @@ class OpenNamespaces:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New pods."""
         return (verb, resource.group, resource.plural, subresource) == ("create", "", "pods", "")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Raise unless the object's namespace is open."""
+        """Raise unless the object's namespace exists and is not terminating."""
         found = self._caches.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
         if found is not None and is_surely_open(found.raw):
             return
@@ -43,24 +42,23 @@ class OpenNamespaces:
         check_open(attributes.resource, attributes.shown_name, attributes.namespace, tree)
 
     def basis(self, attributes: Attributes) -> str:
-        """Nothing is changed here, and the transaction sees to it that the namespace is open."""
+        """Always cacheable: nothing is mutated, and the transaction checks the namespace."""
         return ""
 
 
 class ImmortalNamespaces:
-    """The part of the plugin that concerns namespaces themselves."""
+    """The part of NamespaceLifecycle that protects system namespaces."""
 
     name = "NamespaceLifecycle"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Deletions of namespaces."""
         place = (verb, resource.group, resource.plural, subresource)
         return place == ("delete", "", "namespaces", "")
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for the end of a namespace that the cluster cannot be without."""
+        """Raise Forbidden for the deletion of a system namespace."""
         check_mortal(attributes.resource, attributes.name)
 
     def basis(self, attributes: Attributes) -> str:
-        """The name alone decides, and it is part of every deletion."""
+        """The result depends only on the name, which every delete request has."""
         return ""

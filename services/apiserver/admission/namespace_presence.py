@@ -12,7 +12,7 @@ from .summary import Objects
 
 
 class NamespaceExists:
-    """Refuses whatever is written into no namespace."""
+    """Rejects writes to a namespace that does not exist."""
 
     name = "NamespaceExists"
 
@@ -20,21 +20,20 @@ class NamespaceExists:
         self._objects = objects
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Every write of objects in namespaces."""
         return resource.namespaced and verb != "connect"
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise NotFound without the namespace."""
+        """Raise NotFound if the namespace does not exist."""
         if await namespace_of(self._objects, attributes.namespace) is None:
             raise errors.not_found(NAMESPACES, attributes.namespace)
 
     def basis(self, attributes: Attributes) -> str:
-        """The transaction that stores an object sees to it."""
+        """Always cacheable: the storage transaction checks the namespace."""
         return ""
 
 
 class NamespaceAutoProvision:
-    """Makes the namespace into which something is written."""
+    """Creates a missing namespace when an object is created in it."""
 
     name = "NamespaceAutoProvision"
 
@@ -43,15 +42,13 @@ class NamespaceAutoProvision:
         self._make = make
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New objects in namespaces."""
         return verb == "create" and resource.namespaced
 
     async def admit(self, attributes: Attributes) -> None:
-        """Make the namespace, unless it is there."""
         if attributes.dry_run:
             return
         if await namespace_of(self._objects, attributes.namespace) is None:
             await self._make(attributes.namespace)
 
     def basis(self, _: Attributes) -> None:
-        """The namespace may be missing."""
+        """Not cacheable: the namespace may be missing."""

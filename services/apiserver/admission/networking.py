@@ -19,9 +19,9 @@ _OLD_CLASS: Final = "kubernetes.io/ingress.class"
 
 
 class DefaultIngressClass:
-    """Gives ingresses that name no class the default one.
+    """Sets the default IngressClass on Ingresses without a class.
 
-    Differs: it also warns about what the built-in Ingress controller will not do.
+    Differs: it also warns about features that the built-in Ingress controller does not support.
     """
 
     name = "DefaultIngressClass"
@@ -31,7 +31,6 @@ class DefaultIngressClass:
         self._controllers = Summary(objects, CLASSES, _controllers)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Ingresses that are created or updated."""
         place = (resource.group, resource.plural, subresource)
         return verb in ("create", "update") and place == ("networking.k8s.io", "ingresses", "")
 
@@ -52,19 +51,19 @@ class DefaultIngressClass:
             request_notes.warn(ingress_annotations.class_advice(name))
 
     def basis(self, attributes: Attributes) -> int:
-        """Return how often classes have changed."""
+        """Return the IngressClass change counter."""
         return self._default.changes
 
 
 def default_class(classes: Iterable[Json]) -> str:
-    """Return the name of the newest default, by name of several; "" without any."""
+    """Return the name of the newest default class, or "". Ties are broken by name."""
     defaults = [each for each in classes if trees.annotations_of(each).get(_IS_DEFAULT) == "true"]
     newest = min(defaults, key=_newest_first, default=None)
     return trees.name_of(newest)
 
 
 def _controllers(classes: Iterable[Json]) -> dict[str, str]:
-    """Return the controller of each class. Ours need not exist yet, and serves the empty name."""
+    """Map class names to controllers. The built-in class need not exist, and also serves ""."""
     ours = dict.fromkeys(("", ingress_annotations.CLASS), ingress_annotations.CONTROLLER)
     return ours | {trees.name_of(each): trees.text(each, "spec.controller") for each in classes}
 
@@ -75,12 +74,11 @@ def _newest_first(tree: Json) -> tuple[float, str]:
 
 
 class DenyServiceExternalIPs:
-    """Lets no service claim further external addresses."""
+    """Rejects new `externalIPs` on Services."""
 
     name = "DenyServiceExternalIPs"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Services that are made or changed."""
         place = (resource.group, resource.plural, subresource)
         return verb in ("create", "update") and place == ("", "services", "")
 
@@ -94,5 +92,5 @@ class DenyServiceExternalIPs:
             raise errors.forbidden(attributes.resource, attributes.shown_name, why)
 
     def basis(self, attributes: Attributes) -> str:
-        """Nothing but the service decides."""
+        """The result depends only on the Service."""
         return ""

@@ -19,8 +19,6 @@ _NODES = Resource("", "v1", "Node", "nodes", namespaced=False)
 
 
 class NodeRestriction:
-    """The plugin."""
-
     name = "NodeRestriction"
 
     def __init__(self, caches: Caches, authorizers: Authorizers) -> None:
@@ -28,11 +26,10 @@ class NodeRestriction:
         self._authorizers = authorizers
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Whatever agents write; others are let through at once."""
         return verb != "connect" and (resource.group, resource.plural, subresource) in RULES
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for what is not the node's."""
+        """Raise Forbidden if a node writes an object that does not belong to it."""
         user = attributes.user
         node = name_of(user) if user is not None else None
         if user is None or node is None:
@@ -57,12 +54,12 @@ class NodeRestriction:
             raise _refused(attributes, fault)
 
     def basis(self, attributes: Attributes) -> str | None:
-        """Only what nodes write is judged."""
+        """Cacheable unless the user is a node."""
         user = attributes.user
         return "" if user is None or name_of(user) is None else None
 
     async def _pod_of(self, attributes: Attributes) -> Json | None:
-        """Return the pod that a subresource is about."""
+        """Return the pod that an eviction or token request refers to."""
         name = ""
         if attributes.subresource == "eviction":
             name = attributes.name or trees.name_of(attributes.new)

@@ -1,7 +1,7 @@
 """OwnerReferencesPermissionEnforcement: setting an owner reference requires permission.
 
-Whoever could not delete it may not have it collected, nor keep an owner from going whose finalizers
-they may not set.
+Changing an object's ownerReferences requires permission to delete it. Setting blockOwnerDeletion
+requires permission to update the owner's finalizers.
 
 Source: Kubernetes plugin/pkg/admission/gc.
 """
@@ -20,8 +20,6 @@ _LATER = "cannot set blockOwnerDeletion if an ownerReference refers to a resourc
 
 
 class OwnerReferencesPermissionEnforcement:
-    """The plugin."""
-
     name = "OwnerReferencesPermissionEnforcement"
 
     def __init__(self, authorizers: Authorizers, resources: ServedResources) -> None:
@@ -29,12 +27,12 @@ class OwnerReferencesPermissionEnforcement:
         self._resources = resources
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Everything that is made or changed; the status of a pod keeps its owners."""
+        """All creates and updates, except pods/status, which cannot change ownerReferences."""
         place = (resource.group, resource.plural, subresource)
         return verb in ("create", "update") and place != ("", "pods", "status")
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for owners that the user may not name."""
+        """Raise Forbidden for ownerReferences that the user may not set."""
         user = attributes.user
         owners, before = (trees.items(tree, _OWNERS) for tree in (attributes.new, attributes.old))
         if user is None or owners == before:
@@ -73,11 +71,11 @@ class OwnerReferencesPermissionEnforcement:
                 raise _refused(attributes, f"{_LATER} finalizers on: {verdict.reason}, <nil>")
 
     def basis(self, attributes: Attributes) -> str | None:
-        """Only owners are judged."""
+        """Cacheable only for objects without ownerReferences."""
         return None if trees.items(attributes.new, _OWNERS) else ""
 
     def _finalizing(self, owner: Json, attributes: Attributes) -> Access:
-        """Return the right to keep an owner from going."""
+        """Return the access required to set blockOwnerDeletion on an owner."""
         group, _, version = owner["apiVersion"].rpartition("/")
         served = self._resources.scheme.by_kind(group, version, owner["kind"])
         if served is None:

@@ -24,28 +24,26 @@ _HOSTNAME: Final = "kubernetes.io/hostname"
 
 
 class TaintNodesByCondition:
-    """Keeps pods from new nodes until a control loop finds them ready."""
+    """Adds the not-ready taint to new nodes; a controller removes it once they are ready."""
 
     name = "TaintNodesByCondition"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New nodes."""
         return (verb, resource.group, resource.plural, subresource) == ("create", "", "nodes", "")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Taint the node, unless it is."""
         spec = trees.ensure(attributes.new or {}, "spec")
         taints = trees.items(spec, "taints")
         if not any(_NOT_READY.items() <= taint.items() for taint in taints):
             spec["taints"] = [*taints, dict(_NOT_READY)]
 
     def basis(self, attributes: Attributes) -> str:
-        """Nothing but the node decides."""
+        """The result depends only on the node."""
         return ""
 
 
 class PodTopologyLabels:
-    """Tells pods in which zone and region they run."""
+    """Copies the node's zone and region labels to its pods."""
 
     name = "PodTopologyLabels"
 
@@ -53,12 +51,10 @@ class PodTopologyLabels:
         self._objects = objects
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New pods, and bindings."""
         place = (verb, resource.group, resource.plural)
         return place == ("create", "", "pods") and subresource in ("", "binding")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Copy the labels of the node, if the pod has one."""
         new = attributes.new
         if attributes.subresource:
             is_node = trees.text(new, "target.kind") == "Node"
@@ -72,12 +68,12 @@ class PodTopologyLabels:
             trees.ensure(trees.ensure(new, "metadata"), "labels").update(copied)
 
     def basis(self, attributes: Attributes) -> str | None:
-        """Nodes change, but most pods have none yet."""
+        """Cacheable only for pods without a node (most pods), because node labels may change."""
         return None if trees.text(attributes.new, "spec.nodeName") else ""
 
 
 class PodNodeSelector:
-    """Namespaces say on which nodes their pods run."""
+    """Applies and enforces per-namespace node selectors."""
 
     name = "PodNodeSelector"
 
@@ -86,11 +82,10 @@ class PodNodeSelector:
         self._selectors = trees.members(configuration, "podNodeSelectorPluginConfig")
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New pods."""
         return (verb, resource.group, resource.plural, subresource) == ("create", "", "pods", "")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Add the namespace's selector to the pod's. Raises Forbidden where they contradict."""
+        """Merge the namespace's selector into the pod's. Raises Forbidden on a conflict."""
         spec = trees.ensure(attributes.new or {}, "spec")
         wanted, own = await self._wanted(attributes), trees.members(spec, "nodeSelector")
         _check(attributes, wanted, own)
@@ -107,7 +102,7 @@ class PodNodeSelector:
             raise errors.forbidden(attributes.resource, attributes.name, why)
 
     def basis(self, _: Attributes) -> None:
-        """Namespaces change their minds."""
+        """Not cacheable: the namespace's selector may change."""
 
     async def _wanted(self, attributes: Attributes) -> Mapping[str, str]:
         namespace = await namespace_of(self._objects, attributes.namespace)
@@ -124,7 +119,7 @@ def _check(attributes: Attributes, wanted: Mapping[str, str], found: Mapping[str
 
 
 def selector_of(text: str) -> dict[str, str]:
-    """Return the labels in `key=value,key=value`. Raises Unexplained."""
+    """Parse `key=value,key=value` into labels. Raises Unexplained."""
     found = {}
     for part in text.split(",") if text else ():
         pair = part.split("=")
@@ -140,17 +135,15 @@ def selector_of(text: str) -> dict[str, str]:
 
 
 class LimitPodHardAntiAffinityTopology:
-    """Lets no pod keep others from more than its own node."""
+    """Limits required pod anti-affinity to the hostname topology key."""
 
     name = "LimitPodHardAntiAffinityTopology"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Pods that are made or changed."""
         place = (resource.group, resource.plural, subresource)
         return verb in ("create", "update") and place == ("", "pods", "")
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for anti-affinity to whole zones."""
         path = "spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution"
         for term in trees.items(attributes.new, path):
             if (key := term.get("topologyKey")) != _HOSTNAME:
@@ -161,5 +154,5 @@ class LimitPodHardAntiAffinityTopology:
                 raise errors.forbidden(attributes.resource, attributes.name, why)
 
     def basis(self, attributes: Attributes) -> str:
-        """Nothing but the pod decides."""
+        """The result depends only on the pod."""
         return ""

@@ -17,20 +17,17 @@ from .summary import Objects
 
 
 class PodResizeValidator:
-    """The plugin."""
-
     name = "PodResizeValidator"
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Pods that are resized."""
         place = (verb, resource.group, resource.plural, subresource)
         return place == ("update", "", "pods", "resize")
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for more than the node has, or a node that cannot resize."""
+        """Raise Forbidden if requests exceed the node's allocatable or the node cannot resize."""
         pod, name = attributes.new, trees.text(attributes.new, "spec.nodeName")
         generations = [trees.at(tree, "metadata.generation") for tree in (pod, attributes.old)]
         if pod is None or not name or generations[0] == generations[1]:
@@ -47,7 +44,7 @@ class PodResizeValidator:
             raise _refusal(attributes, why, "NodeCapacity")
 
     def basis(self, _: Attributes) -> None:
-        """Nodes change."""
+        """Not cacheable: the node may change."""
 
 
 def _missing(pod: Json, allocatable: Json) -> Iterator[str]:

@@ -21,20 +21,18 @@ from .summary import Objects
 PODS: Final = Resource("", "v1", "Pod", "pods", namespaced=True)
 _OF_PODS: Final = ("", "ephemeralcontainers", "resize")
 CHECKED_MAX: Final = 3_000
-"""Pods that are looked at when a namespace becomes stricter."""
+"""Maximum number of existing pods checked when a namespace's level becomes stricter."""
 CHECKED_S: Final = 1.0
-"""How long that may take."""
+"""Time limit for checking existing pods."""
 AT_ONCE: Final = 50
-"""So many, and others may have their turn."""
+"""Number of pods checked before yielding to the event loop."""
 
 
 class PodSecurity:
-    """The plugin."""
-
     name = "PodSecurity"
 
     def __init__(self, objects: Objects, clock: Clock, configuration: Json) -> None:
-        """`configuration` is a PodSecurityConfiguration. Raises ValueError for nonsense."""
+        """`configuration` is a PodSecurityConfiguration. Raises ValueError if it is invalid."""
         self._objects = objects
         self._clock = clock
         defaults = trees.members(configuration, "defaults")
@@ -48,7 +46,7 @@ class PodSecurity:
         )
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Pods, what makes pods, and namespaces."""
+        """Pods, workloads with a pod template, and namespaces."""
         which = (resource.group, resource.plural)
         if verb not in ("create", "update"):
             return False
@@ -57,7 +55,7 @@ class PodSecurity:
         return not subresource and (which == ("", "namespaces") or templates.has_template(which))
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for a pod that does too much, Invalid for labels without sense."""
+        """Raise Forbidden for a pod that violates the level, Invalid for bad namespace labels."""
         if attributes.resource.plural == "namespaces":
             await self._validate_namespace(attributes)
             return
@@ -69,7 +67,8 @@ class PodSecurity:
         if not faults and policy.is_privileged:
             _note_freedom(attributes)
             return
-        from ..core.admission.pod_security import judge  # most namespaces allow everything
+        # lazy import: most namespaces are privileged
+        from ..core.admission.pod_security import judge
 
         if is_pod and attributes.old and not judge.matters(attributes.new, attributes.old):
             return
@@ -89,9 +88,9 @@ class PodSecurity:
             request_notes.warn(verdict.warning)
 
     def basis(self, attributes: Attributes) -> str | None:
-        """Where nothing is minded, it never is; elsewhere callers want to hear of it each time.
+        """Cacheable only in privileged namespaces; other levels may warn on every request.
 
-        The audit log is told here: nobody may ask us again.
+        The audit annotation is added here because a cache hit skips `validate`.
         """
         found = self._objects.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
         if found is None:
@@ -104,7 +103,7 @@ class PodSecurity:
         return ""
 
     def _is_exempt(self, attributes: Attributes) -> bool:
-        """Return whether nothing is asked of somebody or somewhere, and tell the audit log why."""
+        """Return whether the user or namespace is exempt, and add the audit annotation."""
         user = attributes.user
         if attributes.namespace in self._namespaces:
             why = "namespace"
@@ -134,7 +133,7 @@ class PodSecurity:
             await self._warn_of_pods(name, policy)
 
     async def _warn_of_pods(self, namespace: str, policy: Policy) -> None:
-        """Warn of the pods that would not be allowed any more; they stay."""
+        """Warn about existing pods that violate the new level; they are not evicted."""
         from ..core.admission.pod_security import judge
 
         until_s = self._clock.monotonic_s() + CHECKED_S
@@ -159,6 +158,6 @@ class PodSecurity:
 
 
 def _note_freedom(attributes: Attributes) -> None:
-    """Tell the audit log that a pod may do everything."""
+    """Add the audit annotation for a pod admitted at the privileged level."""
     if attributes.resource.plural == "pods":
         request_notes.annotate(f"{PREFIX}enforce-policy", str(levels.Level()))

@@ -1,7 +1,7 @@
 """The ValidatingAdmissionPolicy and MutatingAdmissionPolicy admission plugins.
 
-Which requests are concerned is worked out when a policy changes: all others never come here, and
-CEL is loaded with the first policy.
+The matching resources are computed when a policy changes, so other requests skip these plugins. CEL
+is imported when the first policy appears.
 """
 
 from collections.abc import Iterable
@@ -36,11 +36,11 @@ MUTATING_BINDINGS: Final = _resource(
 )
 
 POLICIES: Final = (VALIDATING, VALIDATING_BINDINGS, MUTATING, MUTATING_BINDINGS)
-"""What changes whom the plugins are concerned with."""
+"""Changes to these resources invalidate the plugins' `handles` results."""
 
 
 class ValidatingAdmissionPolicy:
-    """Judges objects by the policies that are bound."""
+    """Validates objects against the bound policies."""
 
     name = "ValidatingAdmissionPolicy"
 
@@ -50,7 +50,7 @@ class ValidatingAdmissionPolicy:
         self._bindings = Summary(settings.objects, VALIDATING_BINDINGS, _listed)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Whatever the constraints of a bound policy name."""
+        """Requests that match the constraints of a bound policy."""
         if not self._policies.get() or not self._bindings.get():
             return False
         return self._judgements.concern(Place(verb, resource, subresource))
@@ -60,7 +60,7 @@ class ValidatingAdmissionPolicy:
         await self._judgements.judge(attributes)
 
     def basis(self, _: Attributes) -> None:
-        """Policies may say something else each time."""
+        """Not cacheable: a policy's result may differ each time."""
 
     @cached_property
     def _judgements(self) -> "PolicyEvaluator":
@@ -70,7 +70,7 @@ class ValidatingAdmissionPolicy:
 
 
 class MutatingAdmissionPolicy:
-    """Changes objects as the policies that are bound want it."""
+    """Mutates objects according to the bound policies."""
 
     name = "MutatingAdmissionPolicy"
 
@@ -80,17 +80,17 @@ class MutatingAdmissionPolicy:
         self._bindings = Summary(settings.objects, MUTATING_BINDINGS, _listed)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Whatever the constraints of a bound policy name; what goes cannot be changed."""
+        """Requests that match the constraints of a bound policy, except deletes."""
         if verb == "delete" or not self._policies.get() or not self._bindings.get():
             return False
         return self._changes.concern(Place(verb, resource, subresource))
 
     async def admit(self, attributes: Attributes) -> None:
-        """Change the object. Raises Forbidden if a policy cannot."""
+        """Mutate the object. Raises Forbidden if a policy fails."""
         await self._changes.make(attributes)
 
     def basis(self, _: Attributes) -> None:
-        """Policies may say something else each time."""
+        """Not cacheable: a policy's result may differ each time."""
 
     @cached_property
     def _changes(self) -> "Changes":

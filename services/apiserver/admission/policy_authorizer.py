@@ -1,6 +1,6 @@
 """Authorizer checks made by CEL expressions, which may have to wait for a response.
 
-An expression that asks something new ends; once the answer is known it is evaluated once more.
+An expression aborts at an uncached check and is evaluated again once the decision is known.
 """
 
 from pybernetes.cel.libraries.authorizers import Authorizer, Decision, Question, ResourceCheck
@@ -25,7 +25,7 @@ class _Unanswered(MissingInput):
 
 
 class AuthorizerChecks:
-    """Those of one request."""
+    """The authorizer checks of one request."""
 
     def __init__(self, authorizers: Authorizers, asked: Attributes) -> None:
         self._authorizers = authorizers
@@ -51,7 +51,7 @@ class AuthorizerChecks:
         return found
 
     async def learn(self, question: Question) -> None:
-        """Have a question decided, and remember that."""
+        """Run an authorization check and cache the decision."""
         user = self._user
         if question.service_account is not None:
             namespace, name = question.service_account

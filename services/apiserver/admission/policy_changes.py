@@ -22,18 +22,18 @@ from .policy_matching import Case, Cases, refusal, unconfigured
 
 
 class Changes(Cases[MutatingPolicy]):
-    """Changes objects."""
+    """Applies mutating policies to objects."""
 
     _make = MutatingPolicy
 
     async def make(self, asked: Attributes) -> None:
-        """Let every policy change an object. Raises the refusal of those that cannot."""
+        """Apply every matching policy. Raises ApiError if any of them fails."""
         rounds, questions = asked.rounds, AuthorizerChecks(self.settings.authorizers(), asked)
         part = rounds.of("MutatingAdmissionPolicy")
         part.begin(asked.new, is_second=rounds.is_second)
         common: Json | None = None
         said: list[str] = []
-        for case in [case async for case in self.of(asked)]:  # as the object was at first
+        for case in [case async for case in self.of(asked)]:  # match against the original object
             by = f'policy "{case.hook.name}" denied request: '
             if case.binding is not None:
                 by = (
@@ -67,7 +67,7 @@ class Changes(Cases[MutatingPolicy]):
         common: Json,
         questions: AuthorizerChecks,
     ) -> list[str]:
-        """Apply the mutations of a policy one after the other; return what went wrong."""
+        """Apply a policy's mutations in order and return the error messages."""
         policy, faults = case.hook.policy, []
         values = await self.variables(case, asked, common)
         try:
@@ -88,7 +88,7 @@ class Changes(Cases[MutatingPolicy]):
         return faults
 
     async def _put(self, changed: Json, type_: Type, resource: Resource, asked: Attributes) -> None:
-        """Let the object of a request be another one, with the defaults that belong to it."""
+        """Replace the request's object with the mutated one, and apply defaults."""
         tree: Json = orjson.loads(orjson.dumps(changed))
         try:
             tree = normalised(tree, type_, FieldValidation.IGNORE).tree

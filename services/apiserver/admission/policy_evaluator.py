@@ -24,12 +24,12 @@ _FAILURE: Final = "validation.policy.admission.k8s.io/validation_failure"
 
 
 class PolicyEvaluator(Cases[ValidatingPolicy]):
-    """Judges requests."""
+    """Validates requests against policies."""
 
     _make = ValidatingPolicy
 
     async def judge(self, asked: Attributes) -> None:
-        """Raise the ApiError of the first policy that denies a request; warn, and note."""
+        """Raise the ApiError of the first denying policy; add warnings and audit annotations."""
         questions = AuthorizerChecks(self.settings.authorizers(), asked)
         common: Json | None = None
         denied: list[tuple[Case[ValidatingPolicy], Denial]] = []
@@ -56,7 +56,7 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
     def _acted(
         self, case: Case[ValidatingPolicy], denial: Denial
     ) -> Iterator[tuple[Case[ValidatingPolicy], Denial]]:
-        """Do what a binding wants when its policy minds; yield what denies the request."""
+        """Apply the binding's validationActions to a failed validation; yield the denials."""
         binding, name = case.binding, case.hook.name
         assert binding is not None
         for action in binding.actions:

@@ -38,18 +38,18 @@ P = TypeVar("P", ValidatingPolicy, MutatingPolicy)
 
 @dataclass(frozen=True, slots=True)
 class Case(Generic[P]):
-    """A policy with one binding and one object of parameters."""
+    """A policy with one binding and one param object."""
 
     hook: Hook[P]
     binding: Binding | None
     resource: Resource
     param: Json | None = None
     fault: str = ""
-    """Why there are no parameters."""
+    """Why the params could not be resolved."""
 
 
 class Cases(Generic[P]):
-    """What judging and changing have in common."""
+    """Policy matching shared by validating and mutating policies."""
 
     _make: Callable[[Json], P]
 
@@ -65,11 +65,11 @@ class Cases(Generic[P]):
         settings.resources.custom.listeners.append(lambda before, after: self._forget())
 
     def _forget(self) -> None:
-        """Work out anew who is concerned: other versions of a resource may be served."""
+        """Drop the cached matches, because the served versions of a resource may have changed."""
         self._hooks = None
 
     def concern(self, place: Place) -> bool:
-        """Return whether any policy is about requests at a place."""
+        """Return whether any policy matches the verb, resource and subresource."""
         return bool(self._invocations(place))
 
     def _invocations(self, place: Place) -> Sequence[Invocation[Hook[P]]]:
@@ -80,7 +80,7 @@ class Cases(Generic[P]):
         return self._hooks.invocations(place, self.views.equivalents)
 
     async def of(self, asked: Attributes) -> AsyncIterator[Case[P]]:
-        """Yield every policy, binding and parameters that are about a request."""
+        """Yield every (policy, binding, param) combination that matches a request."""
         place = Place(asked.verb, asked.resource, asked.subresource)
         for invocation in self._invocations(place):
             hook = invocation.hook
@@ -110,7 +110,7 @@ class Cases(Generic[P]):
                     yield Case(hook, binding, invocation.resource, param)
 
     async def _is_meant(self, matcher: Matcher, place: Place, asked: Attributes) -> bool:
-        """Return whether names and selectors select a request, too."""
+        """Return whether the request also matches the resource names and selectors."""
         if matcher.has_names and not matcher.matched(
             place, self.views.equivalents(place), _name(asked)
         ):
@@ -146,7 +146,7 @@ class Cases(Generic[P]):
         return {"namespaceObject": namespace, **questions.variables}
 
     async def variables(self, case: Case[P], asked: Attributes, common: Json) -> Json:
-        """Return the variables that a policy's expressions can name."""
+        """Return the CEL variables for a policy's expressions."""
         return await run_decision(partial(self._variables, case, asked, common))
 
     def _variables(self, case: Case[P], asked: Attributes, common: Json) -> Json:
@@ -173,7 +173,7 @@ class Cases(Generic[P]):
 
 
 def unconfigured(case: Case[Any]) -> str:
-    """Return why a policy cannot say anything."""
+    """Return the error message for a misconfigured policy or binding."""
     what = "policy" if case.binding is None else "binding"
     return f"failed to configure {what}: {case.fault}"
 
@@ -181,7 +181,7 @@ def unconfigured(case: Case[Any]) -> str:
 def refusal(
     asked: Attributes, why: str, causes: Iterable[str], reason: str, code: int, whole: str = ""
 ) -> Quoted:
-    """Return a refusal with a reason of its own."""
+    """Return a rejection with a custom reason and status code."""
     status = errors.forbidden(asked.resource, asked.shown_name, why).to_status()
     details = {**status.get("details", {}), "causes": [{"message": text} for text in causes]}
     message = whole or status["message"]
@@ -196,6 +196,6 @@ def _name(asked: Attributes) -> str:
 
 
 def _namespace(asked: Attributes) -> str:
-    """Return the namespace of a request; one about a namespace is in it."""
+    """Return the request's namespace; for a Namespace object, its own name."""
     is_namespace = (asked.resource.group, asked.resource.plural) == ("", NAMESPACES.plural)
     return _name(asked) if is_namespace else asked.namespace

@@ -11,9 +11,9 @@ from .summary import Objects
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PolicySettings:
-    """The parts of the server that are needed."""
+    """The API server components that the policy plugins use."""
 
     objects: Objects
     resources: ServedResources
     authorizers: Callable[[], Authorizers]
-    """Whom expressions ask; they are there once the server serves."""
+    """Returns the authorizers for CEL checks; available once the server is serving."""

@@ -1,6 +1,6 @@
 """Writes type-checking warnings to the status of ValidatingAdmissionPolicies.
 
-Differs: it is there as soon as the policy is, where a control loop of Kubernetes adds it later.
+Differs: the status is written together with the policy; in Kubernetes a controller adds it later.
 """
 
 from typing import TYPE_CHECKING
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class PolicyTypes:
-    """The part of ValidatingAdmissionPolicy that concerns policies themselves."""
+    """The part of the ValidatingAdmissionPolicy plugin that type-checks policies."""
 
     name = "ValidatingAdmissionPolicy"
 
@@ -28,12 +28,11 @@ class PolicyTypes:
         self._views = Views(resources)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Policies that are made or changed."""
         place = (resource.group, resource.plural, subresource)
         return verb in ("create", "update") and place == (VALIDATING.group, VALIDATING.plural, "")
 
     async def validate(self, attributes: Attributes) -> None:
-        """Refuse nothing; say in the status what was found, once for each generation."""
+        """Write the warnings to the status, once per generation. Never rejects."""
         from ..core.admission.policies import type_checking
 
         policy = attributes.new
@@ -47,7 +46,7 @@ class PolicyTypes:
         policy["status"] = type_checking.status(policy, said)
 
     def basis(self, _: Attributes) -> None:
-        """Other kinds may be served by now."""
+        """Not cacheable: the served kinds may change."""
 
     def _at(self, group: str, version: str, plural: str) -> Resource | None:
         found = self._resources.at(group, version, plural)

@@ -17,7 +17,7 @@ CLASSES: Final = Resource(
 
 
 class Priority:
-    """The plugin, which completes pods and judges classes."""
+    """Mutates pods and validates PriorityClasses."""
 
     name = "Priority"
 
@@ -26,13 +26,12 @@ class Priority:
         self._classes = Summary(objects, CLASSES, priorities.classes)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New pods, and classes."""
         if resource.plural == CLASSES.plural and resource.group == CLASSES.group:
             return not subresource
         return (verb, resource.group, resource.plural, subresource) == ("create", "", "pods", "")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Give a pod its priority. Raises Forbidden for a class that is not there."""
+        """Set the pod's priority. Raises Forbidden if its class does not exist."""
         if attributes.resource.plural != "pods" or attributes.new is None:
             return
         spec = trees.ensure(attributes.new, "spec")
@@ -48,7 +47,7 @@ class Priority:
             raise _refusal(attributes, why)
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for a second default, and for the end of a class of the system."""
+        """Raise Forbidden for a second default class or the deletion of a system class."""
         if attributes.resource.plural != CLASSES.plural:
             return
         if attributes.new is None:
@@ -63,7 +62,7 @@ class Priority:
             raise _refusal(attributes, f"{why}Only one default can exist")
 
     def basis(self, attributes: Attributes) -> int:
-        """Return how often classes have changed."""
+        """Return the PriorityClass change counter."""
         return self._classes.changes
 
 

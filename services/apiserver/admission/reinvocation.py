@@ -10,31 +10,30 @@ from pybernetes.machinery.resource import Json
 
 
 class Part:
-    """What one plugin's webhooks, or policies, did so far."""
+    """The reinvocation state of one plugin's webhooks or policies."""
 
     __slots__ = ("_again", "_invoked", "_last")
 
     def __init__(self) -> None:
         self._invoked: set[str] = set()
-        """Those that want to know of later changes."""
+        """Invoked hooks that must be reinvoked if the object changes later."""
         self._again: set[str] = set()
         self._last = b""
 
     def begin(self, new: Json | None, *, is_second: bool) -> None:
-        """Begin a round."""
         if is_second and orjson.dumps(new) != self._last:
             self._recall()
 
     def end(self, new: Json | None) -> None:
-        """Remember what the object is when the round is over."""
+        """Record the object's state at the end of a round."""
         self._last = orjson.dumps(new)
 
     def is_due(self, name: str) -> bool:
-        """Return whether one is asked in the second round."""
+        """Return whether a hook must be reinvoked in the second round."""
         return name in self._again
 
     def asked(self, name: str, *, is_reinvocable: bool, has_changed: bool) -> None:
-        """Take that one was asked."""
+        """Record that a hook was invoked."""
         if has_changed:
             self._recall()
         if is_reinvocable:
@@ -46,7 +45,7 @@ class Part:
 
 
 class Rounds:
-    """The rounds in which the plugins complete one object."""
+    """The reinvocation state of all mutating plugins for one object."""
 
     __slots__ = ("_parts", "is_second", "is_wanted")
 
@@ -54,13 +53,13 @@ class Rounds:
         self._parts: dict[str, Part] = {}
         self.is_second = False
         self.is_wanted = False
-        """Somebody has changed the object after plugins that may have to see it again."""
+        """The object changed after plugins ran that may need reinvocation."""
 
     def begin(self) -> None:
-        """Forget everything: the object is a new one."""
+        """Reset the state for a new object."""
         self._parts.clear()
         self.is_second = self.is_wanted = False
 
     def of(self, plugin: str) -> Part:
-        """Return what a plugin remembers."""
+        """Return a plugin's reinvocation state."""
         return self._parts.setdefault(plugin, Part())

@@ -1,11 +1,13 @@
 """The ResourceQuota admission plugin: enforces quotas, also under concurrent writes.
 
-A quota is charged in the transaction that stores the object. So nothing is charged that is not
-there, and who counts anew what is there, and writes it only over the quota that he has seen, can
-never forget an object that has just been made.
+A quota is charged in the transaction that stores the object. So only stored objects are charged,
+and a controller that recalculates usage and writes it conditionally on the quota's resourceVersion
+can never miss a newly created object.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota.
-Differs: there the quota is charged first, and an object that is not stored then counts for a while.
+
+Differs: Kubernetes charges the quota first, so an object that fails to be stored counts for a
+while.
 """
 
 import asyncio
@@ -31,12 +33,10 @@ QUOTAS = Resource("", "v1", "ResourceQuota", "resourcequotas", namespaced=True)
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 DEVICE_CLASSES = Resource("resource.k8s.io", "v1", "DeviceClass", "deviceclasses", namespaced=False)
 NEWER_MAX = 1_000
-"""When so many quotas are remembered, those that the cache shows are forgotten."""
+"""At this many recently written quotas, those already visible in the cache are dropped."""
 
 
 class ResourceQuota:
-    """The plugin."""
-
     name = "ResourceQuota"
 
     def __init__(self, caches: Caches, clock: Clock) -> None:
@@ -44,15 +44,15 @@ class ResourceQuota:
         self._clock = clock
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._newer: dict[str, KeyValue] = {}
-        """Quotas as they were written last: the cache may not show it yet."""
+        """Recently written quotas, which the watch cache may not show yet."""
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Whatever may take more of a namespace."""
+        """Writes that may increase a namespace's usage."""
         which = (resource.group, resource.plural)
         return resource.namespaced and charging.concerns(verb, which, subresource)
 
     async def validate(self, attributes: Attributes) -> None:
-        """Charge each quota that the object concerns. Raises Forbidden if that is too much."""
+        """Charge each matching quota. Raises Forbidden if one would be exceeded."""
         namespace = attributes.namespace or trees.namespace_of(attributes.new)
         if attributes.new is None or not self._has_any(namespace):
             return
@@ -61,7 +61,7 @@ class ResourceQuota:
         try:
             self._charge(namespace, attributes)
         except charging.RefusedError:
-            await self._caches.fresh()  # something may have gone that we still count
+            await self._caches.fresh()  # the cached usage may include deleted objects
             try:
                 self._charge(namespace, attributes)
             except charging.RefusedError as error:
@@ -69,7 +69,7 @@ class ResourceQuota:
                 raise errors.forbidden(attributes.resource, name, str(error)) from None
 
     def _charge(self, namespace: str, attributes: Attributes) -> None:
-        """Have the quotas written as they will be. Raises RefusedError."""
+        """Add the updated quotas to the write's transaction. Raises RefusedError."""
         assert attributes.new is not None
         found = {trees.name_of(tree): (key, tree) for key, tree in self._quotas(namespace)}
         which = (attributes.resource.group, attributes.resource.plural)
@@ -112,7 +112,7 @@ class ResourceQuota:
         return None if any(_pod_of(each.tree()) == owner for each in others) else pod
 
     def basis(self, attributes: Attributes) -> str | None:
-        """Return the same for all objects of a namespace without quotas."""
+        """Cacheable only in namespaces without quotas."""
         return None if self._has_any(attributes.namespace) else ""
 
     def _has_any(self, namespace: str) -> bool:
@@ -122,7 +122,7 @@ class ResourceQuota:
         return next(entries, None) is not None
 
     def _quotas(self, namespace: str) -> Iterator[tuple[str, Json]]:
-        """Yield key and tree of each quota, as new as we know it."""
+        """Yield the key and the latest known version of each quota."""
         cache = self._caches.of(QUOTAS)
         for entry in cache.select(paths.collection(QUOTAS, namespace), Selection(namespace)):
             newer = self._newer.get(entry.key)
@@ -132,7 +132,7 @@ class ResourceQuota:
                 yield entry.key, orjson.loads(with_version(newer.value, newer.revision))
 
     def _learn(self, item: KeyValue) -> None:
-        """Remember what became of a quota."""
+        """Record the latest written version of a quota."""
         if len(self._newer) >= NEWER_MAX:
             shown = self._caches.revision
             self._newer = {key: each for key, each in self._newer.items() if each.revision > shown}

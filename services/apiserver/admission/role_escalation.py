@@ -19,12 +19,10 @@ from .chain import Attributes
 
 _EVERYTHING = (ResourceGrant((ALL,), (ALL,), (ALL,)), PathGrant((ALL,), (ALL,)))
 _COLLECTED = ("ownerReferences", "finalizers", "managedFields", "resourceVersion")
-"""Metadata that garbage collection changes, and those that follow from a change."""
+"""Metadata fields changed by garbage collection, or as a side effect of any update."""
 
 
 class RoleEscalation:
-    """The check."""
-
     name = "RoleEscalation"
 
     def __init__(self, authorizers: Authorizers, rbac: Rbac) -> None:
@@ -32,11 +30,10 @@ class RoleEscalation:
         self._rbac = rbac
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Roles and bindings that are made or changed."""
         return resource.group == GROUP and verb in ("create", "update") and not subresource
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for rights that the user does not have."""
+        """Raise Forbidden if the write grants permissions that the user does not hold."""
         user, new, old = attributes.user, attributes.new, attributes.old
         if user is None or new is None or MASTERS in user.groups:
             return
@@ -54,7 +51,7 @@ class RoleEscalation:
             raise refusal
 
     def basis(self, attributes: Attributes) -> None:
-        """Every such write is judged."""
+        """Not cacheable: every write is checked."""
         return
 
     def _refusal(
@@ -108,7 +105,7 @@ def _binding(attributes: Attributes, new: Json) -> Access:
 
 
 def _is_collected(new: Json, old: Json) -> bool:
-    """Return whether only what garbage collection needs is changed."""
+    """Return whether only garbage collection fields changed."""
     rests = [
         {**tree, "metadata": trees.without(tree["metadata"], *_COLLECTED)} for tree in (new, old)
     ]

@@ -15,7 +15,7 @@ CLASSES: Final = Resource("node.k8s.io", "v1", "RuntimeClass", "runtimeclasses",
 
 
 class RuntimeClass:
-    """The plugin, which completes and judges."""
+    """Both a mutating and a validating plugin."""
 
     name = "RuntimeClass"
 
@@ -23,18 +23,17 @@ class RuntimeClass:
         self._objects = objects
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New pods."""
         return (verb, resource.group, resource.plural, subresource) == ("create", "", "pods", "")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Add what the class says. Raises Forbidden without such a class, or against it."""
+        """Apply the RuntimeClass to the pod. Raises Forbidden if it is missing or conflicts."""
         spec = trees.members(attributes.new, "spec")
         runtime = await self._class(attributes, spec)
         if runtime is not None and (why := runtime_classes.complete(spec, runtime)):
             raise _refusal(attributes, why)
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden for an overhead that is not the class'."""
+        """Raise Forbidden if the pod's overhead differs from the RuntimeClass's."""
         spec = trees.members(attributes.new, "spec")
         if "runtimeClassName" not in spec and "overhead" not in spec:
             return

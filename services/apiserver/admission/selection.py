@@ -39,7 +39,7 @@ ON: Final = frozenset(
         "VerticalPodAutoscaler",
     }
 )
-"""Those that act unless they are disabled; NodeRestriction, as kubeadm has it."""
+"""Plugins enabled by default. Includes NodeRestriction, as in kubeadm."""
 
 OFF: Final = frozenset(
     {
@@ -58,7 +58,7 @@ OFF: Final = frozenset(
         "PodTolerationRestriction",
     }
 )
-"""Those that act only if they are enabled."""
+"""Plugins disabled by default."""
 
 
 ALWAYS: Final = frozenset(
@@ -71,11 +71,11 @@ ALWAYS: Final = frozenset(
         "RoleEscalation",
     }
 )
-"""Those that are no plugins in Kubernetes: nobody can disable them."""
+"""Checks that are not plugins in Kubernetes and cannot be disabled."""
 
 
 def acting(enabled: Sequence[str], disabled: Sequence[str]) -> frozenset[str]:
-    """Return the names of the plugins that act. Raises ValueError for nonsense."""
+    """Return the names of the enabled plugins. Raises ValueError for invalid flags."""
     for flag, names in (("enable", enabled), ("disable", disabled)):
         for name in names:
             if name not in ON | OFF:
