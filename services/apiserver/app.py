@@ -26,7 +26,7 @@ from .admission.chain import Chain
 from .admission.mutating import mutating
 from .admission.policies import POLICIES
 from .admission.policy_settings import PolicySettings
-from .admission.selection import acting as acting_of
+from .admission.selection import enabled_plugins as acting_of
 from .admission.settings import Settings, read_configurations
 from .admission.validating import validating
 from .admission.webhook_settings import WebhookSettings

@@ -9,7 +9,7 @@ from pybernetes.machinery import durations
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.metrics_targets import parse as parse_targets
 
-from .admission.selection import acting
+from .admission.selection import enabled_plugins
 from .core.components import Endpoint, endpoints_of
 from .flow_control.options import FlowControlOptions
 
@@ -151,7 +151,7 @@ class Config(FlowControlOptions):
                 raise ValueError('supported values: "master-count", "lease", "none"')
             if self.endpoint_reconciler_type == "lease" and not self.advertise_address:
                 raise ValueError("requires --advertise-address")
-        acting(self.enable_admission_plugins, self.disable_admission_plugins)
+        enabled_plugins(self.enable_admission_plugins, self.disable_admission_plugins)
         endpoints_of(self.component_endpoints)
         parse_targets(self.metrics_targets)
         if not self.etcd_servers:

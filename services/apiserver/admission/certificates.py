@@ -16,7 +16,7 @@ from ..core.rules import certificate_rules
 from .chain import Attributes
 
 GROUP = "certificates.k8s.io"
-CLIENTS = "kubernetes.io/kube-apiserver-client"
+CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 """The signer of API server client certificates."""
 
 
@@ -84,11 +84,11 @@ class CertificateSubjectRestriction:
         return place == ("create", GROUP, "certificatesigningrequests", "")
 
     async def validate(self, attributes: Attributes) -> None:
-        if trees.text(attributes.new, "spec.signerName") != CLIENTS:
+        if trees.text(attributes.new, "spec.signerName") != CLIENT_SIGNER:
             return
         pem = base64.b64decode(trees.text(attributes.new, "spec.request"))
         if MASTERS in certificate_rules.organizations(pem):
-            why = f"use of {CLIENTS} signer with {MASTERS} group is not allowed"
+            why = f"use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
             raise errors.forbidden(attributes.resource, attributes.name, why)
 
     def basis(self, attributes: Attributes) -> None:

@@ -135,11 +135,11 @@ class Chain:
         self,
         mutating: Iterable[Mutating] = (),
         validating: Iterable[Validating] = (),
-        acting: frozenset[str] | None = None,
+        enabled: frozenset[str] | None = None,
     ) -> None:
         """`enabled` holds the names of the enabled plugins; None enables all."""
-        self._mutating = [each for each in mutating if acting is None or each.name in acting]
-        self._validating = [each for each in validating if acting is None or each.name in acting]
+        self._mutating = [each for each in mutating if enabled is None or each.name in enabled]
+        self._validating = [each for each in validating if enabled is None or each.name in enabled]
         self._stages: dict[tuple[str, Resource, str], Stages] = {}
 
     def of(self, verb: str, resource: Resource, subresource: str = "") -> Stages:

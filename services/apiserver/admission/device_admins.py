@@ -33,30 +33,30 @@ class DeviceAdmins:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Invalid if the namespace does not allow admin access."""
-        path = next(_asking(attributes), None)
+        path = next(_admin_access_paths(attributes), None)
         if path is None:
             return
         await self._caches.fresh()  # the label may have been set or removed just now
         found = await namespace_of(self._caches, attributes.namespace)
         if trees.labels_of(found or {}).get(LABEL) != "true":
-            whose = "label on the containing namespace"
-            detail = f"admin access to devices requires the `{LABEL}: true` {whose}"
+            suffix = "label on the containing namespace"
+            detail = f"admin access to devices requires the `{LABEL}: true` {suffix}"
             cause = checks.forbidden(f"{path}.adminAccess", detail)
             raise errors.invalid(attributes.resource, attributes.shown_name, [cause])
 
     def basis(self, attributes: Attributes) -> str | None:
         """Cacheable only without admin access, because the namespace label may change."""
-        return None if any(_asking(attributes)) else ""
+        return None if any(_admin_access_paths(attributes)) else ""
 
 
-def _asking(attributes: Attributes) -> Iterator[str]:
+def _admin_access_paths(attributes: Attributes) -> Iterator[str]:
     """Yield the field paths of new requests and allocation results with `adminAccess`."""
     if attributes.subresource:
         if trees.at(attributes.old, "status.allocation") is None:
             results = trees.indexed(attributes.new, "status.allocation.devices.results")
-            yield from (place for place, result in results if result.get("adminAccess"))
+            yield from (field_path for field_path, result in results if result.get("adminAccess"))
         return
     path = f"{SPECS[attributes.resource.plural]}.devices.requests"
-    for place, request in trees.indexed(attributes.new, path):
+    for field_path, request in trees.indexed(attributes.new, path):
         if trees.at(request, "exactly.adminAccess"):
-            yield place
+            yield field_path

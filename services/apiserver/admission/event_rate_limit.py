@@ -15,8 +15,8 @@ class EventRateLimit:
         """Raises ValueError for an invalid configuration."""
         limits = configuration.get("limits") or ()
         if found := event_limits.faults(limits):
-            said = ", ".join(f"{cause.field}: {cause.message}" for cause in found)
-            raise ValueError(f"EventRateLimit: {said if len(found) == 1 else f'[{said}]'}")
+            messages = ", ".join(f"{cause.field}: {cause.message}" for cause in found)
+            raise ValueError(f"EventRateLimit: {messages if len(found) == 1 else f'[{messages}]'}")
         self._limits = [event_limits.Limit(limit) for limit in limits]
         self._clock = clock
 
@@ -29,13 +29,13 @@ class EventRateLimit:
         if attributes.dry_run or attributes.new is None:
             return
         user = attributes.user.name if attributes.user is not None else ""
-        said = []
+        messages = []
         for limit in self._limits:
             key = limit.key(attributes.namespace, user, attributes.new)
             if not limit.takes(key, self._clock.monotonic_s()):
-                said.append(f"limit reached on type {limit.type} for key {key}")
-        if said:
-            text = said[0] if len(said) == 1 else f"[{', '.join(said)}]"
+                messages.append(f"limit reached on type {limit.type} for key {key}")
+        if messages:
+            text = messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]"
             raise TooManyRequests(text, retry_after_s=1)
 
     def basis(self, _: Attributes) -> None:

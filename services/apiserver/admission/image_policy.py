@@ -23,8 +23,8 @@ from .chain import Attributes
 TIMEOUT_S: Final = 30.0
 TRIES: Final = 5
 BACKOFF_FACTOR: Final = 1.5
-REMEMBERED_MAX: Final = 1024
-_NOTES: Final = "imagepolicywebhook.image-policy.k8s.io/"
+CACHE_SIZE_MAX: Final = 1024
+_ANNOTATION_PREFIX: Final = "imagepolicywebhook.image-policy.k8s.io/"
 _LIMITS: Final = {
     "allowTTL": (1.0, 1, 30 * 60, 300.0),
     "denyTTL": (1.0, 1, 30 * 60, 30.0),
@@ -45,14 +45,14 @@ class ImagePolicyWebhook:
             raise ValueError("ImagePolicyWebhook: imagePolicy.kubeConfigFile: Required value")
         self._remote, self._url = webhook(Path(config["kubeConfigFile"]), TIMEOUT_S)
         self._allow_s, self._deny_s, self._backoff_s = (_seconds(config, key) for key in _LIMITS)
-        self._is_open = config.get("defaultAllow") is True
+        self._fails_open = config.get("defaultAllow") is True
         self._clock = clock
-        self._known: dict[bytes, tuple[float, Json]] = {}
+        self._cache: dict[bytes, tuple[float, Json]] = {}
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         place = (resource.group, resource.plural)
-        is_meant = subresource in ("", "ephemeralcontainers")
-        return verb in ("create", "update") and place == ("", "pods") and is_meant
+        is_handled = subresource in ("", "ephemeralcontainers")
+        return verb in ("create", "update") and place == ("", "pods") and is_handled
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if an image is denied, or the webhook fails without `defaultAllow`."""
@@ -61,17 +61,17 @@ class ImagePolicyWebhook:
             status = await self._status(spec)
         except RemoteError as error:
             log.warning("image policy webhook call failed", why=str(error))
-            if not self._is_open:
-                raise _refusal(attributes, str(error)) from None
-            request_notes.annotate(f"{_NOTES}failed-open", "true")
+            if not self._fails_open:
+                raise _forbidden(attributes, str(error)) from None
+            request_notes.annotate(f"{_ANNOTATION_PREFIX}failed-open", "true")
             return
         for key, text in trees.members(status, "auditAnnotations").items():
-            request_notes.annotate(f"{_NOTES}{key}", str(text))
+            request_notes.annotate(f"{_ANNOTATION_PREFIX}{key}", str(text))
         if status.get("allowed") is not True:
             reason = trees.text(status, "reason")
             why = f"image policy webhook backend denied one or more images: {reason}"
             default = "one or more images rejected by webhook backend"
-            raise _refusal(attributes, why if reason else default)
+            raise _forbidden(attributes, why if reason else default)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the webhook's decision may change."""
@@ -83,17 +83,17 @@ class ImagePolicyWebhook:
     async def _status(self, spec: Json) -> Json:
         """Return the ImageReview status, from the cache or the webhook. Raises RemoteError."""
         key, now_s = orjson.dumps(spec, option=orjson.OPT_SORT_KEYS), self._clock.monotonic_s()
-        until_s, status = self._known.get(key, (0.0, {}))
-        if now_s < until_s:
+        expires_s, status = self._cache.get(key, (0.0, {}))
+        if now_s < expires_s:
             return status
-        status = trees.members(await self._ask(spec), "status")
+        status = trees.members(await self._call(spec), "status")
         is_allowed = status.get("allowed") is True
-        if len(self._known) >= REMEMBERED_MAX:
-            del self._known[next(iter(self._known))]
-        self._known[key] = (now_s + (self._allow_s if is_allowed else self._deny_s), status)
+        if len(self._cache) >= CACHE_SIZE_MAX:
+            del self._cache[next(iter(self._cache))]
+        self._cache[key] = (now_s + (self._allow_s if is_allowed else self._deny_s), status)
         return status
 
-    async def _ask(self, spec: Json) -> Json:
+    async def _call(self, spec: Json) -> Json:
         review: Any = {
             "kind": "ImageReview",
             "apiVersion": "imagepolicy.k8s.io/v1alpha1",
@@ -115,15 +115,15 @@ class ImagePolicyWebhook:
 
 def _seconds(config: Json, key: str) -> float:
     """Return a configured duration: 0 means the default, -1 means zero."""
-    unit, least, most, default = _LIMITS[key]
-    given = config.get(key) or 0
-    if given in (0, -1):
-        return 0.0 if given else default
-    if not least <= given * unit <= most:
+    unit, minimum, maximum, default = _LIMITS[key]
+    value = config.get(key) or 0
+    if value in (0, -1):
+        return 0.0 if value else default
+    if not minimum <= value * unit <= maximum:
         raise ValueError(
-            f"ImagePolicyWebhook: imagePolicy.{key}: valid value is between {least} s and {most} s"
+            f"ImagePolicyWebhook: imagePolicy.{key}: valid value is between {minimum} s and {maximum} s"
         )
-    return float(given * unit)
+    return float(value * unit)
 
 
 def _review(attributes: Attributes) -> Json:
@@ -131,17 +131,17 @@ def _review(attributes: Attributes) -> Json:
     pod = attributes.new
     parts = ("ephemeralContainers",) if attributes.subresource else ("containers", "initContainers")
     containers = [each for part in parts for each in trees.items(pod, f"spec.{part}")]
-    notes = {
+    annotations = {
         key: text
         for key, text in trees.annotations_of(pod).items()
         if ".image-policy.k8s.io/" in key
     }
     return {
         "containers": [{"image": each.get("image") or ""} for each in containers],
-        **({"annotations": notes} if notes else {}),
+        **({"annotations": annotations} if annotations else {}),
         "namespace": attributes.namespace,
     }
 
 
-def _refusal(attributes: Attributes, why: str) -> errors.Forbidden:
+def _forbidden(attributes: Attributes, why: str) -> errors.Forbidden:
     return errors.forbidden(attributes.resource, attributes.shown_name, why)

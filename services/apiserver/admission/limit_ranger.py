@@ -37,7 +37,7 @@ class LimitRanger:
 
     async def admit(self, attributes: Attributes) -> None:
         """Apply the default requests and limits to containers."""
-        if attributes.new is not None and _which(attributes) == quota.PODS:
+        if attributes.new is not None and _group_resource(attributes) == quota.PODS:
             limits.complete(attributes.new, self._ranges(attributes.namespace))
 
     async def validate(self, attributes: Attributes) -> None:
@@ -45,7 +45,7 @@ class LimitRanger:
         if attributes.new is None or trees.at(attributes.old, "metadata.deletionTimestamp"):
             return
         found = limits.problems(
-            _which(attributes), attributes.new, self._ranges(attributes.namespace)
+            _group_resource(attributes), attributes.new, self._ranges(attributes.namespace)
         )
         if found:
             name = trees.name_of(attributes.new) or attributes.shown_name
@@ -66,5 +66,5 @@ class LimitRanger:
         return cache.select(paths.collection(RANGES, namespace), Selection(namespace))
 
 
-def _which(attributes: Attributes) -> quota.Which:
+def _group_resource(attributes: Attributes) -> quota.Which:
     return (attributes.resource.group, attributes.resource.plural)

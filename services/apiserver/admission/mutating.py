@@ -21,8 +21,8 @@ from .webhooks import MutatingWebhooks
 
 def mutating(caches: Caches, settings: Settings) -> Iterator[Mutating]:
     """Yield the mutating plugins. Optional ones are imported only if enabled."""
-    acting = settings.acting
-    if "NamespaceAutoProvision" in acting:
+    enabled = settings.acting
+    if "NamespaceAutoProvision" in enabled:
         from .namespace_presence import NamespaceAutoProvision
 
         yield NamespaceAutoProvision(caches, settings.make_namespace)
@@ -30,22 +30,22 @@ def mutating(caches: Caches, settings: Settings) -> Iterator[Mutating]:
     yield LimitRanger(caches)
     yield ServiceAccount(caches)
     yield TaintNodesByCondition()
-    if "AlwaysPullImages" in acting:
+    if "AlwaysPullImages" in enabled:
         from .images import AlwaysPullImages
 
         yield AlwaysPullImages()
-    if "PodNodeSelector" in acting:
+    if "PodNodeSelector" in enabled:
         from .placement import PodNodeSelector
 
         yield PodNodeSelector(caches, settings.configurations.get("PodNodeSelector") or {})
     yield Priority(caches)
     yield DefaultTolerationSeconds(settings.toleration_s, settings.controlled_toleration_s)
-    if "PodTolerationRestriction" in acting:
+    if "PodTolerationRestriction" in enabled:
         from .tolerations import PodTolerationRestriction
 
         found = settings.configurations.get("PodTolerationRestriction") or {}
         yield PodTolerationRestriction(caches, found)
-    if "ExtendedResourceToleration" in acting:
+    if "ExtendedResourceToleration" in enabled:
         from .tolerations import ExtendedResourceToleration
 
         yield ExtendedResourceToleration()

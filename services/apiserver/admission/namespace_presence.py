@@ -37,9 +37,11 @@ class NamespaceAutoProvision:
 
     name = "NamespaceAutoProvision"
 
-    def __init__(self, objects: Objects, make: Callable[[str], Awaitable[None]]) -> None:
+    def __init__(
+        self, objects: Objects, create_namespace: Callable[[str], Awaitable[None]]
+    ) -> None:
         self._objects = objects
-        self._make = make
+        self._create_namespace = create_namespace
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         return verb == "create" and resource.namespaced
@@ -48,7 +50,7 @@ class NamespaceAutoProvision:
         if attributes.dry_run:
             return
         if await namespace_of(self._objects, attributes.namespace) is None:
-            await self._make(attributes.namespace)
+            await self._create_namespace(attributes.namespace)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the namespace may be missing."""

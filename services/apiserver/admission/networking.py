@@ -64,13 +64,13 @@ def default_class(classes: Iterable[Json]) -> str:
 
 def _controllers(classes: Iterable[Json]) -> dict[str, str]:
     """Map class names to controllers. The built-in class need not exist, and also serves ""."""
-    ours = dict.fromkeys(("", ingress_annotations.CLASS), ingress_annotations.CONTROLLER)
-    return ours | {trees.name_of(each): trees.text(each, "spec.controller") for each in classes}
+    builtin = dict.fromkeys(("", ingress_annotations.CLASS), ingress_annotations.CONTROLLER)
+    return builtin | {trees.name_of(each): trees.text(each, "spec.controller") for each in classes}
 
 
 def _newest_first(tree: Json) -> tuple[float, str]:
-    made = timestamps.parse(trees.text(tree, "metadata.creationTimestamp"))
-    return -made.timestamp(), trees.name_of(tree)
+    created = timestamps.parse(trees.text(tree, "metadata.creationTimestamp"))
+    return -created.timestamp(), trees.name_of(tree)
 
 
 class DenyServiceExternalIPs:

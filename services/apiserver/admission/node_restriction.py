@@ -36,8 +36,8 @@ class NodeRestriction:
             return
         resource, subresource = attributes.resource, attributes.subresource
         if not node:
-            raise _refused(attributes, f'could not determine node from user "{user.name}"')
-        wanted = NodeWrite(
+            raise _forbidden(attributes, f'could not determine node from user "{user.name}"')
+        write = NodeWrite(
             node,
             attributes.verb,
             attributes.name,
@@ -47,11 +47,11 @@ class NodeRestriction:
             await self._pod_of(attributes),
             trees.text(await self._object(_NODES, "", node), "metadata.uid"),
         )
-        fault = RULES[resource.group, resource.plural, subresource](wanted)
-        if fault is None and subresource == "token":
-            fault = await self._audience_fault(user, wanted)
-        if fault is not None:
-            raise _refused(attributes, fault)
+        violation = RULES[resource.group, resource.plural, subresource](write)
+        if violation is None and subresource == "token":
+            violation = await self._audience_violation(user, write)
+        if violation is not None:
+            raise _forbidden(attributes, violation)
 
     def basis(self, attributes: Attributes) -> str | None:
         """Cacheable unless the user is a node."""
@@ -75,9 +75,9 @@ class NodeRestriction:
             found = cache.get(key)
         return found.tree() if found is not None else None
 
-    async def _audience_fault(self, user: Requester, wanted: NodeWrite) -> str | None:
+    async def _audience_violation(self, user: Requester, write: NodeWrite) -> str | None:
         try:
-            audience = node_restriction.foreign_audience(wanted)
+            audience = node_restriction.foreign_audience(write)
         except ValueError as error:
             return str(error)
         if audience is None:
@@ -85,8 +85,8 @@ class NodeRestriction:
         access = Access(
             verb="request-serviceaccounts-token-audience",
             resource=audience,
-            namespace=wanted.namespace,
-            name=wanted.name,
+            namespace=write.namespace,
+            name=write.name,
         )
         if (await self._authorizers.judge(user, access)).allowed:
             return None
@@ -96,5 +96,5 @@ class NodeRestriction:
         )
 
 
-def _refused(attributes: Attributes, why: str) -> Exception:
+def _forbidden(attributes: Attributes, why: str) -> Exception:
     return errors.forbidden(attributes.resource, attributes.shown_name, why)

@@ -16,7 +16,9 @@ from ..served_resources import ServedResources
 from .chain import Attributes
 
 _OWNERS = "metadata.ownerReferences"
-_LATER = "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set"
+_BLOCK_DELETION_DENIED = (
+    "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set"
+)
 
 
 class OwnerReferencesPermissionEnforcement:
@@ -51,7 +53,7 @@ class OwnerReferencesPermissionEnforcement:
             verdict = await self._authorizers.judge(user, access)
             if not verdict.allowed:
                 why = "cannot set an ownerRef on a resource you can't delete"
-                raise _refused(attributes, f"{why}: {verdict.reason}, <nil>")
+                raise _forbidden(attributes, f"{why}: {verdict.reason}, <nil>")
         blocked = {each.get("uid") for each in before if each.get("blockOwnerDeletion")}
         blocking = [
             each
@@ -60,27 +62,31 @@ class OwnerReferencesPermissionEnforcement:
         ]
         if not blocking:
             return
-        anything = Access(
+        wildcard = Access(
             verb="update", group=ALL, resource=ALL, subresource="finalizers", name=ALL
         )
-        if (await self._authorizers.judge(user, anything)).allowed:
+        if (await self._authorizers.judge(user, wildcard)).allowed:
             return
         for owner in blocking:
-            verdict = await self._authorizers.judge(user, self._finalizing(owner, attributes))
+            verdict = await self._authorizers.judge(
+                user, self._finalizers_access(owner, attributes)
+            )
             if not verdict.allowed:
-                raise _refused(attributes, f"{_LATER} finalizers on: {verdict.reason}, <nil>")
+                raise _forbidden(
+                    attributes, f"{_BLOCK_DELETION_DENIED} finalizers on: {verdict.reason}, <nil>"
+                )
 
     def basis(self, attributes: Attributes) -> str | None:
         """Cacheable only for objects without ownerReferences."""
         return None if trees.items(attributes.new, _OWNERS) else ""
 
-    def _finalizing(self, owner: Json, attributes: Attributes) -> Access:
+    def _finalizers_access(self, owner: Json, attributes: Attributes) -> Access:
         """Return the access required to set blockOwnerDeletion on an owner."""
         group, _, version = owner["apiVersion"].rpartition("/")
         served = self._resources.scheme.by_kind(group, version, owner["kind"])
         if served is None:
             kind = f'no matches for kind "{owner["kind"]}" in version "{owner["apiVersion"]}"'
-            raise _refused(
+            raise _forbidden(
                 attributes,
                 "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for "
                 f"APIVersion {owner['apiVersion']} Kind {owner['kind']}: {kind}",
@@ -97,5 +103,5 @@ class OwnerReferencesPermissionEnforcement:
         )
 
 
-def _refused(attributes: Attributes, why: str) -> Exception:
+def _forbidden(attributes: Attributes, why: str) -> Exception:
     return errors.forbidden(attributes.resource, attributes.shown_name, why)

@@ -87,15 +87,18 @@ class PodNodeSelector:
     async def admit(self, attributes: Attributes) -> None:
         """Merge the namespace's selector into the pod's. Raises Forbidden on a conflict."""
         spec = trees.ensure(attributes.new or {}, "spec")
-        wanted, own = await self._wanted(attributes), trees.members(spec, "nodeSelector")
-        _check(attributes, wanted, own)
-        spec["nodeSelector"] = {**wanted, **own}
+        required, pod_selector = (
+            await self._namespace_selector(attributes),
+            trees.members(spec, "nodeSelector"),
+        )
+        _check(attributes, required, pod_selector)
+        spec["nodeSelector"] = {**required, **pod_selector}
         await self.validate(attributes)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for a selector that the namespace does not allow."""
         found = trees.members(attributes.new, "spec.nodeSelector")
-        _check(attributes, await self._wanted(attributes), found)
+        _check(attributes, await self._namespace_selector(attributes), found)
         allowed = selector_of(self._selectors.get(attributes.namespace) or "")
         if allowed and not found.items() <= allowed.items():
             why = "pod node label selector labels conflict with its namespace whitelist"
@@ -104,16 +107,18 @@ class PodNodeSelector:
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the namespace's selector may change."""
 
-    async def _wanted(self, attributes: Attributes) -> Mapping[str, str]:
+    async def _namespace_selector(self, attributes: Attributes) -> Mapping[str, str]:
         namespace = await namespace_of(self._objects, attributes.namespace)
-        said = trees.annotations_of(namespace).get(_SELECTOR)
+        annotation = trees.annotations_of(namespace).get(_SELECTOR)
         return selector_of(
-            self._selectors.get("clusterDefaultNodeSelector") or "" if said is None else said
+            self._selectors.get("clusterDefaultNodeSelector") or ""
+            if annotation is None
+            else annotation
         )
 
 
-def _check(attributes: Attributes, wanted: Mapping[str, str], found: Mapping[str, str]) -> None:
-    if any(found.get(key, value) != value for key, value in wanted.items()):
+def _check(attributes: Attributes, required: Mapping[str, str], found: Mapping[str, str]) -> None:
+    if any(found.get(key, value) != value for key, value in required.items()):
         why = "pod node label selector conflicts with its namespace node label selector"
         raise errors.forbidden(attributes.resource, attributes.name, why)
 
@@ -126,10 +131,10 @@ def selector_of(text: str) -> dict[str, str]:
         if len(pair) != 2:
             raise Unexplained(f"invalid selector: [{' '.join(pair)}]")
         key, value = (each.strip() for each in pair)
-        if wrong := names.qualified_name(key):
-            raise Unexplained(f'<nil>: Invalid value: "{key}": {"; ".join(wrong)}')
-        if wrong := names.label_value(value):
-            raise Unexplained(f'{key}: Invalid value: "{value}": {"; ".join(wrong)}')
+        if problems := names.qualified_name(key):
+            raise Unexplained(f'<nil>: Invalid value: "{key}": {"; ".join(problems)}')
+        if problems := names.label_value(value):
+            raise Unexplained(f'{key}: Invalid value: "{value}": {"; ".join(problems)}')
         found[key] = value
     return found
 

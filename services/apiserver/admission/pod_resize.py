@@ -34,28 +34,30 @@ class PodResizeValidator:
             return
         node = self._objects.of(NODES).get(paths.key(NODES, "", name))
         if node is None:
-            raise _refusal(attributes, f'node "{name}" not found', "")
+            raise _forbidden(attributes, f'node "{name}" not found', "")
         system = node.labels.get("kubernetes.io/os", "linux")
         if system != "linux":
             why = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
-            raise _refusal(attributes, why, "UnsupportedPlatform")
-        if said := "; ".join(_missing(pod, trees.members(node.tree(), "status.allocatable"))):
-            why = f"node didn't have enough allocatable resources: {said}"
-            raise _refusal(attributes, why, "NodeCapacity")
+            raise _forbidden(attributes, why, "UnsupportedPlatform")
+        if shortages := "; ".join(
+            _shortages(pod, trees.members(node.tree(), "status.allocatable"))
+        ):
+            why = f"node didn't have enough allocatable resources: {shortages}"
+            raise _forbidden(attributes, why, "NodeCapacity")
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the node may change."""
 
 
-def _missing(pod: Json, allocatable: Json) -> Iterator[str]:
+def _shortages(pod: Json, allocatable: Json) -> Iterator[str]:
     requests = quota.pod_total({**pod, "status": {}}, "requests")
     for name, count in (("cpu", quantity.milli), ("memory", quantity.value)):
-        asked, held = count(requests.get(name, "0")), count(allocatable.get(name, "0"))
-        if asked > held:
-            yield f"{name}, requested: {asked}, allocatable: {held}"
+        requested, available = count(requests.get(name, "0")), count(allocatable.get(name, "0"))
+        if requested > available:
+            yield f"{name}, requested: {requested}, allocatable: {available}"
 
 
-def _refusal(attributes: Attributes, why: str, reason: str) -> Forbidden:
+def _forbidden(attributes: Attributes, why: str, reason: str) -> Forbidden:
     error = errors.forbidden(attributes.resource, attributes.shown_name, why)
     if reason:
         error.details["causes"] = [{"reason": reason}]

@@ -19,12 +19,12 @@ from .namespace_lifecycle import namespace_of
 from .summary import Objects
 
 PODS: Final = Resource("", "v1", "Pod", "pods", namespaced=True)
-_OF_PODS: Final = ("", "ephemeralcontainers", "resize")
+_POD_SUBRESOURCES: Final = ("", "ephemeralcontainers", "resize")
 CHECKED_MAX: Final = 3_000
 """Maximum number of existing pods checked when a namespace's level becomes stricter."""
-CHECKED_S: Final = 1.0
+CHECK_TIMEOUT_S: Final = 1.0
 """Time limit for checking existing pods."""
-AT_ONCE: Final = 50
+CHECK_BATCH_SIZE: Final = 50
 """Number of pods checked before yielding to the event loop."""
 
 
@@ -38,8 +38,8 @@ class PodSecurity:
         defaults = trees.members(configuration, "defaults")
         self._default, faults = levels.default_policy(defaults)
         if faults:
-            said = "; ".join(f"{cause.field}: {cause.message}" for cause in faults)
-            raise ValueError(f"PodSecurity: {said}")
+            message = "; ".join(f"{cause.field}: {cause.message}" for cause in faults)
+            raise ValueError(f"PodSecurity: {message}")
         self._users, self._namespaces, self._classes = (
             frozenset(trees.items(configuration, f"exemptions.{key}"))
             for key in ("usernames", "namespaces", "runtimeClasses")
@@ -47,12 +47,14 @@ class PodSecurity:
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Pods, workloads with a pod template, and namespaces."""
-        which = (resource.group, resource.plural)
+        group_resource = (resource.group, resource.plural)
         if verb not in ("create", "update"):
             return False
-        if which == ("", "pods"):
-            return subresource in _OF_PODS
-        return not subresource and (which == ("", "namespaces") or templates.has_template(which))
+        if group_resource == ("", "pods"):
+            return subresource in _POD_SUBRESOURCES
+        return not subresource and (
+            group_resource == ("", "namespaces") or templates.has_template(group_resource)
+        )
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for a pod that violates the level, Invalid for bad namespace labels."""
@@ -65,15 +67,15 @@ class PodSecurity:
         namespace = await namespace_of(self._objects, attributes.namespace)
         policy, faults = levels.policy_of(trees.labels_of(namespace), self._default)
         if not faults and policy.is_privileged:
-            _note_freedom(attributes)
+            _annotate_privileged(attributes)
             return
         # lazy import: most namespaces are privileged
         from ..core.admission.pod_security import judge
 
         if is_pod and attributes.old and not judge.matters(attributes.new, attributes.old):
             return
-        which = (attributes.resource.group, attributes.resource.plural)
-        pod = attributes.new if is_pod else templates.template_of(which, attributes.new)
+        group_resource = (attributes.resource.group, attributes.resource.plural)
+        pod = attributes.new if is_pod else templates.template_of(group_resource, attributes.new)
         if pod is None:
             return
         if trees.text(pod, "spec.runtimeClassName") in self._classes:
@@ -99,7 +101,7 @@ class PodSecurity:
         if faults or not policy.is_privileged:
             return None
         if not self._is_exempt(attributes):
-            _note_freedom(attributes)
+            _annotate_privileged(attributes)
         return ""
 
     def _is_exempt(self, attributes: Attributes) -> bool:
@@ -127,8 +129,8 @@ class PodSecurity:
         if attributes.old is not None and not levels.checks_pods(policy, old):
             return
         if name in self._namespaces:
-            if said := levels.said_of_exempt(name, policy, self._default, labels):
-                request_notes.warn(said)
+            if message := levels.said_of_exempt(name, policy, self._default, labels):
+                request_notes.warn(message)
         elif attributes.old is not None:
             await self._warn_of_pods(name, policy)
 
@@ -136,7 +138,7 @@ class PodSecurity:
         """Warn about existing pods that violate the new level; they are not evicted."""
         from ..core.admission.pod_security import judge
 
-        until_s = self._clock.monotonic_s() + CHECKED_S
+        deadline_s = self._clock.monotonic_s() + CHECK_TIMEOUT_S
         entries = self._objects.of(PODS).select(
             paths.collection(PODS, namespace), Selection(namespace)
         )
@@ -145,19 +147,19 @@ class PodSecurity:
             for tree in (entry.tree() for entry in entries)
             if trees.text(tree, "spec.runtimeClassName") not in self._classes
         )
-        existing, seen = judge.Existing(namespace, policy.enforce), 0
+        existing, checked = judge.Existing(namespace, policy.enforce), 0
         for pod in pods[:CHECKED_MAX]:
             existing.see(pod)
-            seen += 1
-            if seen % AT_ONCE == 0:
+            checked += 1
+            if checked % CHECK_BATCH_SIZE == 0:
                 await asyncio.sleep(0)
-                if self._clock.monotonic_s() > until_s:
+                if self._clock.monotonic_s() > deadline_s:
                     break
-        for text in existing.warnings(seen, len(pods)):
+        for text in existing.warnings(checked, len(pods)):
             request_notes.warn(text)
 
 
-def _note_freedom(attributes: Attributes) -> None:
+def _annotate_privileged(attributes: Attributes) -> None:
     """Add the audit annotation for a pod admitted at the privileged level."""
     if attributes.resource.plural == "pods":
         request_notes.annotate(f"{PREFIX}enforce-policy", str(levels.Level()))

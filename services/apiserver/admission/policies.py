@@ -16,7 +16,7 @@ from .policy_settings import PolicySettings
 from .summary import Summary
 
 if TYPE_CHECKING:
-    from .policy_changes import Changes
+    from .policy_changes import PolicyMutator
     from .policy_evaluator import PolicyEvaluator
 
 _GROUP: Final = "admissionregistration.k8s.io"
@@ -53,17 +53,17 @@ class ValidatingAdmissionPolicy:
         """Requests that match the constraints of a bound policy."""
         if not self._policies.get() or not self._bindings.get():
             return False
-        return self._judgements.concern(Place(verb, resource, subresource))
+        return self._evaluator.handles(Place(verb, resource, subresource))
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise the ApiError of the first policy that denies the request."""
-        await self._judgements.judge(attributes)
+        await self._evaluator.judge(attributes)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: a policy's result may differ each time."""
 
     @cached_property
-    def _judgements(self) -> "PolicyEvaluator":
+    def _evaluator(self) -> "PolicyEvaluator":
         from .policy_evaluator import PolicyEvaluator
 
         return PolicyEvaluator(self._settings, self._policies, self._bindings)
@@ -83,20 +83,20 @@ class MutatingAdmissionPolicy:
         """Requests that match the constraints of a bound policy, except deletes."""
         if verb == "delete" or not self._policies.get() or not self._bindings.get():
             return False
-        return self._changes.concern(Place(verb, resource, subresource))
+        return self._mutator.handles(Place(verb, resource, subresource))
 
     async def admit(self, attributes: Attributes) -> None:
         """Mutate the object. Raises Forbidden if a policy fails."""
-        await self._changes.make(attributes)
+        await self._mutator.make(attributes)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: a policy's result may differ each time."""
 
     @cached_property
-    def _changes(self) -> "Changes":
-        from .policy_changes import Changes
+    def _mutator(self) -> "Changes":
+        from .policy_changes import PolicyMutator
 
-        return Changes(self._settings, self._policies, self._bindings)
+        return PolicyMutator(self._settings, self._policies, self._bindings)
 
 
 def _listed(trees: Iterable[Json]) -> list[Json]:

@@ -15,56 +15,56 @@ from ..core.resource import Requester
 from .chain import Attributes
 
 
-class _Unanswered(MissingInput):
-    def __init__(self, questions: "AuthorizerChecks", question: Question) -> None:
-        super().__init__(question)
-        self._questions, self._question = questions, question
+class _PendingCheck(MissingInput):
+    def __init__(self, checks: "AuthorizerChecks", check: Question) -> None:
+        super().__init__(check)
+        self._checks, self._check = checks, check
 
     async def fetch(self) -> None:
-        await self._questions.learn(self._question)
+        await self._checks.learn(self._check)
 
 
 class AuthorizerChecks:
     """The authorizer checks of one request."""
 
-    def __init__(self, authorizers: Authorizers, asked: Attributes) -> None:
+    def __init__(self, authorizers: Authorizers, attributes: Attributes) -> None:
         self._authorizers = authorizers
-        self._user: Requester = asked.user or APISERVER
-        self._known: dict[Question, Decision] = {}
+        self._user: Requester = attributes.user or APISERVER
+        self._decisions: dict[Question, Decision] = {}
         authorizer = Authorizer(self._decide)
         self.variables: Json = {
             "authorizer": authorizer,
             "authorizer.requestResource": ResourceCheck(
                 authorizer,
-                asked.resource.group,
-                asked.resource.plural,
-                asked.subresource,
-                asked.namespace,
-                asked.name,
+                attributes.resource.group,
+                attributes.resource.plural,
+                attributes.subresource,
+                attributes.namespace,
+                attributes.name,
             ),
         }
 
-    def _decide(self, question: Question) -> Decision:
-        found = self._known.get(question)
+    def _decide(self, check: Question) -> Decision:
+        found = self._decisions.get(check)
         if found is None:
-            raise _Unanswered(self, question)
+            raise _PendingCheck(self, check)
         return found
 
-    async def learn(self, question: Question) -> None:
+    async def learn(self, check: Question) -> None:
         """Run an authorization check and cache the decision."""
         user = self._user
-        if question.service_account is not None:
-            namespace, name = question.service_account
-            whole = service_accounts.user_of(namespace, name)
-            user = User(whole, service_account_groups(namespace))
+        if check.service_account is not None:
+            namespace, name = check.service_account
+            username = service_accounts.user_of(namespace, name)
+            user = User(username, service_account_groups(namespace))
         access = Access(
-            verb=question.verb,
-            group=question.group,
-            resource=question.resource,
-            subresource=question.subresource,
-            namespace=question.namespace,
-            name=question.name,
-            path=question.path,
+            verb=check.verb,
+            group=check.group,
+            resource=check.resource,
+            subresource=check.subresource,
+            namespace=check.namespace,
+            name=check.name,
+            path=check.path,
         )
         verdict = await self._authorizers.judge(user, access)
-        self._known[question] = Decision(verdict.allowed, verdict.reason)
+        self._decisions[check] = Decision(verdict.allowed, verdict.reason)

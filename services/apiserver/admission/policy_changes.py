@@ -21,88 +21,95 @@ from .policy_authorizer import AuthorizerChecks
 from .policy_matching import Case, Cases, refusal, unconfigured
 
 
-class Changes(Cases[MutatingPolicy]):
+class PolicyMutator(Cases[MutatingPolicy]):
     """Applies mutating policies to objects."""
 
     _make = MutatingPolicy
 
-    async def make(self, asked: Attributes) -> None:
+    async def make(self, attributes: Attributes) -> None:
         """Apply every matching policy. Raises ApiError if any of them fails."""
-        rounds, questions = asked.rounds, AuthorizerChecks(self.settings.authorizers(), asked)
-        part = rounds.of("MutatingAdmissionPolicy")
-        part.begin(asked.new, is_second=rounds.is_second)
+        rounds, checks = (
+            attributes.rounds,
+            AuthorizerChecks(self.settings.authorizers(), attributes),
+        )
+        state = rounds.of("MutatingAdmissionPolicy")
+        state.begin(attributes.new, is_second=rounds.is_second)
         common: Json | None = None
-        said: list[str] = []
-        for case in [case async for case in self.of(asked)]:  # match against the original object
-            by = f'policy "{case.hook.name}" denied request: '
+        failures: list[str] = []
+        for case in [
+            case async for case in self.of(attributes)
+        ]:  # match against the original object
+            prefix = f'policy "{case.hook.name}" denied request: '
             if case.binding is not None:
-                by = (
+                prefix = (
                     f"policy '{case.hook.name}' with binding '{case.binding.name}' denied request: "
                 )
             if case.fault:
                 if not case.hook.ignores_faults:
-                    said.append(f"{by}{unconfigured(case)}")
+                    failures.append(f"{prefix}{unconfigured(case)}")
                 continue
             if common is None:
-                common = await self.common(asked, questions)
-            key = f"{by}{_place(case.param)}"
-            if asked.new is None or (rounds.is_second and not part.is_due(key)):
+                common = await self.common(attributes, checks)
+            key = f"{prefix}{_param_key(case.param)}"
+            if attributes.new is None or (rounds.is_second and not state.is_due(key)):
                 continue
-            before = orjson.dumps(asked.new)
-            faults = await self._change(case, asked, common, questions)
+            before = orjson.dumps(attributes.new)
+            faults = await self._change(case, attributes, common, checks)
             if not case.hook.ignores_faults:
-                said += [f"{by}{fault}" for fault in faults]
-            has_changed = orjson.dumps(asked.new) != before
+                failures += [f"{prefix}{fault}" for fault in faults]
+            has_changed = orjson.dumps(attributes.new) != before
             rounds.is_wanted = rounds.is_wanted or has_changed
             is_reinvocable = case.hook.policy.is_reinvocable
-            part.asked(key, is_reinvocable=is_reinvocable, has_changed=has_changed)
-        part.end(asked.new)
-        if said:
-            raise refusal(asked, "", said, "Invalid", 403, whole=said[0])
+            state.asked(key, is_reinvocable=is_reinvocable, has_changed=has_changed)
+        state.end(attributes.new)
+        if failures:
+            raise refusal(attributes, "", failures, "Invalid", 403, whole=failures[0])
 
     async def _change(
         self,
         case: Case[MutatingPolicy],
-        asked: Attributes,
+        attributes: Attributes,
         common: Json,
-        questions: AuthorizerChecks,
+        checks: AuthorizerChecks,
     ) -> list[str]:
         """Apply a policy's mutations in order and return the error messages."""
         policy, faults = case.hook.policy, []
-        values = await self.variables(case, asked, common)
+        values = await self.variables(case, attributes, common)
         try:
             if not await run_decision(partial(policy.is_meant, values)):
                 return []
         except Fault as error:
             return [str(error)]
-        type_ = self.views.type_of(case.resource, asked.subresource)
+        type_ = self.views.type_of(case.resource, attributes.subresource)
         for mutation in policy.mutations:
-            values = await self.variables(case, asked, common)
+            values = await self.variables(case, attributes, common)
             try:
                 change = partial(policy.changed, mutation, values, type_)
                 changed = await run_decision(change)
                 if changed is not values["object"]:
-                    await self._put(changed, type_, case.resource, asked)
+                    await self._replace_object(changed, type_, case.resource, attributes)
             except Fault as error:
                 faults.append(str(error))
         return faults
 
-    async def _put(self, changed: Json, type_: Type, resource: Resource, asked: Attributes) -> None:
+    async def _replace_object(
+        self, changed: Json, type_: Type, resource: Resource, attributes: Attributes
+    ) -> None:
         """Replace the request's object with the mutated one, and apply defaults."""
         tree: Json = orjson.loads(orjson.dumps(changed))
         try:
             tree = normalised(tree, type_, FieldValidation.IGNORE).tree
         except ApiError as error:
             raise Fault(error.message) from None
-        back = (tree, asked.subresource, resource, asked.resource)
-        found = await run_decision(partial(self.views.converted, *back))
+        conversion_args = (tree, attributes.subresource, resource, attributes.resource)
+        found = await run_decision(partial(self.views.converted, *conversion_args))
         assert found is not None
-        assert asked.new is not None
-        if asked.subresource != "scale":
-            strategies.of(self.views.served(asked.resource)).default(found)
-        asked.new.clear()
-        asked.new.update(found)
+        assert attributes.new is not None
+        if attributes.subresource != "scale":
+            strategies.of(self.views.served(attributes.resource)).default(found)
+        attributes.new.clear()
+        attributes.new.update(found)
 
 
-def _place(param: Json | None) -> str:
+def _param_key(param: Json | None) -> str:
     return f"{trees.namespace_of(param)}/{trees.name_of(param)}"

@@ -28,32 +28,32 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
 
     _make = ValidatingPolicy
 
-    async def judge(self, asked: Attributes) -> None:
+    async def judge(self, attributes: Attributes) -> None:
         """Raise the ApiError of the first denying policy; add warnings and audit annotations."""
-        questions = AuthorizerChecks(self.settings.authorizers(), asked)
+        checks = AuthorizerChecks(self.settings.authorizers(), attributes)
         common: Json | None = None
         denied: list[tuple[Case[ValidatingPolicy], Denial]] = []
-        notes: dict[str, dict[str, None]] = {}
-        async for case in self.of(asked):
+        annotations: dict[str, dict[str, None]] = {}
+        async for case in self.of(attributes):
             if case.fault:
                 if not case.hook.ignores_faults:
                     denied.append((case, Denial(unconfigured(case), "")))
                 continue
             if common is None:
-                common = await self.common(asked, questions)
-            values, policy = await self.variables(case, asked, common), case.hook.policy
+                common = await self.common(attributes, checks)
+            values, policy = await self.variables(case, attributes, common), case.hook.policy
             found = await run_decision(partial(policy.judge, values))
             for denial in found.denials:
-                denied += self._acted(case, denial)
+                denied += self._apply_actions(case, denial)
             denied += [(case, fault) for fault in found.faults]
             for key, value in found.annotations:
-                notes.setdefault(f"{case.hook.name}/{key}", {})[value] = None
-        for key, said in notes.items():
-            request_notes.annotate(key, ", ".join(said))
+                annotations.setdefault(f"{case.hook.name}/{key}", {})[value] = None
+        for key, texts in annotations.items():
+            request_notes.annotate(key, ", ".join(texts))
         if denied:
-            raise _denial(asked, *denied[0])
+            raise _denial(attributes, *denied[0])
 
-    def _acted(
+    def _apply_actions(
         self, case: Case[ValidatingPolicy], denial: Denial
     ) -> Iterator[tuple[Case[ValidatingPolicy], Denial]]:
         """Apply the binding's validationActions to a failed validation; yield the denials."""
@@ -78,9 +78,9 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
                 request_notes.annotate(_FAILURE, orjson.dumps([failure]).decode())
 
 
-def _denial(asked: Attributes, case: Case[Any], denial: Denial) -> Quoted:
-    by = "" if case.binding is None else f" with binding '{case.binding.name}'"
+def _denial(attributes: Attributes, case: Case[Any], denial: Denial) -> Quoted:
+    binding_text = "" if case.binding is None else f" with binding '{case.binding.name}'"
     name = case.hook.name
-    message = f"ValidatingAdmissionPolicy '{name}'{by} denied request: {denial.message}"
+    message = f"ValidatingAdmissionPolicy '{name}'{binding_text} denied request: {denial.message}"
     reason = denial.reason or "Invalid"
-    return refusal(asked, message, [message], reason, _CODES.get(reason, 422))
+    return refusal(attributes, message, [message], reason, _CODES.get(reason, 422))

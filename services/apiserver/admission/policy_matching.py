@@ -60,46 +60,46 @@ class Cases(Generic[P]):
         self._policies = policies
         self._bindings = bindings
         self.views = Views(settings.resources)
-        self._as_of = (-1, -1)
+        self._generation = (-1, -1)
         self._hooks: Hooks[P] | None = None
-        settings.resources.custom.listeners.append(lambda before, after: self._forget())
+        settings.resources.custom.listeners.append(lambda before, after: self._invalidate())
 
-    def _forget(self) -> None:
+    def _invalidate(self) -> None:
         """Drop the cached matches, because the served versions of a resource may have changed."""
         self._hooks = None
 
-    def concern(self, place: Place) -> bool:
+    def handles(self, place: Place) -> bool:
         """Return whether any policy matches the verb, resource and subresource."""
         return bool(self._invocations(place))
 
     def _invocations(self, place: Place) -> Sequence[Invocation[Hook[P]]]:
-        as_of = (self._policies.changes, self._bindings.changes)
-        if self._hooks is None or as_of != self._as_of:
+        generation = (self._policies.changes, self._bindings.changes)
+        if self._hooks is None or generation != self._generation:
             self._hooks = Hooks(self._policies.get(), self._bindings.get(), self._make)
-            self._as_of = as_of
+            self._generation = generation
         return self._hooks.invocations(place, self.views.equivalents)
 
-    async def of(self, asked: Attributes) -> AsyncIterator[Case[P]]:
+    async def of(self, attributes: Attributes) -> AsyncIterator[Case[P]]:
         """Yield every (policy, binding, param) combination that matches a request."""
-        place = Place(asked.verb, asked.resource, asked.subresource)
+        place = Place(attributes.verb, attributes.resource, attributes.subresource)
         for invocation in self._invocations(place):
             hook = invocation.hook
-            if not await self._is_meant(hook.matcher, place, asked):
+            if not await self._matches(hook.matcher, place, attributes):
                 continue
             kind = self._param_kind(hook.param_kind)
             if kind is None and hook.param_kind is not None:
                 group_version = hook.param_kind.get("apiVersion")
-                named = f"{group_version}, Kind={hook.param_kind.get('kind')}"
-                why = f"failed to find resource referenced by paramKind: '{named}'"
+                kind_text = f"{group_version}, Kind={hook.param_kind.get('kind')}"
+                why = f"failed to find resource referenced by paramKind: '{kind_text}'"
                 yield Case(hook, None, invocation.resource, fault=why)
                 continue
             for binding in hook.bindings:
                 if binding.matcher is not None and not (
-                    binding.matcher.matched(place, self.views.equivalents(place), _name(asked))
-                    and await self._is_meant(binding.matcher, place, asked)
+                    binding.matcher.matched(place, self.views.equivalents(place), _name(attributes))
+                    and await self._matches(binding.matcher, place, attributes)
                 ):
                     continue
-                namespace = _namespace(asked)
+                namespace = _namespace(attributes)
                 find = partial(params_of, kind, binding.param_ref, namespace, self._objects)
                 try:
                     found = await run_decision(find)
@@ -109,18 +109,18 @@ class Cases(Generic[P]):
                 for param in found:
                     yield Case(hook, binding, invocation.resource, param)
 
-    async def _is_meant(self, matcher: Matcher, place: Place, asked: Attributes) -> bool:
+    async def _matches(self, matcher: Matcher, place: Place, attributes: Attributes) -> bool:
         """Return whether the request also matches the resource names and selectors."""
         if matcher.has_names and not matcher.matched(
-            place, self.views.equivalents(place), _name(asked)
+            place, self.views.equivalents(place), _name(attributes)
         ):
             return False
         if not matcher.namespaces.is_everything and in_namespace(place):
-            name = asked.namespace or asked.name
+            name = attributes.namespace or attributes.name
             namespace = await namespace_of(self.settings.objects, name)
-            if not matcher.namespaces.matches(namespace_labels(place, asked.new, namespace)):
+            if not matcher.namespaces.matches(namespace_labels(place, attributes.new, namespace)):
                 return False
-        return matcher.selects(asked.new, asked.old)
+        return matcher.selects(attributes.new, attributes.old)
 
     def _param_kind(self, kind: Json | None) -> Resource | None:
         if kind is None:
@@ -136,38 +136,45 @@ class Cases(Generic[P]):
         for entry in cache.select(prefix, Selection(namespace, name)):
             yield versions.from_storage(entry.tree(), served)
 
-    async def common(self, asked: Attributes, questions: AuthorizerChecks) -> Json:
+    async def common(self, attributes: Attributes, checks: AuthorizerChecks) -> Json:
         """Return the variables that are the same for all policies."""
         namespace = None
-        if asked.namespace:
-            namespace = await namespace_of(self.settings.objects, asked.namespace)
+        if attributes.namespace:
+            namespace = await namespace_of(self.settings.objects, attributes.namespace)
             if namespace is None:
-                raise errors.not_found(NAMESPACES, asked.namespace)
-        return {"namespaceObject": namespace, **questions.variables}
+                raise errors.not_found(NAMESPACES, attributes.namespace)
+        return {"namespaceObject": namespace, **checks.variables}
 
-    async def variables(self, case: Case[P], asked: Attributes, common: Json) -> Json:
+    async def variables(self, case: Case[P], attributes: Attributes, common: Json) -> Json:
         """Return the CEL variables for a policy's expressions."""
-        return await run_decision(partial(self._variables, case, asked, common))
+        return await run_decision(partial(self._variables, case, attributes, common))
 
-    def _variables(self, case: Case[P], asked: Attributes, common: Json) -> Json:
-        wanted, part, namespace = case.resource, asked.subresource, _namespace(asked)
-        shown = self.views.converted
+    def _variables(self, case: Case[P], attributes: Attributes, common: Json) -> Json:
+        resource, subresource, namespace = (
+            case.resource,
+            attributes.subresource,
+            _namespace(attributes),
+        )
+        convert = self.views.converted
         return {
             **common,
-            "object": shown(asked.new, part, asked.resource, wanted),
-            "oldObject": shown(asked.old, part, asked.resource, wanted),
+            "object": convert(attributes.new, subresource, attributes.resource, resource),
+            "oldObject": convert(attributes.old, subresource, attributes.resource, resource),
             "params": case.param,
             "request": {
-                **place_in_review(wanted, self.views.kind_of(wanted, part), part),
+                **place_in_review(resource, self.views.kind_of(resource, subresource), subresource),
                 **place_in_review(
-                    asked.resource, self.views.kind_of(asked.resource, part), part, "request"
+                    attributes.resource,
+                    self.views.kind_of(attributes.resource, subresource),
+                    subresource,
+                    "request",
                 ),
-                "name": _name(asked),
+                "name": _name(attributes),
                 **({"namespace": namespace} if namespace else {}),
-                "operation": asked.verb.upper(),
-                "userInfo": user_info(asked.user),
-                "dryRun": asked.dry_run,
-                "options": asked.options,
+                "operation": attributes.verb.upper(),
+                "userInfo": user_info(attributes.user),
+                "dryRun": attributes.dry_run,
+                "options": attributes.options,
             },
         }
 
@@ -179,10 +186,10 @@ def unconfigured(case: Case[Any]) -> str:
 
 
 def refusal(
-    asked: Attributes, why: str, causes: Iterable[str], reason: str, code: int, whole: str = ""
+    attributes: Attributes, why: str, causes: Iterable[str], reason: str, code: int, whole: str = ""
 ) -> Quoted:
     """Return a rejection with a custom reason and status code."""
-    status = errors.forbidden(asked.resource, asked.shown_name, why).to_status()
+    status = errors.forbidden(attributes.resource, attributes.shown_name, why).to_status()
     details = {**status.get("details", {}), "causes": [{"message": text} for text in causes]}
     message = whole or status["message"]
     return Quoted(
@@ -190,12 +197,15 @@ def refusal(
     )
 
 
-def _name(asked: Attributes) -> str:
+def _name(attributes: Attributes) -> str:
     """Return the name of an object, which may have been generated by now."""
-    return asked.name or trees.name_of(asked.new)
+    return attributes.name or trees.name_of(attributes.new)
 
 
-def _namespace(asked: Attributes) -> str:
+def _namespace(attributes: Attributes) -> str:
     """Return the request's namespace; for a Namespace object, its own name."""
-    is_namespace = (asked.resource.group, asked.resource.plural) == ("", NAMESPACES.plural)
-    return _name(asked) if is_namespace else asked.namespace
+    is_namespace = (attributes.resource.group, attributes.resource.plural) == (
+        "",
+        NAMESPACES.plural,
+    )
+    return _name(attributes) if is_namespace else attributes.namespace

@@ -42,8 +42,8 @@ class PolicyTypes:
         for resource in type_checking.named_kinds(policy, self._at):
             if (found := self._type_of(resource)) is not None:
                 kinds[f"{resource.api_version}, Kind={resource.kind}"] = found
-        said = type_checking.warnings(policy, kinds, self._params(policy))
-        policy["status"] = type_checking.status(policy, said)
+        warnings = type_checking.warnings(policy, kinds, self._params(policy))
+        policy["status"] = type_checking.status(policy, warnings)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the served kinds may change."""

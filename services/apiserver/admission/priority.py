@@ -42,9 +42,9 @@ class Priority:
             found = self._classes.get()
         chosen = found.by_name.get(name) if name else found.default or priorities.PriorityClass()
         if chosen is None:
-            raise _refusal(attributes, f"no PriorityClass with name {name} was found")
+            raise _forbidden(attributes, f"no PriorityClass with name {name} was found")
         if why := priorities.settle(spec, chosen):
-            raise _refusal(attributes, why)
+            raise _forbidden(attributes, why)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for a second default class or the deletion of a system class."""
@@ -52,19 +52,21 @@ class Priority:
             return
         if attributes.new is None:
             if attributes.name in SYSTEM_PRIORITIES:
-                raise _refusal(attributes, "this is a system priority class and cannot be deleted")
+                raise _forbidden(
+                    attributes, "this is a system priority class and cannot be deleted"
+                )
             return
         default = self._classes.get().default
         if not attributes.new.get("globalDefault") or default is None:
             return
         if attributes.verb == "create" or default.name != trees.name_of(attributes.new):
             why = f"PriorityClass {default.name} is already marked as default. "
-            raise _refusal(attributes, f"{why}Only one default can exist")
+            raise _forbidden(attributes, f"{why}Only one default can exist")
 
     def basis(self, attributes: Attributes) -> int:
         """Return the PriorityClass change counter."""
         return self._classes.changes
 
 
-def _refusal(attributes: Attributes, why: str) -> errors.Forbidden:
+def _forbidden(attributes: Attributes, why: str) -> errors.Forbidden:
     return errors.forbidden(attributes.resource, attributes.shown_name, why)

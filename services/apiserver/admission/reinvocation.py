@@ -9,20 +9,20 @@ import orjson
 from pybernetes.machinery.resource import Json
 
 
-class Part:
+class PluginState:
     """The reinvocation state of one plugin's webhooks or policies."""
 
-    __slots__ = ("_again", "_invoked", "_last")
+    __slots__ = ("_to_reinvoke", "_invoked", "_last")
 
     def __init__(self) -> None:
         self._invoked: set[str] = set()
         """Invoked hooks that must be reinvoked if the object changes later."""
-        self._again: set[str] = set()
+        self._to_reinvoke: set[str] = set()
         self._last = b""
 
     def begin(self, new: Json | None, *, is_second: bool) -> None:
         if is_second and orjson.dumps(new) != self._last:
-            self._recall()
+            self._schedule_reinvocation()
 
     def end(self, new: Json | None) -> None:
         """Record the object's state at the end of a round."""
@@ -30,36 +30,36 @@ class Part:
 
     def is_due(self, name: str) -> bool:
         """Return whether a hook must be reinvoked in the second round."""
-        return name in self._again
+        return name in self._to_reinvoke
 
     def asked(self, name: str, *, is_reinvocable: bool, has_changed: bool) -> None:
         """Record that a hook was invoked."""
         if has_changed:
-            self._recall()
+            self._schedule_reinvocation()
         if is_reinvocable:
             self._invoked.add(name)
 
-    def _recall(self) -> None:
-        self._again |= self._invoked
+    def _schedule_reinvocation(self) -> None:
+        self._to_reinvoke |= self._invoked
         self._invoked.clear()
 
 
 class Rounds:
     """The reinvocation state of all mutating plugins for one object."""
 
-    __slots__ = ("_parts", "is_second", "is_wanted")
+    __slots__ = ("_states", "is_second", "is_wanted")
 
     def __init__(self) -> None:
-        self._parts: dict[str, Part] = {}
+        self._states: dict[str, PluginState] = {}
         self.is_second = False
         self.is_wanted = False
         """The object changed after plugins ran that may need reinvocation."""
 
     def begin(self) -> None:
         """Reset the state for a new object."""
-        self._parts.clear()
+        self._states.clear()
         self.is_second = self.is_wanted = False
 
-    def of(self, plugin: str) -> Part:
+    def of(self, plugin: str) -> PluginState:
         """Return a plugin's reinvocation state."""
-        return self._parts.setdefault(plugin, Part())
+        return self._states.setdefault(plugin, PluginState())

@@ -32,7 +32,7 @@ from .chain import Attributes
 QUOTAS = Resource("", "v1", "ResourceQuota", "resourcequotas", namespaced=True)
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 DEVICE_CLASSES = Resource("resource.k8s.io", "v1", "DeviceClass", "deviceclasses", namespaced=False)
-NEWER_MAX = 1_000
+RECENT_WRITES_MAX = 1_000
 """At this many recently written quotas, those already visible in the cache are dropped."""
 
 
@@ -42,22 +42,22 @@ class ResourceQuota:
     def __init__(self, caches: Caches, clock: Clock) -> None:
         self._caches = caches
         self._clock = clock
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._newer: dict[str, KeyValue] = {}
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._recent_writes: dict[str, KeyValue] = {}
         """Recently written quotas, which the watch cache may not show yet."""
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Writes that may increase a namespace's usage."""
-        which = (resource.group, resource.plural)
-        return resource.namespaced and charging.concerns(verb, which, subresource)
+        group_resource = (resource.group, resource.plural)
+        return resource.namespaced and charging.concerns(verb, group_resource, subresource)
 
     async def validate(self, attributes: Attributes) -> None:
         """Charge each matching quota. Raises Forbidden if one would be exceeded."""
         namespace = attributes.namespace or trees.namespace_of(attributes.new)
         if attributes.new is None or not self._has_any(namespace):
             return
-        turn = self._turns.setdefault(namespace, asyncio.Lock())
-        await attributes.charge.begin(turn, self._learn)
+        lock = self._locks.setdefault(namespace, asyncio.Lock())
+        await attributes.charge.begin(lock, self._record_write)
         try:
             self._charge(namespace, attributes)
         except charging.RefusedError:
@@ -72,15 +72,17 @@ class ResourceQuota:
         """Add the updated quotas to the write's transaction. Raises RefusedError."""
         assert attributes.new is not None
         found = {trees.name_of(tree): (key, tree) for key, tree in self._quotas(namespace)}
-        which = (attributes.resource.group, attributes.resource.plural)
+        group_resource = (attributes.resource.group, attributes.resource.plural)
         changed = charging.charge(
             [tree for _, tree in found.values()],
-            which,
+            group_resource,
             attributes.new,
             attributes.old,
             self._clock.now(),
             attributes.subresource,
-            self._claim_usage(namespace, attributes) if which == quota.DEVICE_CLAIMS else None,
+            self._claim_usage(namespace, attributes)
+            if group_resource == quota.DEVICE_CLAIMS
+            else None,
         )
         attributes.charge.wanted = {}
         for tree in changed:
@@ -97,8 +99,8 @@ class ResourceQuota:
         }
         pod = self._charged_pod(namespace, attributes.resource, claim)
         charged = {} if pod is None else quota.usage(quota.PODS, pod, now)
-        own = quota.usage(quota.DEVICE_CLAIMS, claim, now)
-        return device_quota.with_extended(own, names, charged)
+        claim_usage = quota.usage(quota.DEVICE_CLAIMS, claim, now)
+        return device_quota.with_extended(claim_usage, names, charged)
 
     def _charged_pod(self, namespace: str, claims: Resource, claim: Json) -> Json | None:
         """Return the pod whose extended resources a claim is for, if it is the pod's first."""
@@ -125,18 +127,22 @@ class ResourceQuota:
         """Yield the key and the latest known version of each quota."""
         cache = self._caches.of(QUOTAS)
         for entry in cache.select(paths.collection(QUOTAS, namespace), Selection(namespace)):
-            newer = self._newer.get(entry.key)
+            newer = self._recent_writes.get(entry.key)
             if newer is None or newer.revision < entry.revision:
                 yield entry.key, entry.tree()
             elif newer.value:
                 yield entry.key, orjson.loads(with_version(newer.value, newer.revision))
 
-    def _learn(self, item: KeyValue) -> None:
+    def _record_write(self, item: KeyValue) -> None:
         """Record the latest written version of a quota."""
-        if len(self._newer) >= NEWER_MAX:
-            shown = self._caches.revision
-            self._newer = {key: each for key, each in self._newer.items() if each.revision > shown}
-        self._newer[item.key] = item
+        if len(self._recent_writes) >= RECENT_WRITES_MAX:
+            cache_revision = self._caches.revision
+            self._recent_writes = {
+                key: each
+                for key, each in self._recent_writes.items()
+                if each.revision > cache_revision
+            }
+        self._recent_writes[item.key] = item
 
 
 def _pod_of(claim: Json) -> tuple[str, str] | None:

@@ -18,7 +18,7 @@ from ..core.resource import Requester
 from .chain import Attributes
 
 _EVERYTHING = (ResourceGrant((ALL,), (ALL,), (ALL,)), PathGrant((ALL,), (ALL,)))
-_COLLECTED = ("ownerReferences", "finalizers", "managedFields", "resourceVersion")
+_GC_FIELDS = ("ownerReferences", "finalizers", "managedFields", "resourceVersion")
 """Metadata fields changed by garbage collection, or as a side effect of any update."""
 
 
@@ -37,7 +37,7 @@ class RoleEscalation:
         user, new, old = attributes.user, attributes.new, attributes.old
         if user is None or new is None or MASTERS in user.groups:
             return
-        if old is not None and _is_collected(new, old):
+        if old is not None and _only_gc_fields_changed(new, old):
             return
         is_binding = "roleRef" in new
         access = _binding(attributes, new) if is_binding else _escalation(attributes)
@@ -61,26 +61,26 @@ class RoleEscalation:
         if reference := new.get("roleRef"):
             is_local = reference["kind"] == "Role"
             role = (attributes.namespace if is_local else "", reference["name"])
-            wanted = policy.grants_of(role)
-            if wanted is None:
+            requested = policy.grants_of(role)
+            if requested is None:
                 return errors.not_found(KINDS["roles" if is_local else "clusterroles"], role[1])
         else:
-            wanted = tuple(grants.of_rules(new.get("rules") or ()))
-        have = list(policy.grants(user, attributes.namespace))
-        if missing := _lacking(have, wanted):
+            requested = tuple(grants.of_rules(new.get("rules") or ()))
+        held = list(policy.grants(user, attributes.namespace))
+        if missing := _uncovered(held, requested):
             why = escalation.refusal(user.name, user.groups, missing)
             return errors.forbidden(attributes.resource, attributes.name, why)
-        gathers = any(
+        aggregates = any(
             trees.items(tree, "aggregationRule.clusterRoleSelectors") for tree in (new, old)
         )
-        if gathers and _lacking(have, _EVERYTHING):
+        if aggregates and _uncovered(held, _EVERYTHING):
             why = "must have cluster-admin privileges to use the aggregationRule"
             return errors.forbidden(attributes.resource, attributes.name, why)
         return None
 
 
-def _lacking(have: list[Grant], wanted: tuple[Grant, ...]) -> list[Grant]:
-    return list(escalation.uncovered(have, wanted))
+def _uncovered(held: list[Grant], requested: tuple[Grant, ...]) -> list[Grant]:
+    return list(escalation.uncovered(held, requested))
 
 
 def _escalation(attributes: Attributes) -> Access:
@@ -104,9 +104,9 @@ def _binding(attributes: Attributes, new: Json) -> Access:
     )
 
 
-def _is_collected(new: Json, old: Json) -> bool:
+def _only_gc_fields_changed(new: Json, old: Json) -> bool:
     """Return whether only garbage collection fields changed."""
-    rests = [
-        {**tree, "metadata": trees.without(tree["metadata"], *_COLLECTED)} for tree in (new, old)
+    stripped = [
+        {**tree, "metadata": trees.without(tree["metadata"], *_GC_FIELDS)} for tree in (new, old)
     ]
-    return rests[0] == rests[1]
+    return stripped[0] == stripped[1]

@@ -30,7 +30,7 @@ class RuntimeClass:
         spec = trees.members(attributes.new, "spec")
         runtime = await self._class(attributes, spec)
         if runtime is not None and (why := runtime_classes.complete(spec, runtime)):
-            raise _refusal(attributes, why)
+            raise _forbidden(attributes, why)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if the pod's overhead differs from the RuntimeClass's."""
@@ -38,7 +38,7 @@ class RuntimeClass:
         if "runtimeClassName" not in spec and "overhead" not in spec:
             return
         if why := runtime_classes.fault(spec, await self._class(attributes, spec)):
-            raise _refusal(attributes, why)
+            raise _forbidden(attributes, why)
 
     def basis(self, attributes: Attributes) -> int | None:
         """Return the revision of the pod's class; 0 without one."""
@@ -58,9 +58,9 @@ class RuntimeClass:
             await self._objects.fresh()
             found = cache.get(key)
         if found is None:
-            raise _refusal(attributes, f'pod rejected: RuntimeClass "{name}" not found')
+            raise _forbidden(attributes, f'pod rejected: RuntimeClass "{name}" not found')
         return found.tree()
 
 
-def _refusal(attributes: Attributes, why: str) -> errors.Forbidden:
+def _forbidden(attributes: Attributes, why: str) -> errors.Forbidden:
     return errors.forbidden(attributes.resource, attributes.shown_name, why)

@@ -74,7 +74,7 @@ ALWAYS: Final = frozenset(
 """Checks that are not plugins in Kubernetes and cannot be disabled."""
 
 
-def acting(enabled: Sequence[str], disabled: Sequence[str]) -> frozenset[str]:
+def enabled_plugins(enabled: Sequence[str], disabled: Sequence[str]) -> frozenset[str]:
     """Return the names of the enabled plugins. Raises ValueError for invalid flags."""
     for flag, names in (("enable", enabled), ("disable", disabled)):
         for name in names:

@@ -19,7 +19,7 @@ from pybernetes.services.apiserver.admission.networking import (
     DefaultIngressClass,
     DenyServiceExternalIPs,
 )
-from pybernetes.services.apiserver.admission.selection import acting
+from pybernetes.services.apiserver.admission.selection import enabled_plugins
 from pybernetes.services.apiserver.admission.settings import read_configurations
 from pybernetes.testing.admission import Objects, admitted, refusal
 
@@ -105,15 +105,15 @@ async def test_a_missing_namespace_is_an_error_or_made() -> None:
 
 
 def test_plugins_are_enabled_and_disabled_by_name() -> None:
-    found = acting(("AlwaysPullImages",), ("Priority",))
+    found = enabled_plugins(("AlwaysPullImages",), ("Priority",))
     assert "AlwaysPullImages" in found
     assert "Priority" not in found
     assert "PodSecurity" in found
     assert "AlwaysDeny" not in found
     with pytest.raises(ValueError, match='enable-admission-plugins plugin "Pod" is unknown'):
-        acting(("Pod",), ())
+        enabled_plugins(("Pod",), ())
     with pytest.raises(ValueError, match=r"\[Priority\] in enable-admission-plugins and"):
-        acting(("Priority",), ("Priority",))
+        enabled_plugins(("Priority",), ("Priority",))
 
 
 def test_a_file_says_more_about_plugins(tmp_path: Path) -> None:
@@ -166,4 +166,4 @@ def test_every_plugin_can_be_enabled() -> None:
     sources = (path.read_text() for path in Path(selection.__file__).parent.glob("*.py"))
     names = {name for text in sources for name in re.findall(r'^    name = "(\w+)"', text, re.M)}
     assert "DeviceAdminAccess" in names
-    assert names <= acting(sorted(selection.OFF), ())
+    assert names <= enabled_plugins(sorted(selection.OFF), ())
