@@ -16,8 +16,8 @@ from .policy_settings import PolicySettings
 from .summary import Summary
 
 if TYPE_CHECKING:
-    from .policy_changes import PolicyMutator
     from .policy_evaluator import PolicyEvaluator
+    from .policy_mutator import PolicyMutator
 
 _GROUP: Final = "admissionregistration.k8s.io"
 
@@ -94,7 +94,7 @@ class MutatingAdmissionPolicy:
 
     @cached_property
     def _mutator(self) -> "Changes":
-        from .policy_changes import PolicyMutator
+        from .policy_mutator import PolicyMutator
 
         return PolicyMutator(self._settings, self._policies, self._bindings)
 
