@@ -1,4 +1,4 @@
-"""Random expressions mean to us what they mean to Google's own implementation of CEL."""
+"""Differential test: random CEL expressions evaluate as in Google's reference implementation."""
 
 import math
 import random
@@ -28,7 +28,7 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class Maker:
-    """Makes expressions of a wanted type."""
+    """Generates random CEL expressions of a given type."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -131,7 +131,7 @@ class Maker:
 
 
 def plain(value: Any) -> Any:
-    """Return a value as the oracle has it."""
+    """Convert a value to the oracle's representation."""
     match value:
         case Timestamp(nanoseconds=moment):
             return EPOCH + timedelta(microseconds=moment // 1000)
@@ -160,7 +160,7 @@ def test_random_expressions_have_the_value_that_others_compute(block: int) -> No
         try:
             expected = theirs.compile(text).eval(data=values)
             wanted = "error" if expected.type() == cel.Type.ERROR else plain(expected.plain_value())
-        except Exception:  # the oracle has no classes of its own
+        except Exception:  # the oracle has no exception classes of its own
             wanted = "error"
         try:
             found = plain(ours.compile(text).evaluate(values, 10_000_000)[0])

@@ -1,4 +1,4 @@
-"""Crash-prefix properties: stop after any number of writes, forget, go on late: the same end."""
+"""Deployments converge to the same state despite controller crashes and stale caches."""
 
 from collections.abc import Iterator
 from datetime import timedelta
@@ -36,7 +36,7 @@ def replicate(view: View, rs: ReplicaSet) -> Iterator[Action]:
 
 
 def collect(view: View, pod: Pod) -> Iterator[Action]:
-    """As the garbage collector, which asks the server about owners that it does not know."""
+    """Act as the garbage collector, which looks up uncached owners on the API server."""
     uids = {rs.metadata.uid for rs in view.all(ReplicaSet)}
     owners = tuple(
         Owner.SOLID if ref.uid in uids else Owner.ABSENT for ref in pod.metadata.owner_references
@@ -51,7 +51,7 @@ def world_of(tree: dict[str, Any]) -> World:
 
 
 def end(world: World) -> Any:
-    """What must be the same however we got here."""
+    """Return the state that must be equal with and without faults."""
     web = world.one(Deployment, "web")
     status = msgspec.structs.replace(web.status, conditions=())
     sizes = sorted((rs.metadata.name, rs.spec.replicas) for rs in world.all(ReplicaSet))
@@ -132,7 +132,7 @@ def test_a_rolling_update_never_leaves_its_bounds(
         everyone = world.all(Pod)
         minimum = rollout.replicas(owner) - rollout.max_unavailable(owner)
         wanted = [each.spec.replicas or 0 for each in world.all(ReplicaSet)]
-        assert sum(wanted) <= rollout.max_replicas(owner)  # the pods follow
+        assert sum(wanted) <= rollout.max_replicas(owner)  # pod counts follow the ReplicaSet sizes
         assert sum(map(pods.is_ready, filter(pods.is_active, everyone))) >= minimum
         if writes + world.nodes(world) == 0:
             break

@@ -1,4 +1,4 @@
-"""CronJobs under crashes and late caches: each start happens, and happens once."""
+"""CronJobs under crashes and stale caches: each scheduled run starts exactly once."""
 
 from collections.abc import Iterator
 from datetime import timedelta
@@ -22,7 +22,7 @@ def tick(view: View, owner: CronJob) -> Iterator[Action]:
 
 
 def machines(world: World) -> int:
-    """End every Job a moment after it was made."""
+    """Complete every running Job."""
     running = [job for job in world.all(Job) if not job.status.conditions]
     for job in running:
         done = {"conditions": [{"type": "Complete", "status": "True"}]}

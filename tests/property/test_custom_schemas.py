@@ -1,4 +1,4 @@
-"""Objects of custom resources under schemas of every form."""
+"""Pruning, defaulting, validation and conversion of custom resources under random schemas."""
 
 import copy
 from typing import Any
@@ -39,7 +39,7 @@ DEFAULTS = {"string": "a", "integer": 1, "number": 0.5, "boolean": True}
 
 @st.composite
 def scalar_schemas(draw: st.DrawFn) -> Json:
-    """Return a schema of plain values."""
+    """Generate a scalar schema."""
     type_ = draw(st.sampled_from(sorted(LIMITS)))
     limits = {
         key: draw(value) for key, value in LIMITS[type_].items() if draw(st.integers(0, 4)) == 0
@@ -53,7 +53,7 @@ def scalar_schemas(draw: st.DrawFn) -> Json:
 
 
 def with_parts(part: st.SearchStrategy[Json]) -> st.SearchStrategy[Json]:
-    """Return schemas of objects and lists of what other schemas describe."""
+    """Generate object, map and array schemas whose children come from `part`."""
     objects = st.fixed_dictionaries(
         {"type": st.just("object"), "properties": st.dictionaries(NAMES, part, min_size=1)},
         optional={
@@ -78,7 +78,7 @@ SCHEMAS = st.recursive(scalar_schemas(), with_parts, max_leaves=6)
 
 
 def conforming(schema: Json) -> st.SearchStrategy[Any]:
-    """Return values that have nothing a schema does not name, whatever its limits."""
+    """Generate values with no unknown fields; they may violate the schema's value constraints."""
     match schema["type"]:
         case "object":
             more = schema.get("additionalProperties")
@@ -93,7 +93,7 @@ def conforming(schema: Json) -> st.SearchStrategy[Any]:
 
 
 def rooted(schema: Json) -> Structural:
-    """Return the schema of objects that have such a spec."""
+    """Return a root schema whose `spec` has the given schema."""
     return Structural({"type": "object", "properties": {"spec": schema}})
 
 
@@ -119,7 +119,7 @@ def test_fields_that_a_schema_names_are_never_touched(found: tuple[Json, Any]) -
 
 
 def contains(whole: Any, part: Any) -> bool:
-    """Return whether a value has all that another has, and perhaps more members of objects."""
+    """Return whether `whole` equals `part`, ignoring extra object members in `whole`."""
     if isinstance(part, dict):
         return all(name in whole and contains(whole[name], part[name]) for name in part)
     if isinstance(part, list):
@@ -161,6 +161,6 @@ def test_a_way_through_every_version_loses_nothing(found: tuple[Json, Any]) -> N
 
 
 def rooted_schema(schema: Json, *added: str) -> Json:
-    """Return the schema of objects with such a spec, and with further fields beside it."""
+    """Return a root schema with the given `spec` and additional defaulted sibling fields."""
     more = {name: {"type": "string", "default": "x"} for name in added}
     return {"type": "object", "properties": {"spec": schema, **more}}

@@ -1,4 +1,4 @@
-"""DaemonSets end the same whatever went wrong, and keep within their bounds on the way."""
+"""DaemonSets converge despite faults and respect their rolling update limits."""
 
 from collections.abc import Callable, Iterator
 from datetime import timedelta
@@ -42,7 +42,7 @@ def loop() -> Loop:
 
 
 def bind_and_run(world: World) -> int:
-    """Bind each pod to the node that it names, run it there; end what is on no node."""
+    """Bind each pod to its target node and run it; remove pods whose node no longer exists."""
     changed = 0
     for pod in world.all(Pod):
         name = target(pod)
@@ -79,7 +79,7 @@ def image(name: str) -> Callable[[World], None]:
 
 
 def taint(number: int, effect: str) -> Callable[[World], None]:
-    """Taint a node, or lift its taints; or let it come, if it is not there."""
+    """Return an edit that sets or clears a node's taint, creating the node if necessary."""
     taints = [{"key": "full", "effect": effect}] if effect else None
 
     def change(world: World) -> None:
@@ -113,7 +113,7 @@ FAULTS = st.builds(Faults, CRASHES, st.lists(st.integers(0, 6), max_size=30))
 
 
 def end(world: World) -> Any:
-    """What must be the same however we got here: pods that are spared stay as they are."""
+    """Return the state that must be equal with and without faults; tainted nodes are ignored."""
     wanted = {
         node.metadata.name
         for node in world.all(Node)

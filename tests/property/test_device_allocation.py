@@ -1,4 +1,4 @@
-"""Whatever devices there are: what fits in some way is found, and nothing is given away twice."""
+"""DRA allocation: a feasible allocation is always found, and no device is allocated twice."""
 
 from collections.abc import Iterator
 from itertools import combinations
@@ -15,14 +15,14 @@ from pybernetes.testing import builders
 from pybernetes.testing.builders import node
 
 MEMORY = 6
-"""What devices share out among them."""
+"""The shared counter that all devices consume from."""
 
 Gpu = tuple[int, int, int]
 """Size, rack and memory."""
 Request = tuple[int, int]
-"""Least size, and how many."""
+"""Minimum size and device count."""
 Claim = tuple[list[Request], bool]
-"""Whether all devices are to be in one rack."""
+"""Requests, and whether all devices must be in the same rack."""
 
 GPUS = st.lists(st.tuples(st.integers(1, 3), st.integers(0, 1), st.integers(0, 3)), max_size=7)
 CLAIMS = st.lists(
@@ -71,7 +71,7 @@ def claim(name: str, asked: Claim) -> ResourceClaim:
 
 
 def ways(free: list[Gpu], requests: list[Request]) -> Iterator[list[Gpu]]:
-    """Every way to satisfy requests, if devices share nothing."""
+    """Yield every allocation that satisfies the requests, ignoring shared counters."""
     if not requests:
         yield []
         return

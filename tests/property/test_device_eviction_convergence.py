@@ -1,4 +1,4 @@
-"""Who does not tolerate the taint of a device leaves it, and nobody else, whatever goes wrong."""
+"""Despite faults, exactly the pods that do not tolerate a device taint are evicted."""
 
 from collections.abc import Iterator
 from datetime import timedelta
@@ -20,7 +20,7 @@ FAULTS = st.builds(
     st.lists(st.integers(0, 4), max_size=20),
 )
 PATIENCE = st.lists(st.sampled_from([0, 1000, None]), max_size=4)
-"""How long each pod's claim tolerates the taint."""
+"""The tolerationSeconds of each pod's ResourceClaim."""
 
 
 def evict(view: View, pod: Pod) -> Iterator[Action]:

@@ -1,4 +1,4 @@
-"""Budgets hold whatever goes wrong: evictions that they allow never take too many pods."""
+"""PDBs hold despite faults: permitted evictions never drop below desiredHealthy."""
 
 from collections.abc import Iterator
 from datetime import timedelta
@@ -58,7 +58,7 @@ def world_of(replicas: int, share: dict[str, Any]) -> World:
 
 
 def evict(world: World, pod: Pod, *, is_lost: bool) -> bool:
-    """Evict as the API server does; `is_lost`: it stops before the pod is deleted."""
+    """Evict a pod as the API server does; with `is_lost`, crash before deleting the pod."""
     name = pod.metadata.name
     tree = world.objects[BUDGETS.plural, "guard"]
     try:
@@ -78,7 +78,7 @@ SHARES = st.one_of(
     st.sampled_from(["0%", "30%", "50%", "100%"]).map(lambda n: {"maxUnavailable": n}),
 )
 STEPS = st.lists(st.tuples(st.booleans(), st.booleans()), min_size=1, max_size=8)
-"""Whether evictions stop halfway, and whether nodes start and end pods meanwhile."""
+"""Per step: whether evictions are interrupted, and whether nodes start and stop pods."""
 FAULTS = st.builds(
     lambda crashes, seed: Faults(crashes, lags(Random(seed))),
     st.lists(st.integers(0, 4), max_size=30),
@@ -87,7 +87,7 @@ FAULTS = st.builds(
 
 
 def lags(rng: Random) -> list[int]:
-    """A long time in which each cache is often late: what is rare together has to happen."""
+    """Return a long sequence of frequent cache lags, so that rare combinations occur."""
     return rng.choices((0, 1, 3, 6), (3, 1, 2, 1), k=80)
 
 

@@ -1,4 +1,4 @@
-"""Endpoints and slices name exactly the ready pods in the end, whatever went wrong on the way."""
+"""Despite faults, Endpoints and EndpointSlices converge to exactly the ready pods."""
 
 from collections.abc import Iterator
 
@@ -28,7 +28,7 @@ def list_all(view: View, service: Service) -> Iterator[Action]:
 
 
 def no_nodes(_: World) -> int:
-    """Pods change when the test says so."""
+    """Do nothing: only the test changes pods."""
     return 0
 
 

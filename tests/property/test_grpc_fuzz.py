@@ -1,7 +1,7 @@
-"""Broken bytes at both ends of a gRPC connection: an answer or an error, never a hang or a trace.
+"""Fuzz both ends of a gRPC connection: a response or an error, never a hang or a traceback.
 
-Each case is a conversation of a correct peer whose bytes are then cut, doubled or replaced.
-Set CASES higher for a night.
+Each case is valid traffic whose bytes are then deleted, inserted or replaced. Raise CASES for an
+overnight run.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ STREAMS = (0, 1, 2, 3, 5, 7, 101)
 
 
 class Wire(asyncio.Transport):
-    """A transport that keeps what was written."""
+    """A transport that records writes."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -57,7 +57,7 @@ class Wire(asyncio.Transport):
 
 
 def frame(rng: random.Random) -> bytes:
-    """Return any frame at all."""
+    """Return a random HTTP/2 frame."""
     body = rng.randbytes(rng.choice((0, 4, 5, 6, 8, 40)))
     head = (len(body) << 8) | rng.choice(FRAME_TYPES)
     flags = rng.choice((0, 1, 4, 5, 8, 0x24, 255))
@@ -65,13 +65,13 @@ def frame(rng: random.Random) -> bytes:
 
 
 def message(rng: random.Random) -> bytes:
-    """Return something like a message."""
+    """Return a length-prefixed gRPC message with a random flag and body."""
     body = rng.randbytes(rng.choice((0, 3, 100, 20_000)))
     return rng.choice((b"\0", b"\1", b"\7")) + struct.pack(">I", len(body)) + body
 
 
 def broken(rng: random.Random, wire: bytearray) -> bytes:
-    """Return the bytes of a peer, with a few of them wrong."""
+    """Return the bytes with a few random mutations."""
     for _ in range(rng.choice((0, 0, 1, 3))):
         at = rng.randrange(len(wire) + 1)
         match rng.randrange(3):
@@ -85,7 +85,7 @@ def broken(rng: random.Random, wire: bytearray) -> bytes:
 
 
 def said(rng: random.Random, *sayings: Callable[[], object]) -> None:
-    """Let the correct peer say some of these; it refuses what it must not."""
+    """Run a random subset of the send operations, stopping at the first that ngh2 rejects."""
     for saying in sayings:
         try:
             if rng.random() < 0.7:
@@ -95,12 +95,12 @@ def said(rng: random.Random, *sayings: Callable[[], object]) -> None:
 
 
 def take(peer: ngh2.Connection, wire: bytearray) -> None:
-    """Put on the wire what a peer has to say."""
+    """Append the peer's pending output to `wire`."""
     wire += peer.data_to_send()
 
 
 async def feed(rng: random.Random, connection: Any, wire: Wire, data: bytes) -> None:
-    """Deliver bytes in pieces of all sizes."""
+    """Deliver bytes in chunks of random size."""
     at = 0
     while at < len(data) and not wire.closing:
         size = rng.choice((1, 9, 50, 1_000, 70_000))
@@ -129,7 +129,7 @@ async def echo_stream(requests: Any, context: Any) -> Any:
 
 
 def talk(rng: random.Random) -> bytes:
-    """Return what a client sends: a few calls, whole and in part."""
+    """Return mutated client traffic: a few complete and partial calls."""
     client = ngh2.Connection(ngh2.Role.CLIENT)
     client.initiate_connection({})
     wire = bytearray(client.data_to_send())
@@ -195,7 +195,7 @@ async def test_a_server_survives_whatever_a_client_sends(seed: int) -> None:
 
 
 def reply(rng: random.Random, server: ngh2.Connection) -> bytes:
-    """Return what a server answers to all it was asked."""
+    """Return mutated server responses to all received requests."""
     wire = bytearray()
     for event in server.events():
         if not isinstance(event, ngh2.RequestReceived):
@@ -226,7 +226,7 @@ def reply(rng: random.Random, server: ngh2.Connection) -> bytes:
 
 
 async def ended(call: Any) -> None:
-    """Wait for any end of a call."""
+    """Wait until a call succeeds, fails or is cancelled."""
     try:
         if hasattr(call, "__await__"):
             await call

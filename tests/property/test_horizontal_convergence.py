@@ -1,4 +1,4 @@
-"""An autoscaler reaches the size that the load asks for, whatever is cut off or seen late."""
+"""An HPA converges to the replica count for the load despite crashes and stale caches."""
 
 import math
 from collections.abc import Iterator
@@ -30,7 +30,7 @@ FAULTS = st.builds(
 
 
 class Autoscaling:
-    """The loop, and a load that all ready pods share."""
+    """The HPA controller, with a load shared evenly by all ready pods."""
 
     def __init__(self, load_milli: int) -> None:
         self.load_milli = load_milli

@@ -1,4 +1,4 @@
-"""Broken HTTP/1.1: it never ends in a traceback, a hang, or two readings of the same bytes."""
+"""Fuzz HTTP/1.1: malformed input never causes a traceback, a hang or request smuggling."""
 
 import asyncio
 import io
@@ -45,7 +45,7 @@ TOKENS = [
 
 
 def mutated(rng: random.Random) -> bytes:
-    """Return some requests in a row, damaged here and there."""
+    """Return a few pipelined requests with random mutations."""
     data = bytearray(b"".join(rng.choices(CORPUS, k=rng.randint(1, 4))))
     for _ in range(rng.randint(0, 4)):
         at = rng.randrange(len(data) + 1)
@@ -66,7 +66,7 @@ def mutated(rng: random.Random) -> bytes:
 
 
 class Wire(asyncio.Transport):
-    """A transport that keeps what is written."""
+    """A transport that records writes."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -96,7 +96,7 @@ Seen = list[tuple[bytes, bytes, bytes]]
 
 
 class Owner:
-    """Answers every request, and remembers those that came whole."""
+    """Responds to every request and records the complete ones."""
 
     limits = HttpLimits(head_bytes_max=400, body_bytes_max=1_000, pipelined_max=8)
     date_line = b"Date: Thu, 01 Jan 2026 00:00:00 GMT\r\n"
@@ -107,16 +107,16 @@ class Owner:
         self.anonymous = AnonymousConnections(self.limits.anonymous_max)
 
     async def handler(self, request: Request, reply: Reply) -> None:
-        """Answer after the whole body."""
+        """Read the whole body, then respond."""
         body = await request.read()
         self.seen.append((request.method.encode(), request.target, body))
         await reply.respond(200, (("X-Method", request.method),), b"ok")
 
     def opened(self, connection: Http1Connection) -> None:
-        """Nobody judges but the test."""
+        """Do nothing: the test checks the timeouts itself."""
 
     def run(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None] | None":
-        """Run as the front does."""
+        """Run a handler eagerly, as the HTTP server does."""
         return eager.run(self._tasks, coroutine, "fuzz")
 
     def closed(self, connection: Http1Connection) -> None:
@@ -124,7 +124,7 @@ class Owner:
 
 
 async def serve(data: bytes, rng: random.Random) -> tuple[Seen, bytes]:
-    """Return which requests were served whole, and all that was answered until the end."""
+    """Return the fully served requests and all response bytes."""
     async with asyncio.timeout(10), asyncio.TaskGroup() as tasks:
         owner, wire = Owner(tasks), Wire()
         connection = Http1Connection(owner, Peer("1.2.3.4:5", None))
@@ -139,7 +139,7 @@ async def serve(data: bytes, rng: random.Random) -> tuple[Seen, bytes]:
         for _ in range(10):
             await asyncio.sleep(0)
         now = asyncio.get_running_loop().time()
-        for hour in range(1, 6):  # whatever it waits for, it does not wait for ever
+        for hour in range(1, 6):  # every wait must time out
             if not wire.is_closed:
                 connection.judge(now + hour * 3_600)
                 for _ in range(5):
@@ -150,7 +150,7 @@ async def serve(data: bytes, rng: random.Random) -> tuple[Seen, bytes]:
 
 
 def check_answers(written: bytes) -> None:
-    """Raise AssertionError unless this is a row of whole answers, the last of which may close."""
+    """Assert that the bytes are complete responses, of which only the last may close."""
     is_last = False
     while written:
         assert not is_last, "an answer after the last one"
@@ -168,7 +168,7 @@ def check_answers(written: bytes) -> None:
 
 
 def as_h11_reads(data: bytes) -> tuple[Seen, bool]:
-    """Return the requests that another parser finds, and whether it refuses the rest."""
+    """Return the requests that h11 parses, and whether h11 rejects the remaining bytes."""
     parser = h11.Connection(h11.SERVER, max_incomplete_event_size=10_000)
     seen: Seen = []
     parser.receive_data(data)

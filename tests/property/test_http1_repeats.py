@@ -1,4 +1,4 @@
-"""Requests whose head was read before are taken as if it had not been."""
+"""The request head cache does not change how requests are parsed."""
 
 from dataclasses import dataclass
 
@@ -38,16 +38,16 @@ HEADS = (
 
 @dataclass
 class Flow:
-    """A connection that nobody waits on."""
+    """Flow control callbacks that do nothing."""
 
     def wanted(self, body: Body) -> None:
-        """Wait for more."""
+        """Ignore the request for more body data."""
 
     def unwanted(self) -> None:
-        """Wait no more."""
+        """Ignore the end of the wait for body data."""
 
     def taken(self, size: int) -> None:
-        """Count nothing."""
+        """Ignore the consumed byte count."""
 
 
 def parser() -> RequestParser:
@@ -73,7 +73,7 @@ def test_pieces_of_a_connection_mean_the_same_however_they_are_cut(
     whole, cut = parser(), parser()
     for line, head in pieces:
         whole.feed(line + head)
-        for byte in line + head:  # never a whole head at once: nothing is recognised
+        for byte in line + head:  # byte by byte, so the head cache never hits
             cut.feed(bytes([byte]))
     assert seen(whole) == seen(cut)
 

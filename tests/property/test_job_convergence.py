@@ -1,4 +1,4 @@
-"""Jobs under crashes, late caches and deletions: every pod is counted once, as what it came to."""
+"""Jobs under crashes, stale caches and deletions: each pod's outcome is counted exactly once."""
 
 from collections.abc import Iterator
 from datetime import datetime
@@ -19,9 +19,9 @@ from pybernetes.testing.controller_world import Faults, Loop, View, World
 
 
 class Machines:
-    """Nodes that end each pod as the next of `outcomes` says, and remember those that count.
+    """Simulated nodes that finish pods according to `outcomes` and record tracked pods.
 
-    Of `deletions`, each 0 is a pod that somebody deletes while it runs.
+    Each 0 in `deletions` deletes a running pod.
     """
 
     def __init__(self, outcomes: Iterator[bool], deletions: Iterator[int]) -> None:
@@ -49,7 +49,7 @@ class Machines:
         return changed
 
     def outcome(self, _pod: Pod) -> str:
-        """Say what a pod comes to by itself."""
+        """Return the terminal phase of a pod that is not deleted."""
         return "Succeeded" if next(self.outcomes, True) else "Failed"
 
 
@@ -61,7 +61,7 @@ class FailingAtOdd(Machines):
 
 
 class Batch:
-    """One Job in a world of its own."""
+    """A simulated cluster with a single Job."""
 
     def __init__(self, spec: dict[str, Any], machines: Machines) -> None:
         self.rechecks: list[datetime] = []
@@ -87,22 +87,22 @@ class Batch:
                 yield action
 
     def _collect(self, _: View, pod: Pod) -> Iterator[Action]:
-        """As the garbage collector: pods go with their Job."""
+        """Act as the garbage collector: delete the pods of a deleted Job."""
         if self.world.get(Job, "a") is None and pod.metadata.deletion_timestamp is None:
             yield Delete(pod)
 
     def _free(self, view: View, pod: Pod) -> Iterator[Action]:
-        """As the loop of orphan pods, which asks the server about Jobs."""
+        """Act as the orphan pod controller, which looks up Jobs on the API server."""
         if is_tracked(pod):
             yield from orphan.reconcile(orphan.Observed(pod, self.world.get(Job, "a")))
 
     def pods_made(self) -> int:
-        """Return how many pods there have been."""
+        """Return the number of pods ever created."""
         seen = (tree for past in self.world.past for tree in past.values())
         return len({tree["metadata"]["uid"] for tree in seen if "containers" in tree["spec"]})
 
     def run(self, faults: Faults | None = None) -> Job:
-        """Go on until nothing is left to do, ever."""
+        """Run until the Job has converged and no recheck is pending."""
         while True:
             self.rechecks.clear()
             self.world.settle(faults)
@@ -128,7 +128,7 @@ MODES = st.sampled_from(["NonIndexed", "Indexed"])
 
 
 def told(batch: Batch) -> tuple[int, int]:
-    """How many pods succeeded and failed, as the machines know."""
+    """Return the numbers of succeeded and failed pods as recorded by the nodes."""
     phases = list(batch.machines.ended.values())
     return phases.count("Succeeded"), phases.count("Failed")
 

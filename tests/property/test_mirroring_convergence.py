@@ -1,4 +1,4 @@
-"""Mirrored slices end up the same whatever went wrong on the way."""
+"""Mirrored EndpointSlices converge despite faults."""
 
 from collections.abc import Iterator
 from typing import Any

@@ -1,4 +1,4 @@
-"""A node is tainted while it is silent and no longer, whatever went wrong on the way."""
+"""Despite faults, a node is tainted unreachable exactly while its heartbeats are missing."""
 
 from collections.abc import Iterator
 from datetime import datetime, timedelta
@@ -22,7 +22,7 @@ FAULTS = st.builds(
 
 
 class Cluster:
-    """One node with two pods; it speaks when it is told to."""
+    """One node with two pods; the test triggers its heartbeats."""
 
     def __init__(self) -> None:
         self.world = World((Loop(Node, self.judge),))
@@ -40,7 +40,7 @@ class Cluster:
         return node_lifecycle.reconcile(seen)
 
     def speak(self) -> None:
-        """As a node agent that lives."""
+        """Send a heartbeat, as a healthy node agent does."""
         self.heard_at = self.world.now
         ready = {"type": "Ready", "status": "True", "lastTransitionTime": stamp(self.world.now)}
         self.world.edit(Node, "n", {"status": {"conditions": [ready]}}, status=True)

@@ -1,4 +1,4 @@
-"""Nobody gets more than a quota allows, however late or crashed whoever counts."""
+"""A ResourceQuota is never exceeded, even if the quota controller crashes or lags."""
 
 from collections.abc import Iterator
 from datetime import timedelta
@@ -22,7 +22,7 @@ QUOTA = (ResourceQuota.resource.plural, "small")
 
 
 class Counting:
-    """The control loop, which forgets everything when it crashes."""
+    """The quota controller, which loses its in-memory state on a crash."""
 
     def __init__(self) -> None:
         self.world = World((Loop(ResourceQuota, self.count),), nodes=lambda _: 0)
@@ -45,7 +45,7 @@ class Counting:
         yield from resourcequota.reconcile(resourcequota.Observed(found, {quota.PODS: usages}))
 
     def _hear(self, found: ResourceQuota) -> None:
-        """Take each change of the quota up to what is found, as an informer does."""
+        """Replay each change of the quota up to `found`, as an informer does."""
         revision = int(found.metadata.resource_version)
         since = int(self._seen.metadata.resource_version) + 1 if self._seen else revision
         for moment in range(since, revision + 1):
@@ -54,7 +54,7 @@ class Counting:
             self._seen = new
 
     def admit(self, name: str) -> None:
-        """Store a pod and what it is charged for at one revision, as the API server does."""
+        """Store a pod and its quota charge in one revision, as the API server does."""
         world = self.world
         pod: Json = {"metadata": {"name": name, "namespace": NAMESPACE, "uid": name}, "spec": {}}
         try:
@@ -73,7 +73,7 @@ class Counting:
 STEPS = st.lists(
     st.tuples(st.integers(0, 3), st.integers(0, 2), st.booleans()), min_size=8, max_size=12
 )
-"""How many pods come, how many go, and whether the loop runs."""
+"""Per step: pods created, pods deleted, and whether the controller runs."""
 
 
 @settings(max_examples=100, deadline=None)

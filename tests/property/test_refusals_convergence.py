@@ -1,4 +1,4 @@
-"""Refused pods: as many run as are allowed, whoever wants them says why, and goes on afterwards."""
+"""When quota rejects pods, the owner reports FailedCreate and recovers once quota is raised."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -21,13 +21,13 @@ FAULTS = st.builds(
 
 
 class Quota(World):
-    """A world with room for so many pods."""
+    """A simulated cluster that admits at most `room` pods."""
 
     room = 0
     refusal = ""
 
     def create(self, kind: type[Any], tree: Json) -> None:
-        """Refuse a pod too many, as a quota does."""
+        """Reject pods over the limit, as a ResourceQuota does."""
         if kind is Pod and len(self.all(Pod)) >= self.room:
             self.refusal = "exceeded quota"
             raise Conflict(self.refusal)

@@ -1,4 +1,4 @@
-"""Each pod gets its claims once, and devices go back, whatever is cut off or late."""
+"""Despite faults, each pod gets its ResourceClaims once and devices are deallocated."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -35,7 +35,7 @@ def provide(view: View, pod: Pod) -> Iterator[Action]:
 
 
 def play(world: World) -> int:
-    """Allocate, reserve and place, one write at a time as the scheduler does; run and end pods."""
+    """Allocate, reserve and bind, one write at a time like the scheduler; run and stop pods."""
     changed = 0
     for pod in world.all(Pod):
         if pod.metadata.deletion_timestamp is not None:
@@ -75,7 +75,7 @@ def world_of(*, remembers: bool) -> World:
     held: set[str] = set()
 
     def free(view: View, claim: ResourceClaim) -> Iterator[Action]:
-        """As the loop, which asks the server about pods that its cache does not know."""
+        """Act as the controller, which looks up uncached pods on the API server."""
 
         def needs(uid: str) -> bool:
             known = {pod.metadata.uid: pod for pod in (*world.all(Pod), *view.all(Pod))}
