@@ -27,7 +27,7 @@ VARIABLES = {
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-class Maker:
+class ExpressionGenerator:
     """Generates random CEL expressions of a given type."""
 
     def __init__(self, seed: int) -> None:
@@ -38,7 +38,7 @@ class Maker:
         return self.random.choice(choices)
 
     def of(self, kind: str, depth: int) -> str:
-        names = [name for name, own in self.locals if own == kind]
+        names = [name for name, local_kind in self.locals if local_kind == kind]
         if names and self.random.random() < 0.4:
             return self.random.choice(names)
         return str(getattr(self, kind)(depth - 1))
@@ -130,7 +130,7 @@ class Maker:
         return f"{{{self.of('string', depth)}: {self.of('int', depth)}}}"
 
 
-def plain(value: Any) -> Any:
+def to_oracle_value(value: Any) -> Any:
     """Convert a value to the oracle's representation."""
     match value:
         case Timestamp(nanoseconds=moment):
@@ -138,16 +138,16 @@ def plain(value: Any) -> Any:
         case Duration(nanoseconds=span):
             return timedelta(microseconds=span // 1000)
         case list():
-            return [plain(item) for item in value]
+            return [to_oracle_value(item) for item in value]
         case float() if math.isnan(value):
             return "nan"
     return value
 
 
 @pytest.mark.parametrize("block", range(4))
-def test_random_expressions_have_the_value_that_others_compute(block: int) -> None:
-    ours = Environment({name: kind for name, (kind, _) in VARIABLES.items()})
-    theirs = cel.NewEnv(
+def test_random_expressions_match_the_reference_implementation(block: int) -> None:
+    environment = Environment({name: kind for name, (kind, _) in VARIABLES.items()})
+    oracle = cel.NewEnv(
         variables={name: kind for name, (_, kind) in VARIABLES.items()},
         extensions=[ext_optional.ExtOptional()],
     )
@@ -155,15 +155,19 @@ def test_random_expressions_have_the_value_that_others_compute(block: int) -> No
     values |= {"m": {"a": 1, "b": 2}, "any": 4}
     compared = 0
     for seed in range(block * 150, block * 150 + 150):
-        maker = Maker(seed)
-        text = maker.of(maker.pick("int", "bool", "string", "double", "ints"), 4)
+        generator = ExpressionGenerator(seed)
+        text = generator.of(generator.pick("int", "bool", "string", "double", "ints"), 4)
         try:
-            expected = theirs.compile(text).eval(data=values)
-            wanted = "error" if expected.type() == cel.Type.ERROR else plain(expected.plain_value())
+            expected = oracle.compile(text).eval(data=values)
+            wanted = (
+                "error"
+                if expected.type() == cel.Type.ERROR
+                else to_oracle_value(expected.plain_value())
+            )
         except Exception:  # the oracle has no exception classes of its own
             wanted = "error"
         try:
-            found = plain(ours.compile(text).evaluate(values, 10_000_000)[0])
+            found = to_oracle_value(environment.compile(text).evaluate(values, 10_000_000)[0])
         except (CompileError, EvaluationError, CostExceeded):
             found = "error"
         assert (type(found), found) == (type(wanted), wanted), text

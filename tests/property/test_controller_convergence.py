@@ -19,23 +19,23 @@ from pybernetes.services.controller.core.workloads import deployment, replicaset
 from pybernetes.testing.controller_world import ROUNDS_MAX, Faults, Loop, View, World
 
 
-def roll(view: View, owner: Deployment) -> Iterator[Action]:
+def reconcile_deployment(view: View, owner: Deployment) -> Iterator[Action]:
     sets = tuple(view.all(ReplicaSet))
     occupant = view.get(ReplicaSet, deployment.new_name(owner))
-    everyone = tuple(view.all(Pod))
-    return deployment.reconcile(deployment.Observed(owner, sets, occupant, everyone, view.now))
+    all_pods = tuple(view.all(Pod))
+    return deployment.reconcile(deployment.Observed(owner, sets, occupant, all_pods, view.now))
 
 
-def replicate(view: View, rs: ReplicaSet) -> Iterator[Action]:
-    seen = tuple(
+def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
+    candidates = tuple(
         pod
         for pod in view.all(Pod)
         if (ref := controller_of(pod.metadata)) is None or ref.uid == rs.metadata.uid
     )
-    return replicaset.reconcile(replicaset.Observed(rs, seen, (), view.now))
+    return replicaset.reconcile(replicaset.Observed(rs, candidates, (), view.now))
 
 
-def collect(view: View, pod: Pod) -> Iterator[Action]:
+def collect_garbage(view: View, pod: Pod) -> Iterator[Action]:
     """Act as the garbage collector, which looks up uncached owners on the API server."""
     uids = {rs.metadata.uid for rs in view.all(ReplicaSet)}
     owners = tuple(
@@ -45,19 +45,25 @@ def collect(view: View, pod: Pod) -> Iterator[Action]:
 
 
 def world_of(tree: dict[str, Any]) -> World:
-    world = World((Loop(Deployment, roll), Loop(ReplicaSet, replicate), Loop(Pod, collect)))
+    world = World(
+        (
+            Loop(Deployment, reconcile_deployment),
+            Loop(ReplicaSet, reconcile_replicaset),
+            Loop(Pod, collect_garbage),
+        )
+    )
     world.create(Deployment, tree)
     return world
 
 
-def end(world: World) -> Any:
+def final_state(world: World) -> Any:
     """Return the state that must be equal with and without faults."""
     web = world.one(Deployment, "web")
     status = msgspec.structs.replace(web.status, conditions=())
     sizes = sorted((rs.metadata.name, rs.spec.replicas) for rs in world.all(ReplicaSet))
     images = sorted(pod.spec.containers[0].image for pod in world.all(Pod))
-    said = sorted((found.type, found.status) for found in web.status.conditions)
-    return sizes, images, msgspec.structs.replace(status, observed_generation=0), said
+    conditions = sorted((found.type, found.status) for found in web.status.conditions)
+    return sizes, images, msgspec.structs.replace(status, observed_generation=0), conditions
 
 
 def web(replicas: int, strategy: dict[str, Any]) -> dict[str, Any]:
@@ -103,22 +109,22 @@ FAULTS = st.builds(Faults, CRASHES, st.lists(st.integers(0, 6), max_size=40))
 
 @settings(max_examples=150, deadline=None)
 @given(st.integers(0, 5), STRATEGIES, st.lists(EDITS, max_size=3), FAULTS)
-def test_a_deployment_ends_the_same_whatever_went_wrong(
+def test_deployment_converges_despite_faults(
     replicas: int, strategy: dict[str, Any], edits: list[dict[str, Any]], faults: Faults
 ) -> None:
-    calm, stormy = world_of(web(replicas, strategy)), world_of(web(replicas, strategy))
-    for world in (calm, stormy):
+    baseline, faulty = world_of(web(replicas, strategy)), world_of(web(replicas, strategy))
+    for world in (baseline, faulty):
         for edit in [{}, *edits]:
             world.edit(Deployment, "web", edit)
-            world.settle(faults if world is stormy else None)
+            world.settle(faults if world is faulty else None)
         world.settle()
         assert world.round() == 0
-    assert end(calm) == end(stormy)
+    assert final_state(baseline) == final_state(faulty)
 
 
 @settings(max_examples=100, deadline=None)
 @given(st.integers(1, 6), STRATEGIES.filter(lambda s: s["type"] != "Recreate"), CRASHES)
-def test_a_rolling_update_never_leaves_its_bounds(
+def test_rolling_update_respects_max_surge_and_max_unavailable(
     replicas: int, strategy: dict[str, Any], crashes: list[int]
 ) -> None:
     world = world_of(web(replicas, strategy))
@@ -129,11 +135,11 @@ def test_a_rolling_update_never_leaves_its_bounds(
         world.now += timedelta(seconds=1)
         writes = world.round(faults)
         owner = world.one(Deployment, "web")
-        everyone = world.all(Pod)
+        all_pods = world.all(Pod)
         minimum = rollout.replicas(owner) - rollout.max_unavailable(owner)
         wanted = [each.spec.replicas or 0 for each in world.all(ReplicaSet)]
         assert sum(wanted) <= rollout.max_replicas(owner)  # pod counts follow the ReplicaSet sizes
-        assert sum(map(pods.is_ready, filter(pods.is_active, everyone))) >= minimum
+        assert sum(map(pods.is_ready, filter(pods.is_active, all_pods))) >= minimum
         if writes + world.nodes(world) == 0:
             break
     assert {pod.spec.containers[0].image for pod in world.all(Pod)} == {"v2"}
@@ -141,7 +147,7 @@ def test_a_rolling_update_never_leaves_its_bounds(
 
 @settings(max_examples=100, deadline=None)
 @given(st.integers(1, 6), FAULTS)
-def test_a_version_that_never_becomes_ready_stalls_and_can_be_undone(
+def test_rollout_that_never_becomes_ready_stalls_and_rolls_back(
     replicas: int, faults: Faults
 ) -> None:
     world = world_of(web(replicas, {"type": "RollingUpdate"}))

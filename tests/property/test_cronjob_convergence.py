@@ -15,13 +15,13 @@ from pybernetes.testing.controller_world import Faults, Loop, View, World
 MINUTES = 8
 
 
-def tick(view: View, owner: CronJob) -> Iterator[Action]:
+def reconcile_cronjob(view: View, owner: CronJob) -> Iterator[Action]:
     jobs = [job for job in view.all(Job) if controller_of(job.metadata) is not None]
     occupant = view.get(Job, cronjob.due_name(owner, view.now))
     return cronjob.reconcile(cronjob.Observed(owner, tuple(jobs), occupant, view.now))
 
 
-def machines(world: World) -> int:
+def complete_jobs(world: World) -> int:
     """Complete every running Job."""
     running = [job for job in world.all(Job) if not job.status.conditions]
     for job in running:
@@ -37,26 +37,26 @@ def machines(world: World) -> int:
     st.lists(st.integers(0, 3), max_size=40),
     st.lists(st.integers(0, 4), max_size=60),
 )
-def test_each_start_happens_once(
+def test_each_scheduled_run_starts_exactly_once(
     history: int, policy: str, crashes: list[int], lags: list[int]
 ) -> None:
-    world = World((Loop(CronJob, tick),), machines)
+    world = World((Loop(CronJob, reconcile_cronjob),), complete_jobs)
     spec = {"schedule": "* * * * *", "concurrencyPolicy": policy}
     spec |= {"successfulJobsHistoryLimit": history, "jobTemplate": {"spec": {}}}
     world.create(CronJob, {"metadata": {"name": "tick"}, "spec": spec})
-    began, faults = world.now, Faults(crashes, lags)
+    started, faults = world.now, Faults(crashes, lags)
     for _ in range(MINUTES * 12):
         world.now += timedelta(seconds=5)
         world.round(faults)
-        machines(world)
+        complete_jobs(world)
     world.settle()
-    ever = {
+    scheduled_times = {
         tree["metadata"]["uid"]: tree["metadata"]["annotations"][cronjob.SCHEDULED]
         for past in world.past
         for (plural, _), tree in past.items()
         if plural == "jobs"
     }
-    minutes = [began + timedelta(minutes=number + 1) for number in range(MINUTES)]
-    assert sorted(ever.values()) == [f"{each:%Y-%m-%dT%H:%M:%S}Z" for each in minutes]
+    minutes = [started + timedelta(minutes=number + 1) for number in range(MINUTES)]
+    assert sorted(scheduled_times.values()) == [f"{each:%Y-%m-%dT%H:%M:%S}Z" for each in minutes]
     assert len(world.all(Job)) == history
     assert world.one(CronJob, "tick").status.active == ()

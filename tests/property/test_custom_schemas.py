@@ -52,7 +52,7 @@ def scalar_schemas(draw: st.DrawFn) -> Json:
     return schema
 
 
-def with_parts(part: st.SearchStrategy[Json]) -> st.SearchStrategy[Json]:
+def container_schemas(part: st.SearchStrategy[Json]) -> st.SearchStrategy[Json]:
     """Generate object, map and array schemas whose children come from `part`."""
     objects = st.fixed_dictionaries(
         {"type": st.just("object"), "properties": st.dictionaries(NAMES, part, min_size=1)},
@@ -74,7 +74,7 @@ def with_parts(part: st.SearchStrategy[Json]) -> st.SearchStrategy[Json]:
     return objects | maps | lists
 
 
-SCHEMAS = st.recursive(scalar_schemas(), with_parts, max_leaves=6)
+SCHEMAS = st.recursive(scalar_schemas(), container_schemas, max_leaves=6)
 
 
 def conforming(schema: Json) -> st.SearchStrategy[Any]:
@@ -84,8 +84,8 @@ def conforming(schema: Json) -> st.SearchStrategy[Any]:
             more = schema.get("additionalProperties")
             if more is not None:
                 return st.dictionaries(NAMES, conforming(more), max_size=2)
-            known = {name: conforming(below) for name, below in schema["properties"].items()}
-            return st.fixed_dictionaries({}, optional=known)
+            properties = {name: conforming(child) for name, child in schema["properties"].items()}
+            return st.fixed_dictionaries({}, optional=properties)
         case "array":
             return st.lists(conforming(schema["items"]), max_size=2)
         case type_:
@@ -99,7 +99,7 @@ def rooted(schema: Json) -> Structural:
 
 @EXAMPLES
 @given(SCHEMAS, ANYTHING)
-def test_what_was_pruned_and_completed_once_stays_as_it_is(schema: Json, value: Any) -> None:
+def test_pruning_and_defaulting_are_idempotent(schema: Json, value: Any) -> None:
     known, tree = rooted(schema), {"spec": value}
     known.normalise(tree)
     before = copy.deepcopy(tree)
@@ -111,7 +111,7 @@ def test_what_was_pruned_and_completed_once_stays_as_it_is(schema: Json, value: 
 
 @EXAMPLES
 @given(SCHEMAS.flatmap(lambda schema: st.tuples(st.just(schema), conforming(schema))))
-def test_fields_that_a_schema_names_are_never_touched(found: tuple[Json, Any]) -> None:
+def test_fields_declared_in_the_schema_are_preserved(found: tuple[Json, Any]) -> None:
     schema, value = found
     tree = {"spec": copy.deepcopy(value)}
     assert rooted(schema).normalise(tree) == []
@@ -129,16 +129,14 @@ def contains(whole: Any, part: Any) -> bool:
 
 @EXAMPLES
 @given(SCHEMAS, ANYTHING)
-def test_a_value_is_wrong_just_if_something_can_be_said_against_it(
-    schema: Json, value: Any
-) -> None:
+def test_compiled_validator_agrees_with_the_error_reporter(schema: Json, value: Any) -> None:
     test = values.compiled(schema)
     assert (test is None or test(value)) is (faults.faults(schema, value) == [])
 
 
 @EXAMPLES
 @given(SCHEMAS.flatmap(lambda schema: st.tuples(st.just(schema), conforming(schema))))
-def test_a_way_through_every_version_loses_nothing(found: tuple[Json, Any]) -> None:
+def test_conversion_round_trip_is_lossless(found: tuple[Json, Any]) -> None:
     schema, value = found
     versions = Versions(
         {
@@ -151,13 +149,13 @@ def test_a_way_through_every_version_loses_nothing(found: tuple[Json, Any]) -> N
     )
     tree = {"apiVersion": "a.b/v1", "kind": "A", "metadata": {"name": "a"}, "spec": value}
     versions.handling("v1").normalise(tree)
-    wrong = list(versions.handling("v1").validate(tree))
-    seen = tree
+    errors = list(versions.handling("v1").validate(tree))
+    converted = tree
     for name in ("v2", "v3", "v2", "v1"):
-        seen = versions.converted(seen, f"a.b/{name}")
-        assert seen["apiVersion"] == f"a.b/{name}"
-    assert seen == tree
-    assert list(versions.handling("v1").validate(seen)) == wrong
+        converted = versions.converted(converted, f"a.b/{name}")
+        assert converted["apiVersion"] == f"a.b/{name}"
+    assert converted == tree
+    assert list(versions.handling("v1").validate(converted)) == errors
 
 
 def rooted_schema(schema: Json, *added: str) -> Json:

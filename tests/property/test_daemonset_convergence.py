@@ -24,13 +24,13 @@ def loop() -> Loop:
     failures = Failures()
 
     def spread(view: View, owner: DaemonSet) -> Iterator[Action]:
-        everyone = tuple(view.all(Pod))
-        failed = [pod for pod in everyone if pod.status.phase == "Failed"]
+        all_pods = tuple(view.all(Pod))
+        failed = [pod for pod in all_pods if pod.status.phase == "Failed"]
         return daemonset.reconcile(
             daemonset.Observed(
                 owner=owner,
                 nodes=tuple(view.all(Node)),
-                pods=everyone,
+                pods=all_pods,
                 revisions=tuple(view.all(ControllerRevision)),
                 occupant=view.get(ControllerRevision, history.name_of(owner)),
                 replaceable=failures.due(owner, failed, view.now),
@@ -112,7 +112,7 @@ CRASHES = st.lists(st.integers(0, 4), max_size=30)
 FAULTS = st.builds(Faults, CRASHES, st.lists(st.integers(0, 6), max_size=30))
 
 
-def end(world: World) -> Any:
+def final_state(world: World) -> Any:
     """Return the state that must be equal with and without faults; tainted nodes are ignored."""
     wanted = {
         node.metadata.name
@@ -130,15 +130,15 @@ def end(world: World) -> Any:
 
 @settings(max_examples=120, deadline=None)
 @given(st.integers(0, 4), ROLLING, st.lists(EDITS, max_size=4), FAULTS)
-def test_a_daemonset_ends_the_same_whatever_went_wrong(
+def test_daemonset_converges_despite_faults(
     nodes: int, strategy: Json, edits: list[Callable[[World], None]], faults: Faults
 ) -> None:
-    calm, stormy = world_of(nodes, strategy), world_of(nodes, strategy)
-    for world in (calm, stormy):
-        world.settle(faults if world is stormy else None)
+    baseline, faulty = world_of(nodes, strategy), world_of(nodes, strategy)
+    for world in (baseline, faulty):
+        world.settle(faults if world is faulty else None)
         for edit in edits:
             edit(world)
-            world.settle(faults if world is stormy else None)
+            world.settle(faults if world is faulty else None)
         world.settle()
         assert world.round() == 0
         current, *old = reversed(history.in_order(world.all(ControllerRevision)))
@@ -149,12 +149,12 @@ def test_a_daemonset_ends_the_same_whatever_went_wrong(
             len([found for found in old if found.metadata.labels[history.POD_HASH] not in in_use])
             <= 1
         )
-    assert end(calm) == end(stormy)
+    assert final_state(baseline) == final_state(faulty)
 
 
 @settings(max_examples=80, deadline=None)
 @given(st.integers(1, 5), ROLLING, CRASHES)
-def test_a_rolling_update_keeps_within_its_bounds(
+def test_rolling_update_respects_max_surge_and_max_unavailable(
     nodes: int, strategy: Json, crashes: list[int]
 ) -> None:
     world = world_of(nodes, strategy)
@@ -166,11 +166,11 @@ def test_a_rolling_update_keeps_within_its_bounds(
         writes = world.round(faults)
         owner = world.one(DaemonSet, "agent")
         surge = daemonset_rollout.max_surge(owner, nodes)
-        staying = [pod for pod in world.all(Pod) if pods.is_active(pod)]
-        serving = {target(pod) for pod in staying if pods.is_ready(pod)}
+        active = [pod for pod in world.all(Pod) if pods.is_active(pod)]
+        serving = {target(pod) for pod in active if pods.is_ready(pod)}
         missing = 0 if surge else daemonset_rollout.max_unavailable(owner, nodes)
         assert len(serving) >= nodes - missing
-        assert len(staying) <= nodes + surge
+        assert len(active) <= nodes + surge
         if writes + world.nodes(world) == 0:
             break
     assert {pod.spec.containers[0].image for pod in world.all(Pod)} == {"v2"}

@@ -36,9 +36,9 @@ CLAIMS = st.lists(
 
 def slices(gpus: list[Gpu]) -> Iterator[dict[str, Any]]:
     pool = {"name": "p", "generation": 1, "resourceSliceCount": 2}
-    about = {"driver": "d", "pool": pool, "allNodes": True}
+    common = {"driver": "d", "pool": pool, "allNodes": True}
     counters = {"name": "all", "counters": {"memory": {"value": str(MEMORY)}}}
-    yield {"metadata": {"name": "a"}, "spec": {**about, "sharedCounters": [counters]}}
+    yield {"metadata": {"name": "a"}, "spec": {**common, "sharedCounters": [counters]}}
     devices = [
         {
             "name": str(number),
@@ -49,10 +49,10 @@ def slices(gpus: list[Gpu]) -> Iterator[dict[str, Any]]:
         }
         for number, (size, rack, memory) in enumerate(gpus)
     ]
-    yield {"metadata": {"name": "b"}, "spec": {**about, "devices": devices}}
+    yield {"metadata": {"name": "b"}, "spec": {**common, "devices": devices}}
 
 
-def claim(name: str, asked: Claim) -> ResourceClaim:
+def claim(name: str, claim_spec: Claim) -> ResourceClaim:
     requests = [
         {
             "name": f"r{number}",
@@ -62,15 +62,15 @@ def claim(name: str, asked: Claim) -> ResourceClaim:
                 "selectors": [{"cel": {"expression": f"device.attributes['d'].size >= {size}"}}],
             },
         }
-        for number, (size, count) in enumerate(asked[0])
+        for number, (size, count) in enumerate(claim_spec[0])
     ]
-    constraints = [{"matchAttribute": "d/rack"}] if asked[1] else []
+    constraints = [{"matchAttribute": "d/rack"}] if claim_spec[1] else []
     spec = {"devices": {"requests": requests, "constraints": constraints}}
     meta = {"name": name, "namespace": "default", "uid": name}
     return msgspec.convert({"metadata": meta, "spec": spec}, ResourceClaim)
 
 
-def ways(free: list[Gpu], requests: list[Request]) -> Iterator[list[Gpu]]:
+def allocations(free: list[Gpu], requests: list[Request]) -> Iterator[list[Gpu]]:
     """Yield every allocation that satisfies the requests, ignoring shared counters."""
     if not requests:
         yield []
@@ -79,42 +79,44 @@ def ways(free: list[Gpu], requests: list[Request]) -> Iterator[list[Gpu]]:
     fitting = [number for number, gpu in enumerate(free) if gpu[0] >= size]
     for chosen in combinations(fitting, count):
         left = [gpu for number, gpu in enumerate(free) if number not in chosen]
-        for rest in ways(left, others):
+        for rest in allocations(left, others):
             yield [free[number] for number in chosen] + rest
 
 
-def fits(free: list[Gpu], asked: Claim, memory: int) -> bool:
-    requests, is_together = asked
+def fits(free: list[Gpu], claim_spec: Claim, memory: int) -> bool:
+    requests, is_same_rack = claim_spec
     return any(
-        sum(gpu[2] for gpu in way) <= memory
-        and (not is_together or len({gpu[1] for gpu in way}) == 1)
-        for way in ways(free, requests)
+        sum(gpu[2] for gpu in allocation) <= memory
+        and (not is_same_rack or len({gpu[1] for gpu in allocation}) == 1)
+        for allocation in allocations(free, requests)
     )
 
 
 @given(GPUS, CLAIMS)
-def test_what_fits_is_found_and_nothing_is_given_twice(gpus: list[Gpu], asks: list[Claim]) -> None:
-    devices, here = Devices(), NodeInfo("n")
-    here.set_node(node("n"))
+def test_allocator_is_complete_and_never_allocates_a_device_twice(
+    gpus: list[Gpu], asks: list[Claim]
+) -> None:
+    devices, node_info = Devices(), NodeInfo("n")
+    node_info.set_node(node("n"))
     devices.set_class(msgspec.convert({"metadata": {"name": "gpu"}}, DeviceClass))
     for tree in slices(gpus):
         devices.set_slice(msgspec.convert(tree, ResourceSlice))
-    taken: list[int] = []
-    for number, asked in enumerate(asks):
+    allocated: list[int] = []
+    for number, claim_spec in enumerate(asks):
         name = f"{number}"
-        devices.set_claim(claim(name, asked))
+        devices.set_claim(claim(name, claim_spec))
         entry = {"name": "gpu", "resourceClaimName": name}
         pod = PodInfo.of(builders.pod(name, uid=name, resourceClaims=[entry]))
         needs = devices.needs(pod)
         assert not isinstance(needs, str)
-        free = [gpu for index, gpu in enumerate(gpus) if index not in taken]
-        left = MEMORY - sum(gpus[index][2] for index in taken)
-        found = devices.find(needs, here)
-        assert isinstance(found, str) != fits(free, asked, left)
+        free = [gpu for index, gpu in enumerate(gpus) if index not in allocated]
+        left = MEMORY - sum(gpus[index][2] for index in allocated)
+        found = devices.find(needs, node_info)
+        assert isinstance(found, str) != fits(free, claim_spec, left)
         if not isinstance(found, str):
-            devices.assume(pod, here)
+            devices.assume(pod, node_info)
             promised = devices.promised(name)
             assert promised is not None
-            taken += [int(each.device) for each in promised.devices.results]
-    assert len(set(taken)) == len(taken)
-    assert sum(gpus[index][2] for index in taken) <= MEMORY
+            allocated += [int(each.device) for each in promised.devices.results]
+    assert len(set(allocated)) == len(allocated)
+    assert sum(gpus[index][2] for index in allocated) <= MEMORY

@@ -19,33 +19,33 @@ FAULTS = st.builds(
     st.lists(st.integers(0, 2), max_size=20),
     st.lists(st.integers(0, 4), max_size=20),
 )
-PATIENCE = st.lists(st.sampled_from([0, 1000, None]), max_size=4)
+TOLERATION_SECONDS = st.lists(st.sampled_from([0, 1000, None]), max_size=4)
 """The tolerationSeconds of each pod's ResourceClaim."""
 
 
 def evict(view: View, pod: Pod) -> Iterator[Action]:
     used = [each for each in view.all(ResourceClaim) if device_claims.is_reserved(each, pod)]
     taints = eviction.expelling(view.get(ResourceSlice, "gpus"))
-    seen = eviction.Observed(pod, tuple(used), taints, is_awaited=False, now=view.now)
-    return eviction.reconcile(seen)
+    observed = eviction.Observed(pod, tuple(used), taints, is_awaited=False, now=view.now)
+    return eviction.reconcile(observed)
 
 
-def world_of(patience: list[int | None]) -> World:
+def world_of(toleration_seconds: list[int | None]) -> World:
     world = World((Loop(Pod, evict),))
-    devices = [{"name": f"{number}"} for number in range(len(patience))]
+    devices = [{"name": f"{number}"} for number in range(len(toleration_seconds))]
     spec = {"driver": "gpus", "pool": {"name": "n"}, "devices": devices}
     world.create(ResourceSlice, {"metadata": {"name": "gpus"}, "spec": spec})
-    for number, limit in enumerate(patience):
+    for number, limit in enumerate(toleration_seconds):
         name = f"{number}"
         spec = {"nodeName": "n", "containers": [{"name": "c"}]}
         world.create(Pod, {"metadata": {"name": name}, "spec": spec})
         toleration: dict[str, Any] = {"operator": "Exists", "effect": "NoExecute"}
         if limit is not None:
             toleration["tolerationSeconds"] = limit
-        given = {"driver": "gpus", "pool": "n", "device": name, "tolerations": [toleration]}
+        result = {"driver": "gpus", "pool": "n", "device": name, "tolerations": [toleration]}
         uid = world.one(Pod, name).metadata.uid
         status = {
-            "allocation": {"devices": {"results": [given]}},
+            "allocation": {"devices": {"results": [result]}},
             "reservedFor": [{"resource": "pods", "name": name, "uid": uid}],
         }
         world.create(ResourceClaim, {"metadata": {"name": name}, "status": status})
@@ -53,8 +53,8 @@ def world_of(patience: list[int | None]) -> World:
 
 
 @settings(max_examples=100, deadline=None)
-@given(PATIENCE, st.booleans(), FAULTS)
-def test_those_leave_whose_patience_ends(
+@given(TOLERATION_SECONDS, st.booleans(), FAULTS)
+def test_pods_are_evicted_when_their_toleration_expires(
     patience: list[int | None], is_repaired: bool, faults: Faults
 ) -> None:
     world = world_of(patience)
@@ -70,5 +70,7 @@ def test_those_leave_whose_patience_ends(
     world.now += timedelta(seconds=2000)
     world.settle(faults)
     world.settle()
-    stay = [f"{n}" for n, limit in enumerate(patience) if limit is None or (limit and is_repaired)]
-    assert [pod.metadata.name for pod in world.all(Pod)] == stay
+    survivors = [
+        f"{n}" for n, limit in enumerate(patience) if limit is None or (limit and is_repaired)
+    ]
+    assert [pod.metadata.name for pod in world.all(Pod)] == survivors

@@ -24,11 +24,11 @@ from pybernetes.testing.controller_world import Faults, Loop, View, World
 BUDGETS = PodDisruptionBudget.resource
 
 
-def replicate(view: View, rs: ReplicaSet) -> Iterator[Action]:
+def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
     return replicaset.reconcile(replicaset.Observed(rs, tuple(view.all(Pod)), (), view.now))
 
 
-def count(view: View, budget: PodDisruptionBudget) -> Iterator[Action]:
+def reconcile_pdb(view: View, budget: PodDisruptionBudget) -> Iterator[Action]:
     matching = labels.from_label_selector(budget.spec.selector)
     found = tuple(pod for pod in view.all(Pod) if matching.matches(pod.metadata.labels))
     scales: dict[str, int | str] = {
@@ -37,12 +37,16 @@ def count(view: View, budget: PodDisruptionBudget) -> Iterator[Action]:
     return disruption.reconcile(disruption.Observed(budget, found, scales, view.now))
 
 
-def unmark(view: View, pod: Pod) -> Iterator[Action]:
+def reset_stale_condition(view: View, pod: Pod) -> Iterator[Action]:
     return disruption.reconcile(disruption.Marked(pod, view.now))
 
 
-def world_of(replicas: int, share: dict[str, Any]) -> World:
-    loops = (Loop(ReplicaSet, replicate), Loop(PodDisruptionBudget, count), Loop(Pod, unmark))
+def world_of(replicas: int, threshold: dict[str, Any]) -> World:
+    loops = (
+        Loop(ReplicaSet, reconcile_replicaset),
+        Loop(PodDisruptionBudget, reconcile_pdb),
+        Loop(Pod, reset_stale_condition),
+    )
     world = World(loops)
     selector = {"matchLabels": {"app": "web"}}
     template = {
@@ -51,7 +55,7 @@ def world_of(replicas: int, share: dict[str, Any]) -> World:
     }
     spec = {"replicas": replicas, "selector": selector, "template": template}
     world.create(ReplicaSet, {"metadata": {"name": "web"}, "spec": spec})
-    budget = {"metadata": {"name": "guard"}, "spec": {"selector": selector, **share}}
+    budget = {"metadata": {"name": "guard"}, "spec": {"selector": selector, **threshold}}
     world.create(PodDisruptionBudget, budget)
     world.settle()
     return world
@@ -71,7 +75,7 @@ def evict(world: World, pod: Pod, *, is_lost: bool) -> bool:
     return True
 
 
-SHARES = st.one_of(
+THRESHOLDS = st.one_of(
     st.builds(lambda n: {"minAvailable": n}, st.integers(0, 5)),
     st.builds(lambda n: {"maxUnavailable": n}, st.integers(0, 3)),
     st.sampled_from(["0%", "30%", "50%", "100%"]).map(lambda n: {"minAvailable": n}),
@@ -92,8 +96,8 @@ def lags(rng: Random) -> list[int]:
 
 
 @settings(max_examples=150, deadline=None)
-@given(st.integers(1, 5), SHARES, FAULTS, STEPS)
-def test_evictions_leave_what_the_budget_wants(
+@given(st.integers(1, 5), THRESHOLDS, FAULTS, STEPS)
+def test_evictions_never_violate_the_pdb(
     replicas: int, share: dict[str, Any], faults: Faults, steps: list[tuple[bool, bool]]
 ) -> None:
     world = world_of(replicas, share)
@@ -119,7 +123,7 @@ def test_evictions_leave_what_the_budget_wants(
 
 @settings(max_examples=50, deadline=None)
 @given(FAULTS)
-def test_a_pod_that_nobody_deletes_is_unmarked(faults: Faults) -> None:
+def test_stale_disruption_target_condition_is_reset(faults: Faults) -> None:
     world = world_of(1, {"minAvailable": 1})
     [pod] = world.all(Pod)
     tree = world.objects[Pod.resource.plural, pod.metadata.name]

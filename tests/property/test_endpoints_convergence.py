@@ -15,14 +15,14 @@ from pybernetes.testing.controller_world import Faults, Loop, View, World
 PODS = range(1, 5)
 
 
-def slice_up(view: View, service: Service) -> Iterator[Action]:
+def reconcile_slices(view: View, service: Service) -> Iterator[Action]:
     slices = tuple(view.all(EndpointSlice))
     return endpointslice.reconcile(
         endpointslice.Observed(service, tuple(view.all(Pod)), slices, {})
     )
 
 
-def list_all(view: View, service: Service) -> Iterator[Action]:
+def reconcile_endpoints(view: View, service: Service) -> Iterator[Action]:
     present = view.get(Endpoints, service.metadata.name)
     return endpoints.reconcile(endpoints.Observed(service, present, tuple(view.all(Pod))))
 
@@ -33,7 +33,9 @@ def no_nodes(_: World) -> int:
 
 
 def world_of() -> World:
-    world = World((Loop(Service, slice_up), Loop(Service, list_all)), nodes=no_nodes)
+    world = World(
+        (Loop(Service, reconcile_slices), Loop(Service, reconcile_endpoints)), nodes=no_nodes
+    )
     ports = [{"port": 80, "protocol": "TCP"}]
     spec = {"selector": {"app": "web"}, "ports": ports, "clusterIP": "10.96.0.9"}
     world.create(Service, {"metadata": {"name": "web"}, "spec": spec | {"ipFamilies": ["IPv4"]}})
@@ -44,14 +46,14 @@ def world_of() -> World:
     return world
 
 
-def change(world: World, number: int, what: str) -> None:
+def change(world: World, number: int, event: str) -> None:
     pod = world.get(Pod, f"web-{number}")
     if pod is None:
         return
     ips = {"podIP": f"10.0.0.{number}", "podIPs": [{"ip": f"10.0.0.{number}"}]}
-    match what:
+    match event:
         case "ready" | "unready":
-            world.tell(pod, phase="Running", ready=what == "ready", **ips)
+            world.tell(pod, phase="Running", ready=event == "ready", **ips)
         case "delete":
             world.delete(Pod, pod.metadata.name)
         case "gone":
@@ -77,10 +79,12 @@ FAULTS = st.builds(
 
 @settings(max_examples=100, deadline=None)
 @given(CHANGES, FAULTS)
-def test_ready_pods_are_found_and_no_others(changes: list[tuple[int, str]], faults: Faults) -> None:
+def test_endpoints_converge_to_the_ready_pods(
+    changes: list[tuple[int, str]], faults: Faults
+) -> None:
     world = world_of()
-    for number, what in changes:
-        change(world, number, what)
+    for number, event in changes:
+        change(world, number, event)
         world.round(faults)
     world.settle()
     assert world.round() == 0
@@ -88,10 +92,10 @@ def test_ready_pods_are_found_and_no_others(changes: list[tuple[int, str]], faul
         pod.status.pod_ip for pod in world.all(Pod) if pods.is_active(pod) and pods.is_ready(pod)
     }
     port = world.one(Service, "web").spec.ports[0].port
-    told = [(slice_, each) for slice_ in world.all(EndpointSlice) for each in slice_.endpoints]
+    published = [(slice_, each) for slice_ in world.all(EndpointSlice) for each in slice_.endpoints]
     assert sorted(ready) == sorted(
-        address for _, each in told if each.conditions.ready for address in each.addresses
+        address for _, each in published if each.conditions.ready for address in each.addresses
     )
-    assert {each.port for slice_, _ in told for each in slice_.ports} <= {port}
+    assert {each.port for slice_, _ in published for each in slice_.ports} <= {port}
     subsets = world.one(Endpoints, "web").subsets
     assert ready == {address.ip for subset in subsets for address in subset.addresses}

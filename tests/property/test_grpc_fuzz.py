@@ -24,7 +24,7 @@ FRAME_TYPES = range(11)
 STREAMS = (0, 1, 2, 3, 5, 7, 101)
 
 
-class Wire(asyncio.Transport):
+class RecordingTransport(asyncio.Transport):
     """A transport that records writes."""
 
     def __init__(self) -> None:
@@ -70,7 +70,7 @@ def message(rng: random.Random) -> bytes:
     return rng.choice((b"\0", b"\1", b"\7")) + struct.pack(">I", len(body)) + body
 
 
-def broken(rng: random.Random, wire: bytearray) -> bytes:
+def mutate(rng: random.Random, wire: bytearray) -> bytes:
     """Return the bytes with a few random mutations."""
     for _ in range(rng.choice((0, 0, 1, 3))):
         at = rng.randrange(len(wire) + 1)
@@ -84,22 +84,22 @@ def broken(rng: random.Random, wire: bytearray) -> bytes:
     return bytes(wire)
 
 
-def said(rng: random.Random, *sayings: Callable[[], object]) -> None:
+def send_some(rng: random.Random, *operations: Callable[[], object]) -> None:
     """Run a random subset of the send operations, stopping at the first that ngh2 rejects."""
-    for saying in sayings:
+    for operation in operations:
         try:
             if rng.random() < 0.7:
-                saying()
+                operation()
         except ngh2.NGH2Error:
             return
 
 
-def take(peer: ngh2.Connection, wire: bytearray) -> None:
+def flush_to(peer: ngh2.Connection, wire: bytearray) -> None:
     """Append the peer's pending output to `wire`."""
     wire += peer.data_to_send()
 
 
-async def feed(rng: random.Random, connection: Any, wire: Wire, data: bytes) -> None:
+async def feed(rng: random.Random, connection: Any, wire: RecordingTransport, data: bytes) -> None:
     """Deliver bytes in chunks of random size."""
     at = 0
     while at < len(data) and not wire.closing:
@@ -128,7 +128,7 @@ async def echo_stream(requests: Any, context: Any) -> Any:
         yield request
 
 
-def talk(rng: random.Random) -> bytes:
+def client_traffic(rng: random.Random) -> bytes:
     """Return mutated client traffic: a few complete and partial calls."""
     client = ngh2.Connection(ngh2.Role.CLIENT)
     client.initiate_connection({})
@@ -147,7 +147,7 @@ def talk(rng: random.Random) -> bytes:
             ]
         )
         end = rng.choice((client.end_stream, client.reset_stream))
-        said(
+        send_some(
             rng,
             partial(client.send_data, stream_id, message(rng)),
             partial(client.send_data, stream_id, message(rng)),
@@ -158,11 +158,11 @@ def talk(rng: random.Random) -> bytes:
         if rng.random() < 0.2:
             wire += frame(rng)
     wire += client.data_to_send()
-    return broken(rng, wire)
+    return mutate(rng, wire)
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_a_server_survives_whatever_a_client_sends(seed: int) -> None:
+async def test_server_survives_malformed_client_traffic(seed: int) -> None:
     rng = random.Random(seed)
     failures: list[Any] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: failures.append(context))
@@ -180,9 +180,9 @@ async def test_a_server_survives_whatever_a_client_sends(seed: int) -> None:
     server = Server(receive_max=1 << 16, failure=failure)
     server.add_registered_method_handlers("t.T", handlers)
     for _ in range(CASES):
-        connection, wire = server.connection(), Wire()
+        connection, wire = server.connection(), RecordingTransport()
         connection.connection_made(wire)
-        await feed(rng, connection, wire, talk(rng))
+        await feed(rng, connection, wire, client_traffic(rng))
         if rng.random() < 0.3:
             connection.drain()
         for _ in range(rng.randrange(5)):
@@ -212,7 +212,7 @@ def reply(rng: random.Random, server: ngh2.Connection) -> bytes:
                 partial(server.send_goaway, rng.randrange(3)),
             )
         )
-        said(
+        send_some(
             rng,
             partial(server.send_response, at, headers),
             partial(server.send_data, at, message(rng)),
@@ -220,12 +220,12 @@ def reply(rng: random.Random, server: ngh2.Connection) -> bytes:
         )
         if rng.random() < 0.1:
             wire += frame(rng)
-        said(rng, partial(take, server, wire))
-    said(rng, partial(take, server, wire))
-    return broken(rng, wire)
+        send_some(rng, partial(flush_to, server, wire))
+    send_some(rng, partial(flush_to, server, wire))
+    return mutate(rng, wire)
 
 
-async def ended(call: Any) -> None:
+async def wait_for_call(call: Any) -> None:
     """Wait until a call succeeds, fails or is cancelled."""
     try:
         if hasattr(call, "__await__"):
@@ -238,13 +238,13 @@ async def ended(call: Any) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_a_call_ends_whatever_the_server_sends(seed: int) -> None:
+async def test_calls_terminate_on_malformed_server_traffic(seed: int) -> None:
     rng = random.Random(seed)
     failures: list[Any] = []
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, context: failures.append(context))
     for _ in range(CASES):
-        channel, wire = Channel("here:1", receive_max=1 << 16), Wire()
+        channel, wire = Channel("here:1", receive_max=1 << 16), RecordingTransport()
         connector = channel.connector
         connection = ClientConnection(
             CLIENT_LIMITS,
@@ -265,7 +265,7 @@ async def test_a_call_ends_whatever_the_server_sends(seed: int) -> None:
         await asyncio.sleep(0)
         connection.flush()
         server.receive_data(bytes(wire.written))
-        waiters = [asyncio.ensure_future(ended(call)) for call in calls]
+        waiters = [asyncio.ensure_future(wait_for_call(call)) for call in calls]
         await feed(rng, connection, wire, reply(rng, server))
         if rng.random() < 0.1:
             rng.choice(calls).cancel()

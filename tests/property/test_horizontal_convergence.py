@@ -65,13 +65,13 @@ class Autoscaling:
         )
 
 
-def roll(view: View, owner: Deployment) -> Iterator[Action]:
+def reconcile_deployment(view: View, owner: Deployment) -> Iterator[Action]:
     sets = tuple(view.all(ReplicaSet))
     occupant = view.get(ReplicaSet, deployment.new_name(owner))
     return deployment.reconcile(deployment.Observed(owner, sets, occupant, (), view.now))
 
 
-def replicate(view: View, rs: ReplicaSet) -> Iterator[Action]:
+def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
     return replicaset.reconcile(replicaset.Observed(rs, tuple(view.all(Pod)), (), view.now))
 
 
@@ -96,12 +96,12 @@ QPS = {
 
 @settings(max_examples=40, deadline=None)
 @given(st.lists(st.integers(0, 12_000), min_size=1, max_size=3), st.integers(1, 4), FAULTS)
-def test_the_size_follows_the_load(loads: list[int], least: int, faults: Faults) -> None:
+def test_replica_count_follows_the_load(loads: list[int], least: int, faults: Faults) -> None:
     autoscaling = Autoscaling(0)
     loops = (
         Loop(HorizontalPodAutoscaler, autoscaling),
-        Loop(Deployment, roll),
-        Loop(ReplicaSet, replicate),
+        Loop(Deployment, reconcile_deployment),
+        Loop(ReplicaSet, reconcile_replicaset),
     )
     world = autoscaling.truth = World(loops)
     world.create(Deployment, WEB)
@@ -116,5 +116,5 @@ def test_the_size_follows_the_load(loads: list[int], least: int, faults: Faults)
         replicas = world.one(Deployment, "web").spec.replicas
         assert len(world.all(Pod)) == replicas
         wanted = min(8, max(least, math.ceil(load / TARGET_MILLI)))
-        is_near = 0.9 <= load / TARGET_MILLI / replicas <= 1.1
-        assert replicas == wanted or (is_near and least <= replicas <= 8)
+        is_within_tolerance = 0.9 <= load / TARGET_MILLI / replicas <= 1.1
+        assert replicas == wanted or (is_within_tolerance and least <= replicas <= 8)

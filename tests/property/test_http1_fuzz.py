@@ -65,7 +65,7 @@ def mutated(rng: random.Random) -> bytes:
     return bytes(data)
 
 
-class Wire(asyncio.Transport):
+class RecordingTransport(asyncio.Transport):
     """A transport that records writes."""
 
     def __init__(self) -> None:
@@ -92,7 +92,7 @@ class Wire(asyncio.Transport):
     abort = close
 
 
-Seen = list[tuple[bytes, bytes, bytes]]
+ParsedRequests = list[tuple[bytes, bytes, bytes]]
 
 
 class Owner:
@@ -103,13 +103,13 @@ class Owner:
 
     def __init__(self, tasks: asyncio.TaskGroup) -> None:
         self._tasks = tasks
-        self.seen: Seen = []
+        self.requests: ParsedRequests = []
         self.anonymous = AnonymousConnections(self.limits.anonymous_max)
 
     async def handler(self, request: Request, reply: Reply) -> None:
         """Read the whole body, then respond."""
         body = await request.read()
-        self.seen.append((request.method.encode(), request.target, body))
+        self.requests.append((request.method.encode(), request.target, body))
         await reply.respond(200, (("X-Method", request.method),), b"ok")
 
     def opened(self, connection: Http1Connection) -> None:
@@ -123,10 +123,10 @@ class Owner:
         """Nobody counts."""
 
 
-async def serve(data: bytes, rng: random.Random) -> tuple[Seen, bytes]:
+async def serve(data: bytes, rng: random.Random) -> tuple[ParsedRequests, bytes]:
     """Return the fully served requests and all response bytes."""
     async with asyncio.timeout(10), asyncio.TaskGroup() as tasks:
-        owner, wire = Owner(tasks), Wire()
+        owner, wire = Owner(tasks), RecordingTransport()
         connection = Http1Connection(owner, Peer("1.2.3.4:5", None))
         connection.connection_made(wire)
         at = 0
@@ -146,10 +146,10 @@ async def serve(data: bytes, rng: random.Random) -> tuple[Seen, bytes]:
                     await asyncio.sleep(0)
         assert wire.is_closed, "the connection hangs"
         connection.connection_lost(None)
-    return owner.seen, bytes(wire.written)
+    return owner.requests, bytes(wire.written)
 
 
-def check_answers(written: bytes) -> None:
+def check_responses(written: bytes) -> None:
     """Assert that the bytes are complete responses, of which only the last may close."""
     is_last = False
     while written:
@@ -167,50 +167,50 @@ def check_answers(written: bytes) -> None:
         written = written[length:]
 
 
-def as_h11_reads(data: bytes) -> tuple[Seen, bool]:
+def parse_with_h11(data: bytes) -> tuple[ParsedRequests, bool]:
     """Return the requests that h11 parses, and whether h11 rejects the remaining bytes."""
     parser = h11.Connection(h11.SERVER, max_incomplete_event_size=10_000)
-    seen: Seen = []
+    requests: ParsedRequests = []
     parser.receive_data(data)
     try:
         while True:
             head = parser.next_event()
             if not isinstance(head, h11.Request):
-                return seen, False
+                return requests, False
             body = b""
             while not isinstance(part := parser.next_event(), h11.EndOfMessage):
                 if not isinstance(part, h11.Data):
-                    return seen, False
+                    return requests, False
                 body += bytes(part.data)
-            seen.append((head.method, head.target, body))
+            requests.append((head.method, head.target, body))
             parser.send(h11.Response(status_code=200, headers=[("Content-Length", "0")]))
             parser.send(h11.EndOfMessage())
             if parser.our_state is not h11.DONE or head.http_version != b"1.1":
-                return seen, True
+                return requests, True
             parser.start_next_cycle()
     except h11.ProtocolError:
-        return seen, True
+        return requests, True
 
 
 @pytest.mark.parametrize("seed", range(20))
-async def test_garbage_ends_in_an_answer_or_silence(seed: int) -> None:
+async def test_malformed_input_yields_valid_responses_or_a_close(seed: int) -> None:
     rng = random.Random(seed)
     logs = io.StringIO()
     write_to(logs)
     for _ in range(CASES):
         data = mutated(rng) if rng.random() < 0.9 else rng.randbytes(rng.randint(1, 300))
         _, written = await serve(data, rng)
-        check_answers(written)
+        check_responses(written)
     assert re.findall(r".* level=(?:error|critical) .*", logs.getvalue()) == []
 
 
 @pytest.mark.parametrize("seed", range(20))
-async def test_no_other_parser_reads_other_requests(seed: int) -> None:
+async def test_request_framing_agrees_with_h11(seed: int) -> None:
     rng = random.Random(1_000 + seed)
     for _ in range(CASES):
         data = mutated(rng)
-        ours, _ = await serve(data, rng)
-        theirs, is_refused = as_h11_reads(data)
-        both = min(len(ours), len(theirs))
-        assert ours[:both] == theirs[:both], data
-        assert is_refused or len(ours) <= len(theirs), data
+        served, _ = await serve(data, rng)
+        expected, is_refused = parse_with_h11(data)
+        common = min(len(served), len(expected))
+        assert served[:common] == expected[:common], data
+        assert is_refused or len(served) <= len(expected), data

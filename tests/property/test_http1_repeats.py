@@ -54,43 +54,54 @@ def parser() -> RequestParser:
     return RequestParser(HttpLimits(pipelined_max=100), Peer("1.2.3.4:5", None), Flow())
 
 
-def seen(made: RequestParser) -> list[object]:
-    shown: list[object] = [
+def parser_state(request_parser: RequestParser) -> list[object]:
+    requests: list[object] = [
         (
             *(each.method, each.target, each.path, each.query, each.version, dict(each.headers)),
             *(each.keep_alive, each.upgrade, each.body is NO_BODY, each.body.size),
         )
-        for each in made.requests
+        for each in request_parser.requests
     ]
-    error = None if made.error is None else (made.error.status, made.error.text)
-    return [*shown, error, made.is_over, made.in_head, made.has_open_body, made.held]
+    error = (
+        None
+        if request_parser.error is None
+        else (request_parser.error.status, request_parser.error.text)
+    )
+    return [
+        *requests,
+        error,
+        request_parser.is_over,
+        request_parser.in_head,
+        request_parser.has_open_body,
+        request_parser.held,
+    ]
 
 
 @given(st.lists(st.tuples(st.sampled_from(LINES), st.sampled_from(HEADS)), max_size=6))
-def test_pieces_of_a_connection_mean_the_same_however_they_are_cut(
+def test_parsing_is_independent_of_chunk_boundaries(
     pieces: list[tuple[bytes, bytes]],
 ) -> None:
-    whole, cut = parser(), parser()
+    whole, bytewise = parser(), parser()
     for line, head in pieces:
         whole.feed(line + head)
         for byte in line + head:  # byte by byte, so the head cache never hits
-            cut.feed(bytes([byte]))
-    assert seen(whole) == seen(cut)
+            bytewise.feed(bytes([byte]))
+    assert parser_state(whole) == parser_state(bytewise)
 
 
-def test_a_repeated_head_shares_its_headers_and_what_is_derived_from_them() -> None:
-    made = parser()
+def test_repeated_head_shares_headers_and_derived_values() -> None:
+    request_parser = parser()
     for line in (LINES[0], LINES[0], LINES[1]):
-        made.feed(line + HEADS[1])
-    first, second, third = made.requests
+        request_parser.feed(line + HEADS[1])
+    first, second, third = request_parser.requests
     assert first.headers is second.headers
     assert third.headers.get("accept") == "x"
     assert (second.method, second.target) == ("GET", b"/a")
-    asked: list[int] = []
+    calls: list[int] = []
 
     def derive(headers: object) -> str:
-        asked.append(1)
+        calls.append(1)
         return "derived"
 
     assert first.headers.once(derive) == second.headers.once(derive) == "derived"
-    assert asked == [1]
+    assert calls == [1]

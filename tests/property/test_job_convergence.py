@@ -18,7 +18,7 @@ from pybernetes.services.controller.core.ownership import controller_of
 from pybernetes.testing.controller_world import Faults, Loop, View, World
 
 
-class Machines:
+class FakeNodes:
     """Simulated nodes that finish pods according to `outcomes` and record tracked pods.
 
     Each 0 in `deletions` deletes a running pod.
@@ -53,7 +53,7 @@ class Machines:
         return "Succeeded" if next(self.outcomes, True) else "Failed"
 
 
-class FailingAtOdd(Machines):
+class FailingAtOdd(FakeNodes):
     """Nodes on which every pod with an odd index fails."""
 
     def outcome(self, pod: Pod) -> str:
@@ -63,24 +63,29 @@ class FailingAtOdd(Machines):
 class Batch:
     """A simulated cluster with a single Job."""
 
-    def __init__(self, spec: dict[str, Any], machines: Machines) -> None:
+    def __init__(self, spec: dict[str, Any], machines: FakeNodes) -> None:
         self.rechecks: list[datetime] = []
         self.machines = machines
         self.world = World(
-            (Loop(Job, self._work), Loop(Pod, self._free), Loop(Pod, self._collect)), machines
+            (
+                Loop(Job, self._reconcile_job),
+                Loop(Pod, self._reconcile_orphan),
+                Loop(Pod, self._collect),
+            ),
+            machines,
         )
         template = {"metadata": {"labels": {"job": "a"}}, "spec": {"containers": [{"name": "c"}]}}
-        made = {"selector": {"matchLabels": {"job": "a"}}, "template": template, **spec}
-        self.world.create(Job, {"metadata": {"name": "a"}, "spec": made})
+        job_spec = {"selector": {"matchLabels": {"job": "a"}}, "template": template, **spec}
+        self.world.create(Job, {"metadata": {"name": "a"}, "spec": job_spec})
 
-    def _work(self, view: View, owner: Job) -> Iterator[Action]:
-        failures, mine = Failures(), []
+    def _reconcile_job(self, view: View, owner: Job) -> Iterator[Action]:
+        failures, relevant = Failures(), []
         for pod in view.all(Pod):
             if controller_of(pod.metadata) is not None:
                 failures = failures.including(owner.spec, pod)
             if matters(pod):
-                mine.append(pod)
-        for action in job.reconcile(job.Observed(owner, tuple(mine), failures, view.now)):
+                relevant.append(pod)
+        for action in job.reconcile(job.Observed(owner, tuple(relevant), failures, view.now)):
             if isinstance(action, RecheckAt):
                 self.rechecks.append(action.when)
             else:
@@ -91,15 +96,15 @@ class Batch:
         if self.world.get(Job, "a") is None and pod.metadata.deletion_timestamp is None:
             yield Delete(pod)
 
-    def _free(self, view: View, pod: Pod) -> Iterator[Action]:
+    def _reconcile_orphan(self, view: View, pod: Pod) -> Iterator[Action]:
         """Act as the orphan pod controller, which looks up Jobs on the API server."""
         if is_tracked(pod):
             yield from orphan.reconcile(orphan.Observed(pod, self.world.get(Job, "a")))
 
-    def pods_made(self) -> int:
+    def pods_created(self) -> int:
         """Return the number of pods ever created."""
-        seen = (tree for past in self.world.past for tree in past.values())
-        return len({tree["metadata"]["uid"] for tree in seen if "containers" in tree["spec"]})
+        trees = (tree for past in self.world.past for tree in past.values())
+        return len({tree["metadata"]["uid"] for tree in trees if "containers" in tree["spec"]})
 
     def run(self, faults: Faults | None = None) -> Job:
         """Run until the Job has converged and no recheck is pending."""
@@ -119,24 +124,24 @@ FAULTS = st.builds(
     st.lists(st.integers(0, 6), max_size=40),
     st.lists(st.integers(0, 9), max_size=60),
 )
-MACHINES = st.builds(
-    Machines,
+FAKE_NODES = st.builds(
+    FakeNodes,
     st.lists(st.booleans(), max_size=20).map(iter),
     st.lists(st.integers(0, 3), max_size=20).map(iter),
 )
 MODES = st.sampled_from(["NonIndexed", "Indexed"])
 
 
-def told(batch: Batch) -> tuple[int, int]:
+def actual_counts(batch: Batch) -> tuple[int, int]:
     """Return the numbers of succeeded and failed pods as recorded by the nodes."""
     phases = list(batch.machines.ended.values())
     return phases.count("Succeeded"), phases.count("Failed")
 
 
 @settings(max_examples=60, deadline=None)
-@given(COUNTS, COUNTS, MODES, MACHINES, FAULTS)
-def test_every_pod_is_counted_once_as_what_it_came_to(
-    completions: int, parallelism: int, mode: str, machines: Machines, faults: Faults
+@given(COUNTS, COUNTS, MODES, FAKE_NODES, FAULTS)
+def test_each_pod_outcome_is_counted_exactly_once(
+    completions: int, parallelism: int, mode: str, machines: FakeNodes, faults: Faults
 ) -> None:
     spec = {"completions": completions, "parallelism": parallelism, "completionMode": mode}
     batch = Batch({**spec, "backoffLimit": 1000}, machines)
@@ -144,16 +149,16 @@ def test_every_pod_is_counted_once_as_what_it_came_to(
     final = job_conditions.finished(done)
     assert final is not None
     assert final.type == "Complete"
-    assert (done.status.succeeded, done.status.failed) == told(batch)
+    assert (done.status.succeeded, done.status.failed) == actual_counts(batch)
     assert done.status.succeeded == completions
     assert [pod.metadata.name for pod in batch.world.all(Pod) if is_tracked(pod)] == []
     assert batch.world.round() == 0
 
 
 @settings(max_examples=40, deadline=None)
-@given(COUNTS, COUNTS, st.integers(0, 3), MACHINES, FAULTS)
-def test_a_job_that_fails_says_what_became_of_every_pod(
-    completions: int, parallelism: int, limit: int, machines: Machines, faults: Faults
+@given(COUNTS, COUNTS, st.integers(0, 3), FAKE_NODES, FAULTS)
+def test_failed_job_status_accounts_for_every_pod(
+    completions: int, parallelism: int, limit: int, machines: FakeNodes, faults: Faults
 ) -> None:
     spec = {"completions": completions, "parallelism": parallelism, "backoffLimit": limit}
     batch = Batch(spec, machines)
@@ -161,7 +166,7 @@ def test_a_job_that_fails_says_what_became_of_every_pod(
     final = job_conditions.finished(done)
     assert final is not None
     assert (final.type == "Failed") == (done.status.failed > limit)
-    assert done.status.succeeded + done.status.failed == batch.pods_made()
+    assert done.status.succeeded + done.status.failed == batch.pods_created()
 
 
 EDITS = st.lists(
@@ -174,13 +179,13 @@ EDITS = st.lists(
 
 
 @settings(max_examples=50, deadline=None)
-@given(COUNTS, COUNTS, MODES, EDITS, MACHINES, FAULTS)
-def test_pods_that_a_job_removes_itself_are_no_failures(
+@given(COUNTS, COUNTS, MODES, EDITS, FAKE_NODES, FAULTS)
+def test_pods_deleted_by_the_job_controller_are_not_failures(
     completions: int,
     parallelism: int,
     mode: str,
     edits: list[dict[str, Any]],
-    machines: Machines,
+    machines: FakeNodes,
     faults: Faults,
 ) -> None:
     spec = {"completions": completions, "parallelism": parallelism, "completionMode": mode}
@@ -192,13 +197,13 @@ def test_pods_that_a_job_removes_itself_are_no_failures(
         if job_conditions.finished(batch.world.one(Job, "a")) is None:
             batch.world.edit(Job, "a", {"spec": edit})
     done = batch.run(faults)
-    assert (done.status.succeeded, done.status.failed) == told(batch)
+    assert (done.status.succeeded, done.status.failed) == actual_counts(batch)
     assert done.status.succeeded == completions
 
 
 @settings(max_examples=40, deadline=None)
 @given(COUNTS, COUNTS, st.integers(0, 2), FAULTS)
-def test_indexes_end_the_same_whatever_went_wrong(
+def test_indexed_job_converges_despite_faults(
     completions: int, parallelism: int, limit: int, faults: Faults
 ) -> None:
     spec = {"completions": completions, "parallelism": parallelism, "completionMode": "Indexed"}
@@ -214,9 +219,9 @@ def test_indexes_end_the_same_whatever_went_wrong(
 
 
 @settings(max_examples=40, deadline=None)
-@given(COUNTS, COUNTS, st.integers(0, 6), MACHINES, FAULTS)
+@given(COUNTS, COUNTS, st.integers(0, 6), FAKE_NODES, FAULTS)
 def test_no_pod_outlives_a_deleted_job(
-    completions: int, parallelism: int, after: int, machines: Machines, faults: Faults
+    completions: int, parallelism: int, after: int, machines: FakeNodes, faults: Faults
 ) -> None:
     batch = Batch({"completions": completions, "parallelism": parallelism}, machines)
     for _ in range(after):

@@ -26,7 +26,7 @@ def world_of(subsets: list[Any]) -> World:
     return world
 
 
-def end(world: World) -> list[Any]:
+def final_state(world: World) -> list[Any]:
     return sorted(
         (found.address_type, [port.port for port in found.ports], found.endpoints[0].addresses)
         for found in world.all(EndpointSlice)
@@ -59,15 +59,15 @@ FAULTS = st.builds(
 
 @settings(max_examples=100, deadline=None)
 @given(SUBSETS, EDITS, FAULTS)
-def test_slices_end_the_same_whatever_went_wrong(
+def test_mirrored_slices_converge_despite_faults(
     subsets: list[Any], edits: list[tuple[type[Any], Any]], faults: Faults
 ) -> None:
-    calm, stormy = world_of(subsets), world_of(subsets)
-    for world in (calm, stormy):
+    baseline, faulty = world_of(subsets), world_of(subsets)
+    for world in (baseline, faulty):
         for kind, edit in edits:
             world.edit(kind, "db", edit)
-            world.round(faults if world is stormy else None)
-        world.settle(faults if world is stormy else None)
+            world.round(faults if world is faulty else None)
+        world.settle(faults if world is faulty else None)
         world.settle()
         assert world.round() == 0
-    assert end(calm) == end(stormy)
+    assert final_state(baseline) == final_state(faulty)

@@ -26,22 +26,22 @@ class Cluster:
 
     def __init__(self) -> None:
         self.world = World((Loop(Node, self.judge),))
-        self.heard_at = self.world.now
+        self.heartbeat_at = self.world.now
         taint = {"key": "mine", "effect": "NoSchedule"}
         self.world.create(Node, {"metadata": {"name": "n"}, "spec": {"taints": [taint]}})
         for name in "ab":
             spec = {"nodeName": "n", "containers": [{"name": "c", "image": "web"}]}
             self.world.create(Pod, {"metadata": {"name": name}, "spec": spec})
-        self.speak()
+        self.heartbeat()
 
     def judge(self, view: View, node: Node) -> Iterator[Action]:
-        on_it = tuple(view.all(Pod)) if node_lifecycle.needs_pods(node) else ()
-        seen = node_lifecycle.Observed(node, self.heard_at, on_it, GRACE_S, view.now)
-        return node_lifecycle.reconcile(seen)
+        node_pods = tuple(view.all(Pod)) if node_lifecycle.needs_pods(node) else ()
+        observed = node_lifecycle.Observed(node, self.heartbeat_at, node_pods, GRACE_S, view.now)
+        return node_lifecycle.reconcile(observed)
 
-    def speak(self) -> None:
+    def heartbeat(self) -> None:
         """Send a heartbeat, as a healthy node agent does."""
-        self.heard_at = self.world.now
+        self.heartbeat_at = self.world.now
         ready = {"type": "Ready", "status": "True", "lastTransitionTime": stamp(self.world.now)}
         self.world.edit(Node, "n", {"status": {"conditions": [ready]}}, status=True)
         for pod in self.world.all(Pod):
@@ -55,15 +55,15 @@ def stamp(moment: datetime) -> str:
 
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.tuples(st.booleans(), st.integers(1, 60)), max_size=8), st.booleans(), FAULTS)
-def test_a_silent_node_is_tainted_until_it_speaks(
+def test_node_is_tainted_until_its_heartbeat_resumes(
     history: list[tuple[bool, int]], speaks: bool, faults: Faults
 ) -> None:
     cluster = Cluster()
     world = cluster.world
     world.nodes = lambda _: 0
-    for is_heard, pause_s in [*history, (speaks, 0 if speaks else GRACE_S + 1)]:
-        if is_heard:
-            cluster.speak()
+    for has_heartbeat, pause_s in [*history, (speaks, 0 if speaks else GRACE_S + 1)]:
+        if has_heartbeat:
+            cluster.heartbeat()
         world.now += timedelta(seconds=pause_s)
         world.round(faults)
     world.settle()

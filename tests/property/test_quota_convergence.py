@@ -21,37 +21,37 @@ LIMIT = 3
 QUOTA = (ResourceQuota.resource.plural, "small")
 
 
-class Counting:
+class QuotaController:
     """The quota controller, which loses its in-memory state on a crash."""
 
     def __init__(self) -> None:
         self.world = World((Loop(ResourceQuota, self.count),), nodes=lambda _: 0)
         self._charges = resourcequota.Charges()
-        self._began = -1
-        self._seen: ResourceQuota | None = None
+        self._listed_revision = -1
+        self._cached: ResourceQuota | None = None
         spec = {"hard": {"pods": str(LIMIT), "count/pods": "9"}}
         self.world.create(ResourceQuota, {"metadata": {"name": "small"}, "spec": spec})
         self.world.settle()
 
     def count(self, view: View, found: ResourceQuota) -> Iterator[Action]:
-        if self._began != self.world.listed:
-            self._began, self._seen = self.world.listed, None
+        if self._listed_revision != self.world.listed:
+            self._listed_revision, self._cached = self.world.listed, None
             self._charges = resourcequota.Charges()
-        self._hear(found)
+        self._replay(found)
         if view.revision_of(Pod) < self._charges.last(found, quota.PODS):
             return
         trees = (msgspec.to_builtins(pod) for pod in view.all(Pod))
         usages = [quota.usage(quota.PODS, tree, view.now) for tree in trees]
         yield from resourcequota.reconcile(resourcequota.Observed(found, {quota.PODS: usages}))
 
-    def _hear(self, found: ResourceQuota) -> None:
+    def _replay(self, found: ResourceQuota) -> None:
         """Replay each change of the quota up to `found`, as an informer does."""
         revision = int(found.metadata.resource_version)
-        since = int(self._seen.metadata.resource_version) + 1 if self._seen else revision
+        since = int(self._cached.metadata.resource_version) + 1 if self._cached else revision
         for moment in range(since, revision + 1):
             new = msgspec.convert(self.world.past[moment][QUOTA], ResourceQuota)
-            self._charges.change(self._seen, new)
-            self._seen = new
+            self._charges.change(self._cached, new)
+            self._cached = new
 
     def admit(self, name: str) -> None:
         """Store a pod and its quota charge in one revision, as the API server does."""
@@ -64,9 +64,9 @@ class Counting:
         world.revision += 1
         version = str(world.revision)
         world.objects = dict(world.objects)
-        for where, tree in ((QUOTA, charged), (("pods", name), pod)):
+        for key, tree in ((QUOTA, charged), (("pods", name), pod)):
             meta = {**tree["metadata"], "resourceVersion": version}
-            world.objects[where] = {**tree, "metadata": meta}
+            world.objects[key] = {**tree, "metadata": meta}
         world.past.append(world.objects)
 
 
@@ -78,20 +78,20 @@ STEPS = st.lists(
 
 @settings(max_examples=100, deadline=None)
 @given(STEPS, st.integers(0, 10_000), st.lists(st.integers(0, 2), max_size=8))
-def test_a_quota_is_never_exceeded_and_always_filled(
+def test_quota_is_never_exceeded_and_can_be_fully_used(
     steps: list[tuple[int, int, bool]], seed: int, crashes: list[int]
 ) -> None:
-    counting = Counting()
-    world = counting.world
+    controller = QuotaController()
+    world = controller.world
     faults = Faults(crashes, Random(seed).choices((0, 1, 2, 4), (3, 1, 1, 2), k=80))
-    for number, (coming, going, is_counted) in enumerate(steps):
-        for each in range(coming):
-            counting.admit(f"p{number}-{each}")
+    for number, (creations, deletions, controller_runs) in enumerate(steps):
+        for each in range(creations):
+            controller.admit(f"p{number}-{each}")
         pods: list[Any] = world.all(Pod)
         assert len(pods) <= LIMIT
-        for pod in pods[:going]:
+        for pod in pods[:deletions]:
             world.delete(Pod, pod.metadata.name)
-        if is_counted:
+        if controller_runs:
             world.now += timedelta(seconds=1)
             world.round(faults)
     world.settle(faults)
@@ -101,5 +101,5 @@ def test_a_quota_is_never_exceeded_and_always_filled(
     used = {"pods": str(left), "count/pods": str(left)}
     assert world.one(ResourceQuota, "small").status.used == used
     for each in range(LIMIT + 1):
-        counting.admit(f"last-{each}")
+        controller.admit(f"last-{each}")
     assert len(world.all(Pod)) == LIMIT

@@ -54,7 +54,7 @@ def world_of(kind: type[Any], replicas: int) -> Quota:
 @pytest.mark.parametrize("kind", [ReplicaSet, ReplicationController])
 @settings(max_examples=60, deadline=None)
 @given(st.integers(1, 5), st.integers(0, 4), FAULTS)
-def test_as_many_pods_run_as_are_allowed(
+def test_replicas_fill_the_quota_and_report_failed_create(
     kind: type[Any], replicas: int, room: int, faults: Faults
 ) -> None:
     world = world_of(kind, replicas)
@@ -64,9 +64,9 @@ def test_as_many_pods_run_as_are_allowed(
         world.nodes(world)
     for _ in range(ROUNDS):
         world.round()
-    said = world.one(kind, "web").status.conditions
+    conditions = world.one(kind, "web").status.conditions
     assert len(world.all(Pod)) == min(replicas, room)
-    assert [found.reason for found in said] == ["FailedCreate"] * (room < replicas)
+    assert [found.reason for found in conditions] == ["FailedCreate"] * (room < replicas)
     world.room = replicas
     world.settle(faults)
     status = world.one(kind, "web").status

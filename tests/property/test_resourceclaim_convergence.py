@@ -20,7 +20,7 @@ ENTRIES = [
     {"name": "own", "resourceClaimTemplateName": "one-gpu"},
     {"name": "shared", "resourceClaimName": "shared"},
 ]
-ENDS = ("runs", "ends", "deleted", "deleted before it is placed")
+OUTCOMES = ("runs", "ends", "deleted", "deleted before it is placed")
 FAULTS = st.builds(
     Faults,
     st.lists(st.integers(0, 3), max_size=40),
@@ -28,13 +28,13 @@ FAULTS = st.builds(
 )
 
 
-def provide(view: View, pod: Pod) -> Iterator[Action]:
-    known = {each.metadata.name: each for each in view.all(ResourceClaim)}
+def reconcile_pod(view: View, pod: Pod) -> Iterator[Action]:
+    pods_by_uid = {each.metadata.name: each for each in view.all(ResourceClaim)}
     templates = {each.metadata.name: each for each in view.all(ResourceClaimTemplate)}
-    return pod_claims.reconcile(pod_claims.Observed(pod, known, templates))
+    return pod_claims.reconcile(pod_claims.Observed(pod, pods_by_uid, templates))
 
 
-def play(world: World) -> int:
+def schedule_and_run(world: World) -> int:
     """Allocate, reserve and bind, one write at a time like the scheduler; run and stop pods."""
     changed = 0
     for pod in world.all(Pod):
@@ -72,67 +72,67 @@ def place(world: World, pod: Pod) -> int:
 
 
 def world_of(*, remembers: bool) -> World:
-    held: set[str] = set()
+    allocated: set[str] = set()
 
     def free(view: View, claim: ResourceClaim) -> Iterator[Action]:
         """Act as the controller, which looks up uncached pods on the API server."""
 
         def needs(uid: str) -> bool:
-            known = {pod.metadata.uid: pod for pod in (*world.all(Pod), *view.all(Pod))}
-            return uid in known and claims.needs_claims(known[uid])
+            pods_by_uid = {pod.metadata.uid: pod for pod in (*world.all(Pod), *view.all(Pod))}
+            return uid in pods_by_uid and claims.needs_claims(pods_by_uid[uid])
 
         uid = claim.metadata.uid
         if claim.status.allocation is not None and remembers:
-            held.add(uid)
+            allocated.add(uid)
         gone = (each.uid for each in claim.status.reserved_for if not needs(each.uid))
         owner = device_claims.owner_uid(claim)
         ended = {pod.metadata.uid for pod in view.all(Pod) if not claims.needs_claims(pod)}
-        is_freed = uid in held and claim.status.allocation is None
+        is_freed = uid in allocated and claim.status.allocation is None
         return claims.reconcile(
             claims.Observed(claim, frozenset(gone), owner in ended, is_freed=is_freed)
         )
 
     def collect(view: View, claim: ResourceClaim) -> Iterator[Action]:
-        there = {pod.metadata.uid for pod in world.all(Pod)}
+        pod_uids = {pod.metadata.uid for pod in world.all(Pod)}
         owners = tuple(
-            Owner.SOLID if ref.uid in there else Owner.ABSENT
+            Owner.SOLID if ref.uid in pod_uids else Owner.ABSENT
             for ref in claim.metadata.owner_references
         )
         return garbage.reconcile(garbage.Observed(claim, owners, ()))
 
-    loops = (Loop(Pod, provide), Loop(ResourceClaim, free), Loop(ResourceClaim, collect))
-    world = World(loops, play)
+    loops = (Loop(Pod, reconcile_pod), Loop(ResourceClaim, free), Loop(ResourceClaim, collect))
+    world = World(loops, schedule_and_run)
     return world
 
 
 @settings(max_examples=150, deadline=None)
-@given(st.lists(st.sampled_from(ENDS), max_size=3), st.booleans(), FAULTS)
-def test_each_pod_has_its_claims_and_nobody_else_has(
+@given(st.lists(st.sampled_from(OUTCOMES), max_size=3), st.booleans(), FAULTS)
+def test_claims_are_reserved_for_exactly_the_running_pods(
     ends: list[str], remembers: bool, faults: Faults
 ) -> None:
     world = world_of(remembers=remembers)
     spec = {"metadata": {}, "spec": {"devices": {}}}
     world.create(ResourceClaimTemplate, {"metadata": {"name": "one-gpu"}, "spec": spec})
     world.create(ResourceClaim, {"metadata": {"name": "shared"}, "spec": {"devices": {}}})
-    for number, end in enumerate(ends):
-        labels = {"ends": ""} if end == "ends" else {}
-        labels |= {"unplaced": ""} if end == "deleted before it is placed" else {}
+    for number, outcome in enumerate(ends):
+        labels = {"ends": ""} if outcome == "ends" else {}
+        labels |= {"unplaced": ""} if outcome == "deleted before it is placed" else {}
         meta = {"name": f"{number}", "labels": labels}
         world.create(Pod, {"metadata": meta, "spec": {"resourceClaims": ENTRIES}})
     world.settle(faults)
-    for number, end in enumerate(ends):
-        if end.startswith("deleted"):
+    for number, outcome in enumerate(ends):
+        if outcome.startswith("deleted"):
             world.delete(Pod, f"{number}")
     world.settle(faults)
     world.settle()
     assert world.round() == 0
 
-    running = [f"{number}" for number, end in enumerate(ends) if end == "runs"]
+    running = [f"{number}" for number, outcome in enumerate(ends) if outcome == "runs"]
     shared = world.one(ResourceClaim, "shared")
     assert sorted(each.name for each in shared.status.reserved_for) == running
     assert (shared.status.allocation is not None) == bool(running)
-    own = [each for each in world.all(ResourceClaim) if each != shared]
-    assert sorted(each.metadata.owner_references[0].name for each in own) == running
+    generated = [each for each in world.all(ResourceClaim) if each != shared]
+    assert sorted(each.metadata.owner_references[0].name for each in generated) == running
     for pod in world.all(Pod):
         if pod.metadata.name in running:
             assert pod.status.phase == "Running"
@@ -140,7 +140,7 @@ def test_each_pod_has_its_claims_and_nobody_else_has(
 
 @settings(max_examples=50, deadline=None)
 @given(FAULTS)
-def test_a_claim_that_was_used_can_be_deleted(faults: Faults) -> None:
+def test_used_resource_claim_can_be_deleted(faults: Faults) -> None:
     world = world_of(remembers=True)
     world.create(ResourceClaim, {"metadata": {"name": "shared"}, "spec": {"devices": {}}})
     entries = ENTRIES[1:]
