@@ -1,8 +1,8 @@
 """ClusterIP and NodePort allocation: a pure choice among the free values.
 
-Each range has two bands. Addresses that users ask for by number are best taken from the lower,
-static one; the server itself picks from the upper, dynamic one while it lasts, so that the two
-seldom collide. Source: KEP-3070 and KEP-3668; Kubernetes pkg/registry/core/service.
+Each range has two bands. Explicitly requested values should come from the lower, static band. The
+server allocates from the upper, dynamic band until it is full, so that the two rarely collide.
+Source: KEP-3070 and KEP-3668; Kubernetes pkg/registry/core/service.
 """
 
 import ipaddress
@@ -14,15 +14,15 @@ from pybernetes.machinery.errors import ApiError, Internal
 
 _BAND_ADDRESSES_MIN, _BAND_ADDRESSES_MAX, _BAND_ADDRESSES_STEP = 16, 256, 16
 _BAND_PORTS_MIN, _BAND_PORTS_MAX, _BAND_PORTS_STEP = 16, 128, 32
-_RANDOM_TRIES = 16  # a range that is mostly free answers at once; else it is searched
+_RANDOM_TRIES = 16  # random probes suffice in a mostly free range; then scan
 
 
 class RangeFullError(Exception):
-    """Nothing in the range is free."""
+    """The range has no free value."""
 
 
 class ClusterIps:
-    """Addresses of one service CIDR. The network's first and last address are never given."""
+    """The addresses of one service CIDR, excluding the network and broadcast addresses."""
 
     def __init__(self, cidr: str) -> None:
         self.network = ipaddress.ip_network(cidr)
@@ -41,7 +41,7 @@ class ClusterIps:
         return self._address(offset)
 
     def problem(self, address: str, used: Container[str]) -> str:
-        """Return why a caller cannot have this address; "" if it can."""
+        """Return why the address cannot be allocated, or "" if it can."""
         try:
             found = ipaddress.ip_address(address)
         except ValueError:
@@ -57,7 +57,7 @@ class ClusterIps:
         return ""
 
     def contains(self, address: str) -> bool:
-        """Return whether an address belongs to the range; False for what is none."""
+        """Return whether an address is in the range; False if it is not a valid IP."""
         try:
             return ipaddress.ip_address(address) in self.network
         except ValueError:
@@ -87,7 +87,7 @@ class NodePorts:
         )
 
     def problem(self, port: int, used: Container[int]) -> str:
-        """Return why a caller cannot have this port; "" if it can."""
+        """Return why the port cannot be allocated, or "" if it can."""
         if not self.first <= port <= self.last:
             return (
                 "provided port is not in the valid range. The range of valid ports is "
@@ -97,9 +97,9 @@ class NodePorts:
 
 
 def static_band(size: int, low: int, high: int, step: int) -> int:
-    """Return how many of the range's first numbers are the static band.
+    """Return the size of the static band at the start of the range.
 
-    A sixteenth (for ports: a thirty-second) of the range, within limits; none in a tiny range.
+    It is 1/16 of the range (1/32 for ports), clamped to the limits, and 0 for a tiny range.
     """
     if size <= low:
         return 0
@@ -107,7 +107,7 @@ def static_band(size: int, low: int, high: int, step: int) -> int:
 
 
 def exhausted(what: str) -> ApiError:
-    """Return the error that a client sees when nothing is free."""
+    """Return the API error for a full range."""
     return Internal(f"failed to allocate {what}: range is full")
 
 

@@ -14,7 +14,7 @@ from .. import trees
 from ..rules import checks
 
 BUCKETS_MAX: Final = 4096
-"""Remembered of one limit, unless it says how many."""
+"""Default number of buckets per limit, used when `cacheSize` is unset."""
 TYPES: Final = ("Namespace", "Server", "SourceAndObject", "User")
 _SOURCE: Final = ("source.component", "source.host")
 _OBJECT: Final = tuple(
@@ -23,7 +23,7 @@ _OBJECT: Final = tuple(
 
 
 class Limit:
-    """One limit: buckets that fill by time, and are emptied by events."""
+    """One rate limit: an LRU cache of token buckets."""
 
     def __init__(self, config: Json) -> None:
         self.type: Final = config["type"]
@@ -43,7 +43,7 @@ class Limit:
         return is_taken
 
     def key(self, namespace: str, user: str, event: Json) -> str:
-        """Return which bucket an event is for."""
+        """Return the key of the bucket that an event counts against."""
         match self.type:
             case "Namespace":
                 return namespace
@@ -55,7 +55,7 @@ class Limit:
 
 
 def faults(limits: Sequence[Json]) -> list[Cause]:
-    """Return what is wrong with limits."""
+    """Validate the configured limits."""
     if not limits:
         return [checks.invalid("limits", None, "must not be empty")]
     found = []

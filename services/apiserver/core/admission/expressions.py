@@ -29,11 +29,11 @@ from pybernetes.cel.types import (
 from pybernetes.machinery.dataclass import dataclass
 
 BUDGET: Final = 10_000_000
-"""What all expressions of a policy may cost for one binding: about a second in Kubernetes."""
+"""Cost budget for all expressions of a policy, per binding: about a second in Kubernetes."""
 CONDITIONS_BUDGET: Final = 2_500_000
-"""What all match conditions may cost."""
+"""Cost budget for all match conditions."""
 CALL_BUDGET: Final = 1_000_000
-"""What one expression may cost."""
+"""Cost budget for one expression."""
 _TOO_MUCH: Final = (
     "validation failed due to running out of cost budget, no further validation rules will be run"
 )
@@ -115,7 +115,7 @@ PATCH: Final = object_of(
 
 
 def object_type(name: str) -> CelType | None:
-    """Return a type that only expressions that change objects can make: `Object.spec`."""
+    """Resolve a type that is only available in mutation expressions, such as `Object.spec`."""
     if name == "JSONPatch":
         return PATCH
     if name == "Object" or name.startswith("Object."):
@@ -136,7 +136,7 @@ _NAMES: Final = {
 
 
 def _name(kind: CelType) -> str:
-    """Return the name of a type as values have it."""
+    """Return the runtime name of a CEL type."""
     if kind.parameters:
         return f"{kind.name}({', '.join(map(_name, kind.parameters))})"
     return _NAMES.get(kind.kind, kind.name)
@@ -144,12 +144,12 @@ def _name(kind: CelType) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Expression:
-    """An expression, and its program unless something is wrong with it."""
+    """A CEL expression and its program, which is None if compilation failed."""
 
     text: str
     program: Program | None
     fault: str = ""
-    """As Kubernetes names it where a policy is written."""
+    """The compile error, worded as in Kubernetes' policy validation."""
 
 
 class Compiler:
@@ -162,7 +162,7 @@ class Compiler:
         composes: bool = True,
         types: Mapping[str, CelType] | None = None,
     ) -> None:
-        """`params`: there are some. `types`: of `object`, `oldObject` and `params`, if known."""
+        """`params`: declare that variable. `types`: types of `object`, `oldObject` and `params`."""
         self._variables: dict[str, Field] = {}
         self.variables: dict[str, Expression] = {}
         known = types or {}
@@ -185,9 +185,10 @@ class Compiler:
         asks: bool = True,
         patches: bool = False,
     ) -> Expression:
-        """Return an expression that evaluates to one of the types wanted.
+        """Compile an expression, which must evaluate to one of the `wanted` types.
 
-        `asks`: it may use the authorizer. `patches`: it may make objects and patches.
+        `has_authorizer`: it may use the authorizer. `patches`: it may construct objects and
+        patches.
         """
         environment = self._patching if patches else self._usual if asks else self._silent
         try:
@@ -201,11 +202,11 @@ class Compiler:
         return Expression(text, program)
 
     def mutation(self, text: str, *, is_patch: bool) -> Expression:
-        """Return an expression that evaluates to a JSON patch, or to a part of an object."""
+        """Compile an expression that evaluates to a JSON patch or an apply configuration."""
         return self.compile(text, (_PATCHES if is_patch else ROOT,), patches=True)
 
     def define(self, name: str, text: str) -> Expression:
-        """Let what comes later use an expression as `variables.NAME`."""
+        """Compile a variable and expose it to later expressions as `variables.NAME`."""
         found = self.compile(text)
         kind = DYN if found.program is None else found.program.type
         self._variables[name] = Field(name, kind)
@@ -219,20 +220,20 @@ def _conditions(*, params: bool) -> Compiler:
 
 
 def condition_fault(text: str, *, params: bool) -> str:
-    """Return what is wrong with a match condition where it is written, "" if nothing is."""
+    """Return the compile error of a match condition, or "" if it is valid."""
     return _conditions(params=params).compile(text, (BOOL,)).fault
 
 
 class Fault(Exception):
-    """An expression that has no value, in Kubernetes' words."""
+    """An expression failed to compile or evaluate. The message matches Kubernetes'."""
 
 
 class OutOfBudget(Fault):
-    """No further expression of this run has a value."""
+    """The cost budget is exhausted, so no further expression of this run is evaluated."""
 
 
 class Run:
-    """One pass over expressions with the same values, and what is left of its budget."""
+    """Evaluates expressions against the same input values and tracks the remaining cost budget."""
 
     def __init__(
         self,
@@ -295,7 +296,8 @@ class _Variables(dict[str, Any]):
 def is_met(conditions: Mapping[str, Expression], run: Run, *, ignores_faults: bool) -> bool:
     """Return whether all match conditions are true.
 
-    Raises Fault if none is false and one has no value; `ignores_faults`: then they are not met.
+    If none is false and one fails to evaluate, raises Fault, or returns False with
+    `ignores_faults`.
     """
     said = []
     for condition in conditions.values():

@@ -31,7 +31,7 @@ _EXEMPT: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where in the API something is asked."""
+    """The verb, resource and subresource of a request."""
 
     verb: str
     """create, update, delete or connect."""
@@ -40,12 +40,12 @@ class Place:
 
 
 def is_exempt(resource: Resource) -> bool:
-    """Return whether no configuration is asked: nobody could repair a broken one otherwise."""
+    """Return whether a resource bypasses admission, so that a broken configuration can be fixed."""
     return resource.group == "admissionregistration.k8s.io" and resource.plural in _EXEMPT
 
 
 class Matcher:
-    """What one webhook, or a policy's matchResources, is about; read once."""
+    """The parsed rules and selectors of a webhook, or of a policy's matchResources."""
 
     def __init__(self, config: Json) -> None:
         self._rules = trees.items(config, "rules") or trees.items(config, "resourceRules")
@@ -54,17 +54,17 @@ class Matcher:
         self._is_exact = config.get("matchPolicy") == EXACT
         self._objects = labels.from_label_selector(config.get("objectSelector") or {})
         self.namespaces = labels.from_label_selector(config.get("namespaceSelector") or {})
-        """Not asked about resources of the whole cluster, but about namespaces themselves."""
+        """The namespaceSelector. Ignored for cluster-scoped resources other than namespaces."""
         self.has_names = any(map(_names, (*self._rules, *self._excluded)))
-        """The answer differs with the name of an object."""
+        """Whether any rule has resourceNames, so that matching depends on the object's name."""
 
     def matched(
         self, place: Place, equivalents: Sequence[Resource], name: str | None = None
     ) -> Resource | None:
-        """Return as which resource a request is meant, None if it is not.
+        """Return the resource that the request matches as, or None if it does not match.
 
         `equivalents` are the other versions and groups in which the same objects are served.
-        Without a name the answer is what it may be for some name.
+        Without `name`, the result tells whether the request could match for some name.
         """
         others = () if self._is_exact else equivalents
         excluded = [each for each in self._excluded if name is not None or not _names(each)]
@@ -84,15 +84,15 @@ class Matcher:
 
 
 def in_namespace(place: Place) -> bool:
-    """Return whether the labels of a namespace say if a request is meant."""
+    """Return whether a namespaceSelector applies to the request."""
     resource = place.resource
     return resource.namespaced or (resource.group, resource.plural) == NAMESPACES
 
 
 def namespace_labels(place: Place, new: Json | None, namespace: Json | None) -> Mapping[str, str]:
-    """Return the labels that a namespaceSelector looks at; `namespace` is the one that is there.
+    """Return the labels to match a namespaceSelector against; `namespace` is the stored one.
 
-    A namespace that is being written has those that it will have.
+    A namespace that is being created or updated is matched by its new labels.
     """
     is_itself = (place.resource.group, place.resource.plural) == NAMESPACES
     if is_itself and not place.subresource and place.verb in ("create", "update"):
@@ -145,6 +145,6 @@ def _is_in_scope(scope: str, resource: Resource) -> bool:
 
 
 def _means(wanted: str, plural: str, subresource: str) -> bool:
-    """Return whether `pods`, `pods/log`, `pods/*`, `*/status` or `*/*` means a place."""
+    """Match a resource against a pattern: `pods`, `pods/log`, `pods/*`, `*/status` or `*/*`."""
     resource, _, part = wanted.partition("/")
     return resource in (ANY, plural) and part in (ANY, subresource)

@@ -16,7 +16,7 @@ PREEMPTING: Final = "PreemptLowerPriority"
 
 @dataclass(frozen=True, slots=True)
 class PriorityClass:
-    """What pods take from a class."""
+    """The PriorityClass fields that are copied to pods."""
 
     name: str = ""
     value: int = 0
@@ -25,15 +25,15 @@ class PriorityClass:
 
 @dataclass(frozen=True, slots=True)
 class PriorityClasses:
-    """Every class of a cluster."""
+    """All PriorityClasses of the cluster."""
 
     by_name: Mapping[str, PriorityClass]
     default: PriorityClass | None
-    """For pods that name none: the lowest of those that want to be it."""
+    """The globalDefault class with the lowest value, for pods without a priorityClassName."""
 
 
 def classes(found: Iterable[Json]) -> PriorityClasses:
-    """Return what pods need to know of all classes."""
+    """Index PriorityClass objects by name and pick the default."""
     by_name, defaults = {}, []
     for tree in found:
         policy = tree.get("preemptionPolicy")
@@ -45,7 +45,7 @@ def classes(found: Iterable[Json]) -> PriorityClasses:
 
 
 def settle(spec: Json, found: PriorityClass) -> str:
-    """Give a pod the priority of its class; return what speaks against it, "" if nothing does."""
+    """Set a pod's priority from its class. Return the reason for rejection, or ""."""
     given = spec.get("priority")
     if given is not None and given != found.value:
         return (

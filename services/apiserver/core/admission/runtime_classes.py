@@ -13,7 +13,7 @@ _MISMATCH = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined O
 
 
 def complete(spec: Json, runtime: Json) -> str:
-    """Add what a class says; return what speaks against it, "" if nothing does."""
+    """Merge a RuntimeClass into a pod spec. Return the reason for rejection, or ""."""
     if runtime.get("overhead") is not None:
         fixed = trees.members(runtime, "overhead.podFixed")
         if spec.get("overhead") and not _are_equal(fixed, spec["overhead"]):
@@ -37,7 +37,7 @@ def complete(spec: Json, runtime: Json) -> str:
 
 
 def fault(spec: Json, runtime: Json | None) -> str:
-    """Return what is wrong with a pod's overhead, "" if nothing is."""
+    """Validate a pod's overhead against its RuntimeClass. Return the error, or ""."""
     overhead = spec.get("overhead")
     if runtime is not None and runtime.get("overhead") is not None:
         fixed = trees.members(runtime, "overhead.podFixed")

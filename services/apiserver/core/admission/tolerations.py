@@ -17,7 +17,7 @@ _NO_EXECUTE: Final = "NoExecute"
 
 
 def missing(present: Iterable[Json], seconds: int) -> list[Json]:
-    """Return what lets a pod stay for a while on a node in trouble, unless it says how long."""
+    """Return the default not-ready and unreachable tolerations that a pod lacks."""
     present = list(present)
     return [
         {"key": key, "operator": "Exists", "effect": _NO_EXECUTE, "tolerationSeconds": seconds}
@@ -30,7 +30,7 @@ def missing(present: Iterable[Json], seconds: int) -> list[Json]:
 
 
 def for_devices(spec: Json) -> list[Json]:
-    """Return a pod's tolerations with those of nodes that are kept for what it requests."""
+    """Return a pod's tolerations, plus one for each extended resource that it requests."""
     wanted = {
         name
         for part in ("containers", "initContainers")
@@ -49,7 +49,7 @@ def for_devices(spec: Json) -> list[Json]:
 
 
 def merged(first: Sequence[Json], second: Sequence[Json]) -> list[Json]:
-    """Return the tolerations of both, without those that others include."""
+    """Merge two lists of tolerations, dropping those that another one covers."""
     everything, kept = [*first, *second], list[Json]()
     for index, each in enumerate(everything):
         later = (other for other in everything[index + 1 :] if other != each)
@@ -61,12 +61,12 @@ def merged(first: Sequence[Json], second: Sequence[Json]) -> list[Json]:
 
 
 def are_allowed(found: Sequence[Json], allowed: Sequence[Json]) -> bool:
-    """Return whether every toleration is one of those allowed, or a part of one."""
+    """Return whether every toleration is covered by an allowed one."""
     return not allowed or all(any(covers(most, each) for most in allowed) for each in found)
 
 
 def covers(wide: Json, narrow: Json) -> bool:
-    """Return whether a toleration tolerates all that another one does."""
+    """Return whether `wide` tolerates every taint that `narrow` does."""
     if wide == narrow:
         return True
     key, effect = wide.get("key") or "", wide.get("effect") or ""
@@ -86,6 +86,6 @@ def covers(wide: Json, narrow: Json) -> bool:
 
 
 def _identity(toleration: Json) -> tuple[str, ...]:
-    """Return what makes a toleration the same as another one."""
+    """Return the fields that identify a toleration."""
     keys = ("key", "effect", "operator", "value")
     return tuple(toleration.get(key) or "" for key in keys)

@@ -19,7 +19,7 @@ HTTPS_PORT: Final = 443
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """What is said of an APIService."""
+    """The status, reason and message of an Available condition."""
 
     status: str
     reason: str
@@ -31,12 +31,12 @@ PASSED: Final = Condition("True", "Passed", "all checks passed")
 
 
 def unanswered(why: str) -> Condition:
-    """Return the condition of a server that does not describe its group."""
+    """Return the condition for a failed discovery check."""
     return Condition("False", "FailedDiscoveryCheck", why)
 
 
 def obstacle(reference: Json, service: Json | None, slices: Sequence[Json]) -> Condition | None:
-    """Return why a server cannot even be asked, None if it can."""
+    """Check the APIService's Service and endpoints. Return the failure condition, or None."""
     name, namespace = reference["name"], reference["namespace"]
     which, port = f'service/{name} in "{namespace}"', reference.get("port") or HTTPS_PORT
     if service is None:
@@ -60,13 +60,13 @@ def obstacle(reference: Json, service: Json | None, slices: Sequence[Json]) -> C
 
 
 def is_available(apiservice: Json) -> bool:
-    """Return whether requests may be passed on."""
+    """Return whether the APIService is Available, so that requests can be proxied to it."""
     found = _current(apiservice)
     return found is not None and found.get("status") == "True"
 
 
 def with_condition(apiservice: Json, new: Condition, now: datetime) -> Json | None:
-    """Return an APIService with a condition, None if it has it already."""
+    """Return the APIService with the condition set, or None if it is unchanged."""
     old = _current(apiservice)
     said = {"status": new.status, "reason": new.reason, "message": new.message}
     if old is not None and said.items() <= old.items():

@@ -26,27 +26,27 @@ CURRENT, STALE = "Current", "Stale"
 
 @dataclass(frozen=True, slots=True)
 class Described:
-    """A version of a group that another server answers for."""
+    """Discovery information for a group version served by an extension API server."""
 
     group: str
     version: str
     group_priority: int
     version_priority: int
     resources: tuple[Json, ...] = ()
-    """As aggregated discovery lists them."""
+    """In the aggregated discovery format."""
     openapi: str = ""
-    """Where its schema is, by its hash; empty: it has none."""
+    """The URL of its OpenAPI schema, including the hash; empty if it has none."""
     is_current: bool = False
-    """Whether the server has said so just now; else it is what it said before."""
+    """Whether the latest discovery request succeeded; otherwise the data is stale."""
 
     @property
     def root(self) -> str:
-        """Return where the version begins."""
+        """The URL path prefix of the group version."""
         return f"apis/{self.group}/{self.version}"
 
     @property
     def entry(self) -> Json:
-        """Return what aggregated discovery says of the version."""
+        """The version's entry in aggregated discovery."""
         found: Json = {"version": self.version}
         if self.resources:
             found["resources"] = list(self.resources)
@@ -54,7 +54,7 @@ class Described:
 
 
 def of_version(document: Json, group: str, version: str) -> tuple[Json, ...]:
-    """Return what an aggregated document lists for a version, () if it has none."""
+    """Return a version's resources from an aggregated discovery document, or ()."""
     for found in trees.items(document, "items"):
         if trees.name_of(found) == group:
             for each in trees.items(found, "versions"):
@@ -64,12 +64,12 @@ def of_version(document: Json, group: str, version: str) -> tuple[Json, ...]:
 
 
 def schema_of(index: Json, root: str) -> str:
-    """Return where an index of OpenAPI v3 has the schema of a version, "" without one."""
+    """Return a group version's schema URL from an OpenAPI v3 index, or ""."""
     return trees.text(trees.members(index, "paths").get(root), "serverRelativeURL")
 
 
 def of_list(resources: Json) -> tuple[Json, ...]:
-    """Return what an APIResourceList, as elder servers answer, says in the aggregated form."""
+    """Convert a legacy APIResourceList to aggregated discovery resources."""
     found: dict[str, Json] = {}
     for each in sorted(trees.items(resources, "resources"), key=lambda one: "/" in one["name"]):
         name, _, part = each["name"].partition("/")
@@ -104,7 +104,7 @@ def _described(found: Json, name: str, scope: str) -> Json:
 
 
 def _with_kinds(found: Json) -> Json:
-    """Return a resource whose kinds are all there: some clients crash without."""
+    """Fill in missing responseKind fields, without which some clients crash."""
     parts = [
         {**each, "responseKind": each.get("responseKind") or _KIND}
         for each in trees.items(found, "subresources")

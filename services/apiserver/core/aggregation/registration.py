@@ -15,7 +15,7 @@ from .. import trees
 from .conditions import LOCAL, with_condition
 
 MANAGED: Final = "kube-aggregator.kubernetes.io/automanaged"
-"""Labels what we have made: on our start, or as long as there is a definition."""
+"""Label on auto-registered APIServices: created at startup, or kept in sync with a CRD."""
 ON_START, ALWAYS = "onstart", "true"
 
 _GROUPS: Final = {
@@ -49,20 +49,20 @@ _VERSIONS: Final = {
 _VERSION: Final = 15
 GROUP_PRIORITY: Final = 1_000
 VERSION_PRIORITY: Final = 100
-"""Of what definitions add."""
+"""Priorities of the groups and versions that CRDs add."""
 _UNREGISTERED: Final = frozenset({"apiregistration.k8s.io", "metrics.k8s.io"})
-"""The group of APIServices itself, and one for which others bring theirs."""
+"""Not auto-registered: the APIService group itself, and metrics, which add-ons register."""
 
 
 @dataclass(frozen=True, slots=True)
 class Changes:
-    """What has to happen for the registrations to be right."""
+    """The changes needed to bring the local APIServices up to date."""
 
     missing: tuple[Json, ...]
     left: tuple[str, ...]
-    """Names of those whose group is gone."""
+    """Names of APIServices whose group version is no longer served."""
     unmarked: tuple[Json, ...]
-    """Those that do not say yet that they are available, as they should be."""
+    """Local APIServices that lacked the Available condition, with the condition set."""
 
 
 def changes(
@@ -71,7 +71,7 @@ def changes(
     there: Mapping[str, Json],
     now: datetime,
 ) -> Changes:
-    """Compare (group, version) of what is served with the APIServices there are, by name."""
+    """Compare the served (group, version) pairs with the existing APIServices, keyed by name."""
     wanted = {f"{version}.{group}": (group, version, ALWAYS) for group, version in custom}
     wanted |= {f"{version}.{group}": (group, version, ON_START) for group, version in built_in}
     missing = [
@@ -93,7 +93,7 @@ def changes(
 
 
 def group_priority(group: str) -> int:
-    """Return by what one of our groups is sorted; kubectl prefers those with more."""
+    """Return a local group's discovery priority; kubectl prefers higher values."""
     return _GROUPS.get(group, GROUP_PRIORITY)
 
 

@@ -9,14 +9,14 @@ from typing import Any, Final
 from pybernetes.machinery.resource import Json
 
 _PARTS: Final = ("definitions", "parameters")
-"""What paths refer to: `#/definitions/NAME`."""
+"""The sections that `$ref` can point to, as in `#/definitions/NAME`."""
 
 
 def merged(ours: Json, others: Mapping[str, Json]) -> Json:
-    """Return our document with the paths of others, and all that these refer to.
+    """Merge the other documents' paths, and everything they reference, into the local document.
 
-    `others` are by the root of which each server tells: `apis/example.com/v1`. What is called like
-    something else gets another name.
+    `others` is keyed by each server's path prefix, such as `apis/example.com/v1`. Conflicting names
+    are renamed.
     """
     whole = {**ours, "paths": dict(ours["paths"])}
     for part in _PARTS:
@@ -36,7 +36,7 @@ def merged(ours: Json, others: Mapping[str, Json]) -> Json:
 
 
 def _reachable(document: Json, start: Any) -> list[tuple[str, str]]:
-    """Return what a tree refers to, and what that refers to."""
+    """Return the transitive closure of a tree's references."""
     found: dict[tuple[str, str], None] = {}
     waiting = list(_references(start))
     while waiting:
@@ -61,7 +61,7 @@ def _references(tree: Any) -> Iterator[tuple[str, str]]:
 
 
 def _split(target: str) -> tuple[str, str]:
-    """Return the part and the name that `#/definitions/NAME` means."""
+    """Split `#/definitions/NAME` into section and name."""
     part, _, name = target.removeprefix("#/").partition("/")
     return part, name
 
@@ -69,9 +69,9 @@ def _split(target: str) -> tuple[str, str]:
 def _names(
     whole: Json, document: Json, wanted: Sequence[tuple[str, str]]
 ) -> dict[tuple[str, str], str]:
-    """Return how things are to be called: those that differ from a namesake get another name.
+    """Return the merged name of each entry, renaming those that conflict with an existing one.
 
-    They differ, too, if they refer to something that does.
+    An entry that references a conflicting entry is renamed too.
     """
     others = {
         (part, name)
@@ -102,7 +102,7 @@ def _free_name(taken: Mapping[str, Any], name: str) -> str:
 
 
 def _renamed(tree: Any, names: Mapping[tuple[str, str], str]) -> Any:
-    """Return a copy that refers to things by the names that they have got."""
+    """Return a copy with every `$ref` rewritten to the new names."""
     if isinstance(tree, list):
         return [_renamed(each, names) for each in tree]
     if not isinstance(tree, dict):

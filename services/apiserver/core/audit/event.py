@@ -16,13 +16,13 @@ from ..resource import Requester
 from .policy import LEVELS, Detail
 
 METADATA, REQUEST, RESPONSE = 1, 2, 3
-"""Levels that say more than nothing."""
+"""The audit levels above None."""
 
 AGENT_CHARS_MAX: Final = 1024
 
 
 class AuditedUser(Requester, Protocol):
-    """All that is known of who asks."""
+    """The user information recorded in an audit event."""
 
     @property
     def uid(self) -> str:
@@ -31,23 +31,23 @@ class AuditedUser(Requester, Protocol):
 
     @property
     def extra(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
-        """Return other facts."""
+        """Return the user's extra attributes."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class RequestInfo:
-    """How a request came."""
+    """HTTP-level details of a request."""
 
     uri: str
     audit_id: str
     agent: str
     sources: tuple[str, ...]
-    """Addresses: of proxies as they say, then of whoever is at the other end."""
+    """Source IPs: those reported by proxies, then the peer address."""
 
 
 class Event:
-    """A request, and what has become of it so far."""
+    """The audit event of one request, filled in as the request proceeds."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Event:
         version: str,
         now: datetime,
     ) -> None:
-        """`version` is that of the resource's group; without a user nobody was known."""
+        """`version` is the resource's API version; `user` is None if authentication failed."""
         self.detail = detail
         self.level = detail.level
         self.audit_id = asked.audit_id
@@ -88,13 +88,13 @@ class Event:
         self.annotations: dict[str, str] = {}
 
     def impersonate(self, user: AuditedUser, constraint: str) -> None:
-        """Note in whose name the request goes on, and by which kind of right."""
+        """Record the impersonated user and the impersonation constraint that allowed it."""
         self._impersonated = {"impersonatedUser": user_info(user)}
         if constraint:
             self._impersonated["authenticationMetadata"] = {"impersonationConstraint": constraint}
 
     def sent(self, body: Any) -> None:
-        """Note what was sent; its names complete what the path says."""
+        """Record the request body; its metadata completes the objectRef."""
         if isinstance(body, dict) and self._object:
             for key in ("namespace", "name", "uid", "resourceVersion"):
                 found = trees.text(body, f"metadata.{key}")
@@ -104,7 +104,7 @@ class Event:
             self._bodies["requestObject"] = self._shown(body)
 
     def answered(self, code: int, body: Any = None, why: str = "") -> None:
-        """Note the answer; `why` says more than a code that is no Status."""
+        """Record the response; `message` is used if the body is not a Status."""
         self._status = {"metadata": {}, "code": code}
         if isinstance(body, dict) and body.get("kind") == "Status":
             found = {
@@ -130,11 +130,11 @@ class Event:
 
     @property
     def is_answered(self) -> bool:
-        """Whether there is an answer."""
+        """Whether a response has been recorded."""
         return bool(self._status)
 
     def at(self, stage: str, now: datetime) -> Json | None:
-        """Return what is to be written at a stage; None if that is left out."""
+        """Return the event to log at a stage, or None if the policy omits that stage."""
         if stage in self.detail.omitted_stages:
             return None
         return {

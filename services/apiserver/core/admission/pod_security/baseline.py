@@ -56,7 +56,7 @@ _SYSCTLS_32: Final = (*_SYSCTLS_29, "net.ipv4.tcp_rmem", "net.ipv4.tcp_wmem")
 
 
 def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
-    """No container runs without AppArmor's profile."""
+    """Forbid disabling or overriding the default AppArmor profile."""
     key = "appArmorProfile"
     bad_pod, bad, values = _profiles(spec, key)
     annotations = sorted(
@@ -77,7 +77,7 @@ def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
 
 
 def _profiles(spec: Json, key: str) -> tuple[bool, list[str], list[str]]:
-    """Return whether the pod has a forbidden profile, which containers have, and which ones."""
+    """Return whether the pod sets a forbidden profile, the containers that do, and the types."""
     pod = parts.context(spec, key)
     is_bad = pod is not None and pod.get("type") not in _PROFILES
     values = {pod.get("type") or ""} if is_bad else set()
@@ -95,7 +95,7 @@ def _go_quoted(text: str) -> str:
 
 
 def capabilities(_: Json, spec: Json) -> Finding | None:
-    """No container gets more capabilities than runtimes give by default."""
+    """Forbid adding capabilities beyond the container runtime's default set."""
     bad, found = [], set[str]()
     for container in parts.containers(spec):
         added = {*(parts.context(container, "capabilities.add") or ())} - _CAPABILITIES
@@ -109,20 +109,20 @@ def capabilities(_: Json, spec: Json) -> Finding | None:
 
 
 def host_namespaces(_: Json, spec: Json) -> Finding | None:
-    """No pod shares namespaces of its node."""
+    """Forbid hostNetwork, hostPID and hostIPC."""
     found = [f"{key}=true" for key in ("hostNetwork", "hostPID", "hostIPC") if spec.get(key)]
     return Finding("host namespaces", ", ".join(found)) if found else None
 
 
 def host_path_volumes(_: Json, spec: Json) -> Finding | None:
-    """No pod sees directories of its node."""
+    """Forbid hostPath volumes."""
     volumes = trees.items(spec, "volumes")
     found = parts.names(each for each in volumes if each.get("hostPath") is not None)
     return Finding("hostPath volumes", parts.listed(found, "volume")) if found else None
 
 
 def host_ports(_: Json, spec: Json) -> Finding | None:
-    """No container takes a port of its node."""
+    """Forbid host ports."""
     bad, found = [], set[str]()
     for container in parts.containers(spec):
         taken = {str(port["hostPort"]) for port in _ports(container) if port.get("hostPort")}
@@ -142,7 +142,7 @@ def _ports(container: Json) -> list[Json]:
 
 
 def probed_hosts(_: Json, spec: Json) -> Finding | None:
-    """No probe and no hook asks another host."""
+    """Forbid the `host` field in probes and lifecycle hooks."""
     bad, found = set[str](), set[str]()
     for container in parts.containers(spec):
         if hosts := set(_hosts(container)):
@@ -165,7 +165,7 @@ def _hosts(container: Json) -> Iterator[str]:
 
 
 def privileged(_: Json, spec: Json) -> Finding | None:
-    """No container is privileged."""
+    """Forbid privileged containers."""
     found = [each for each in parts.containers(spec) if parts.context(each, "privileged")]
     if not found:
         return None
@@ -174,7 +174,7 @@ def privileged(_: Json, spec: Json) -> Finding | None:
 
 
 def proc_mount(_: Json, spec: Json) -> Finding | None:
-    """Every container sees /proc with its masks."""
+    """Require the default masked /proc mount."""
     found = {
         each.get("name") or "": parts.context(each, "procMount")
         for each in parts.containers(spec)
@@ -188,12 +188,12 @@ def proc_mount(_: Json, spec: Json) -> Finding | None:
 
 
 def proc_mount_35(metadata: Json, spec: Json) -> Finding | None:
-    """The same, but for pods with users of their own."""
+    """Like `proc_mount`, but exempt pods that run in a user namespace."""
     return None if parts.has_own_users(spec) else proc_mount(metadata, spec)
 
 
 def _selinux(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
-    """Nobody has another SELinux user or role, and only some types."""
+    """Forbid setting the SELinux user or role, and restrict the type."""
     holders = [(spec, True), *((each, False) for each in parts.containers(spec))]
     bad_pod, bad, types, said = False, list[str](), set[str](), set[str]()
     for holder, is_pod in holders:
@@ -224,7 +224,7 @@ selinux_options_31: Final = partial(_selinux, (*_SELINUX_TYPES, "container_engin
 
 
 def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
-    """No container runs without a filter of system calls, as annotations once said."""
+    """Forbid disabling seccomp through the legacy annotations."""
     annotations = trees.members(metadata, "annotations")
     keys = (
         _SECCOMP,
@@ -246,7 +246,7 @@ def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
 
 
 def seccomp_profile(_: Json, spec: Json) -> Finding | None:
-    """No container says that it wants no filter of system calls."""
+    """Forbid the Unconfined seccomp profile."""
     bad_pod, bad, values = _profiles(spec, "seccompProfile")
     if not bad and not bad_pod:
         return None
@@ -255,7 +255,7 @@ def seccomp_profile(_: Json, spec: Json) -> Finding | None:
 
 
 def _sysctls(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
-    """Pods set only what does not reach beyond them."""
+    """Allow only safe sysctls, which are isolated to the pod."""
     found = [
         name for name in parts.names(parts.context(spec, "sysctls") or ()) if name not in allowed
     ]
@@ -269,7 +269,7 @@ sysctls_32: Final = partial(_sysctls, _SYSCTLS_32)
 
 
 def windows_host_process(_: Json, spec: Json) -> Finding | None:
-    """No container of Windows is a process of its node."""
+    """Forbid Windows HostProcess containers."""
     path = "windowsOptions.hostProcess"
     bad = parts.names(each for each in parts.containers(spec) if parts.context(each, path))
     bad_pod = bool(parts.context(spec, path))

@@ -35,7 +35,7 @@ _BASELINE: Final[Mapping[str, Mapping[int, Check]]] = {
     },
     "windowsHostProcess": {0: baseline.windows_host_process},
 }
-"""Each check since the minor version from which it is in force."""
+"""Each check's implementations, keyed by the minor version that introduced them."""
 
 _RESTRICTED: Final[Mapping[str, Mapping[int, Check]]] = {
     "allowPrivilegeEscalation": {
@@ -67,11 +67,11 @@ _REPLACED: Final = {
     "restrictedVolumes": "hostPathVolumes",
     "seccompProfile_restricted": "seccompProfile_baseline",
 }
-"""Checks that need no weaker one beside them."""
+"""Restricted checks, and the baseline check that each one overrides."""
 
 
 def findings(level: Level, metadata: Json, spec: Json) -> list[Finding]:
-    """Return everything that a level minds about a pod."""
+    """Return the pod's violations of a Pod Security level."""
     if level.name == PRIVILEGED:
         return []
     found = (check(metadata, spec) for check in _checks(level))

@@ -18,16 +18,16 @@ from .levels import Level, Policy
 
 @dataclass(slots=True)
 class Verdict:
-    """What is said of one pod."""
+    """The Pod Security result for one pod."""
 
     refusal: str = ""
     warning: str = ""
     annotations: dict[str, str] = field(default_factory=dict)
-    """For the audit log."""
+    """Audit annotations."""
 
 
 def judge(pod: Json, policy: Policy, faults: Sequence[Cause], *, is_pod: bool) -> Verdict:
-    """Judge a pod, or a template: that is never refused, only its pods are."""
+    """Evaluate a pod or a pod template. Templates are never denied, only their pods are."""
     metadata, spec = trees.members(pod, "metadata"), trees.members(pod, "spec")
     verdict = Verdict()
     if faults:
@@ -55,7 +55,9 @@ def _would(level: Level, said: str) -> str:
 
 
 def matters(new: Json | None, old: Json | None) -> bool:
-    """Return whether an update changes what is judged: the images and the number of containers."""
+    """Return whether an update needs re-evaluation: it changes images or the number of
+    containers.
+    """
     for part in ("containers", "initContainers"):
         images = [
             [each.get("image") for each in trees.items(tree, f"spec.{part}")] for tree in (new, old)
@@ -70,7 +72,7 @@ def matters(new: Json | None, old: Json | None) -> bool:
 
 
 def by_importance(pods: Iterable[Json]) -> list[Json]:
-    """Return one pod of each owner first, then the others that it has."""
+    """Order pods so that one pod per controller comes first, followed by the remaining replicas."""
     first, others, owners = list[Json](), list[Json](), set[str]()
     for pod in pods:
         references = trees.items(pod, "metadata.ownerReferences")
@@ -85,17 +87,17 @@ def by_importance(pods: Iterable[Json]) -> list[Json]:
 
 
 class Existing:
-    """What a new level minds about the pods of a namespace."""
+    """Collects the violations of a new enforce level among a namespace's existing pods."""
 
     def __init__(self, namespace: str, level: Level) -> None:
         self._namespace = namespace
         self._level = level
         self._counts: Counter[str] = Counter()
         self._first: dict[str, str] = {}
-        """Name of one pod for each thing that is minded."""
+        """An example pod name for each set of violations."""
 
     def see(self, pod: Json) -> None:
-        """Judge one of them."""
+        """Evaluate one pod and record its violations."""
         spec = trees.members(pod, "spec")
         found = evaluate.findings(self._level, trees.members(pod, "metadata"), spec)
         if found:
@@ -104,7 +106,7 @@ class Existing:
             self._first[said] = min(name, self._first.get(said, name))
 
     def warnings(self, seen: int, total: int) -> list[str]:
-        """Return what is to be said after so many of all."""
+        """Return the warnings after `checked` of `total` pods were evaluated."""
         said = []
         if seen < total:
             said.append(

@@ -28,7 +28,7 @@ _VERSION: Final = re.compile(r"v1\.([0-9]|[1-9][0-9]*)")
 
 @dataclass(frozen=True, slots=True)
 class Level:
-    """A level as of a version of Kubernetes."""
+    """A Pod Security level pinned to a Kubernetes version."""
 
     name: str = PRIVILEGED
     version: str = LATEST
@@ -38,13 +38,13 @@ class Level:
 
     @property
     def rank(self) -> int:
-        """How strict it is."""
+        """The level's position in LEVELS; higher is stricter."""
         return LEVELS.index(self.name)
 
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """What holds in a namespace."""
+    """The enforce, audit and warn levels of a namespace."""
 
     enforce: Level = Level()
     audit: Level = Level()
@@ -52,14 +52,14 @@ class Policy:
 
     @property
     def is_privileged(self) -> bool:
-        """Whether everything is allowed, and nobody wants to hear of it."""
+        """Whether all three modes are `privileged`, so that no check needs to run."""
         return {self.enforce.name, self.audit.name, self.warn.name} == {PRIVILEGED}
 
 
 def policy_of(labels: Mapping[str, str], default: Policy) -> tuple[Policy, list[Cause]]:
-    """Return what labels say, and what is wrong with them.
+    """Parse namespace labels into a policy and validation errors.
 
-    What is wrong enforces everything, and neither warns nor audits.
+    An invalid level falls back to `restricted` for enforce, and to `privileged` for warn and audit.
     """
     if not any(key.startswith(PREFIX) for key in labels):
         return default, []
@@ -88,7 +88,7 @@ _VERSIONS: Final = 'must be "latest" or "v1.x"'
 
 
 def is_version(text: str) -> bool:
-    """Return whether a text is a version of Kubernetes, as labels have them."""
+    """Return whether a label value is a valid version: `latest` or `v1.x`."""
     return text == LATEST or _VERSION.fullmatch(text) is not None
 
 
@@ -97,7 +97,7 @@ def _fault(key: str, value: str, detail: str) -> Cause:
 
 
 def default_policy(configured: Json) -> tuple[Policy, list[Cause]]:
-    """Return what holds where labels say nothing, and what is wrong with it."""
+    """Parse the configured default policy, and return it with its validation errors."""
     found, faults = {}, []
     for mode in MODES:
         name = configured.get(mode) or PRIVILEGED
@@ -114,7 +114,7 @@ def default_policy(configured: Json) -> tuple[Policy, list[Cause]]:
 
 
 def checks_pods(new: Policy, old: Policy) -> bool:
-    """Return whether pods that were fine may not be any more."""
+    """Return whether a policy change requires re-checking the existing pods."""
     if new.enforce == old.enforce or new.enforce.name == PRIVILEGED:
         return False
     is_same_version = new.enforce.version == old.enforce.version
@@ -122,7 +122,9 @@ def checks_pods(new: Policy, old: Policy) -> bool:
 
 
 def said_of_exempt(name: str, policy: Policy, default: Policy, labels: Mapping[str, str]) -> str:
-    """Return a warning for labels of a namespace that is exempt, "" if there is no need for one."""
+    """Return the warning for Pod Security labels on an exempt namespace, or "" if none is
+    needed.
+    """
     if policy.is_privileged or policy == default:
         return ""
     said = [

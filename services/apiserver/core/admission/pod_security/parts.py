@@ -13,7 +13,7 @@ _CONTAINERS: Final = ("initContainers", "containers", "ephemeralContainers")
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What a check minds."""
+    """A violation reported by a check."""
 
     reason: str
     detail: str
@@ -23,16 +23,16 @@ class Finding:
 
 
 Check = Callable[[Json, Json], Finding | None]
-"""From the metadata and the spec of a pod."""
+"""A check takes a pod's metadata and spec."""
 
 
 def containers(spec: Json) -> list[Json]:
-    """Return every container."""
+    """Return the init, regular and ephemeral containers."""
     return [each for part in _CONTAINERS for each in trees.items(spec, part)]
 
 
 def context(holder: Json, path: str) -> Any:
-    """Return what a pod or a container says in its security context."""
+    """Return a field of a pod's or container's securityContext."""
     return trees.at(holder, f"securityContext.{path}")
 
 
@@ -42,7 +42,7 @@ def names(found: Iterable[Json]) -> list[str]:
 
 
 def quoted(texts: Sequence[str]) -> str:
-    """Return texts in quotes."""
+    """Quote the strings and join them with commas."""
     return ", ".join(f'"{text}"' for text in texts)
 
 
@@ -52,20 +52,20 @@ def listed(found: Sequence[str], what: str = "container") -> str:
 
 
 def plural(what: str, found: Sequence[Any]) -> str:
-    """Return a noun as it stands before so many."""
+    """Pluralize a noun unless there is exactly one item."""
     return what if len(found) == 1 else f"{what}s"
 
 
 def setters(found: Sequence[str], *, pod: bool) -> str:
-    """Return who sets something: the pod, containers, or both."""
+    """Format the subject of a violation: the pod, containers, or both."""
     return " and ".join([*(["pod"] if pod else []), *([listed(found)] if found else [])])
 
 
 def is_windows(spec: Json) -> bool:
-    """Return whether a pod is for Windows, where much of this has no meaning."""
+    """Return whether this is a Windows pod, to which many checks do not apply."""
     return trees.text(spec, "os.name") == "windows"
 
 
 def has_own_users(spec: Json) -> bool:
-    """Return whether root in the pod is nobody on its node."""
+    """Return whether the pod runs in a user namespace (`hostUsers: false`)."""
     return spec.get("hostUsers") is False

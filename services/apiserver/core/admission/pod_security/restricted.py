@@ -34,7 +34,7 @@ _OTHER_VOLUMES: Final = (
 
 
 def unless(exempt: Callable[[Json], bool], check: Check) -> Check:
-    """Return a check that some pods need not pass."""
+    """Wrap a check so that it skips exempt pods."""
 
     def checked(metadata: Json, spec: Json) -> Finding | None:
         return None if exempt(spec) else check(metadata, spec)
@@ -43,7 +43,7 @@ def unless(exempt: Callable[[Json], bool], check: Check) -> Check:
 
 
 def allow_privilege_escalation(_: Json, spec: Json) -> Finding | None:
-    """No process gets more rights than its parent."""
+    """Require allowPrivilegeEscalation=false."""
     bad = parts.names(
         each
         for each in parts.containers(spec)
@@ -56,7 +56,7 @@ def allow_privilege_escalation(_: Json, spec: Json) -> Finding | None:
 
 
 def capabilities(_: Json, spec: Json) -> Finding | None:
-    """Every container gives up all capabilities, and takes back one at most."""
+    """Require dropping ALL capabilities; only NET_BIND_SERVICE may be added back."""
     keeping, adding, added = list[str](), list[str](), set[str]()
     for container in parts.containers(spec):
         found = parts.context(container, "capabilities") or {}
@@ -75,7 +75,7 @@ def capabilities(_: Json, spec: Json) -> Finding | None:
 
 
 def volumes(_: Json, spec: Json) -> Finding | None:
-    """Pods have only volumes that belong to them."""
+    """Allow only the volume types in `_VOLUMES`."""
     bad, found = list[str](), set[str]()
     for volume in trees.items(spec, "volumes"):
         if not any(volume.get(key) is not None for key in _VOLUMES):
@@ -90,7 +90,7 @@ def volumes(_: Json, spec: Json) -> Finding | None:
 
 
 def run_as_non_root(_: Json, spec: Json) -> Finding | None:
-    """No container may run as root."""
+    """Require runAsNonRoot=true."""
     pod, key, reason = parts.context(spec, "runAsNonRoot"), "runAsNonRoot", "runAsNonRoot != true"
     bad, silent = _judged(spec, key, lambda value: value is True)
     if bad or pod is False:
@@ -103,7 +103,9 @@ def run_as_non_root(_: Json, spec: Json) -> Finding | None:
 
 
 def _judged(spec: Json, key: str, is_good: Callable[[Any], bool]) -> tuple[list[str], list[str]]:
-    """Return the containers that say something bad, and those that say nothing."""
+    """Return the containers that set a securityContext field to a bad value, and those that omit
+    it.
+    """
     bad, silent = [], []
     for container in parts.containers(spec):
         found = parts.context(container, key)
@@ -115,7 +117,7 @@ def _judged(spec: Json, key: str, is_good: Callable[[Any], bool]) -> tuple[list[
 
 
 def run_as_user(_: Json, spec: Json) -> Finding | None:
-    """Nobody asks to be root."""
+    """Forbid runAsUser=0."""
     bad, _silent = _judged(spec, "runAsUser", lambda value: value != 0)
     bad_pod = parts.context(spec, "runAsUser") == 0
     if not bad and not bad_pod:
@@ -124,7 +126,7 @@ def run_as_user(_: Json, spec: Json) -> Finding | None:
 
 
 def seccomp_profile(metadata: Json, spec: Json) -> Finding | None:
-    """Every container has a filter of system calls."""
+    """Require a RuntimeDefault or Localhost seccomp profile for every container."""
     found = baseline.seccomp_profile(metadata, spec)
     if found is not None or parts.context(spec, "seccompProfile") is not None:
         return found

@@ -20,11 +20,11 @@ _TEMPLATES: Final[Mapping[tuple[str, str], str]] = {
 
 
 def has_template(which: tuple[str, str]) -> bool:
-    """Return whether objects of a group and plural hold the template of pods."""
+    """Return whether a (group, plural) resource has a pod template."""
     return which in _TEMPLATES
 
 
 def template_of(which: tuple[str, str], obj: Json | None) -> Json | None:
-    """Return the template of pods in an object, None without any."""
+    """Return an object's pod template, or None."""
     found = trees.at(obj, _TEMPLATES[which])
     return found if isinstance(found, dict) else None

@@ -19,7 +19,7 @@ _EXEMPT: Final = ("mutatingadmissionpolic", "validatingadmissionpolic")
 
 
 class Binding:
-    """Where a policy holds, and what happens then."""
+    """A parsed policy binding: its paramRef, validation actions and matchResources."""
 
     def __init__(self, tree: Json) -> None:
         self.name = trees.name_of(tree)
@@ -43,7 +43,7 @@ class Hook(Generic[E]):
 
     @cached_property
     def policy(self) -> E:
-        """Its expressions, compiled when the first request needs them."""
+        """The compiled policy, built lazily on the first request."""
         return self._make(self._tree)
 
 
@@ -66,6 +66,6 @@ class Hooks(HookIndex[Hook[E]]):
 
 
 def _is_exempt(resource: Resource) -> bool:
-    """Return whether no policy is asked: nobody could repair a broken one otherwise."""
+    """Return whether a resource bypasses policies, so that a broken policy can be fixed."""
     group = "admissionregistration.k8s.io"
     return resource.group == group and resource.plural.startswith(_EXEMPT)

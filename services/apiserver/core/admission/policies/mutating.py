@@ -24,14 +24,14 @@ Values = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Mutation:
-    """One expression that changes an object."""
+    """One mutation: a JSON patch or apply configuration expression."""
 
     expression: Expression
     is_patch: bool
 
 
 class MutatingPolicy:
-    """Every expression of a policy."""
+    """The compiled variables, match conditions and mutations of a policy."""
 
     def __init__(self, policy: Json) -> None:
         spec = trees.members(policy, "spec")
@@ -53,7 +53,7 @@ class MutatingPolicy:
         return is_met(self._conditions, run, ignores_faults=self.ignores_faults)
 
     def changed(self, mutation: Mutation, values: Values, type_: Type) -> Json:
-        """Return an object, the variable `object`, after one of the mutations. Raises Fault."""
+        """Apply one mutation to `values["object"]` and return the result. Raises Fault."""
         if mutation.expression.program is None:
             raise Fault(mutation.expression.fault)
         value = Run(values, self._variables).value(mutation.expression)
@@ -67,7 +67,7 @@ def _mutation(compiler: Compiler, mutation: Json) -> Mutation:
 
 
 def _patched(obj: Json, operations: list[Any], _: Type) -> Json:
-    """Return an object after a JSON patch; as it was if a test of the patch fails."""
+    """Apply a JSON patch. If a `test` operation fails, return the object unchanged."""
     found = []
     for operation in operations:
         _check_names(operation.get("value"), "Object", is_root=False)
@@ -82,7 +82,7 @@ def _patched(obj: Json, operations: list[Any], _: Type) -> Json:
 
 
 def _applied(obj: Json, config: Object, type_: Type) -> Json:
-    """Return an object with a configuration applied to it."""
+    """Merge an apply configuration into an object."""
     _check_names(config, "Object")
     said = {**plain(config), "apiVersion": obj.get("apiVersion"), "kind": obj.get("kind")}
     if found := typed.faults(type_, said):
@@ -103,7 +103,7 @@ def _applied(obj: Json, config: Object, type_: Type) -> Json:
 
 
 def _atomics(shape: Shape, value: Any, path: str) -> Iterator[str]:
-    """Yield the paths of what would be replaced as a whole: nobody means that."""
+    """Yield the paths of atomic lists, maps and structs, which a mutation would replace whole."""
     if not isinstance(value, dict | list):
         return
     if shape.is_open:
@@ -119,7 +119,7 @@ def _atomics(shape: Shape, value: Any, path: str) -> Iterator[str]:
 
 
 def _check_names(value: Any, path: str, *, is_root: bool = True) -> None:
-    """Raise Fault for an object whose type is named after another field than the one it is in."""
+    """Raise Fault if an object's type name does not match its field path."""
     said = [*_misnamed(value, path if is_root else None)]
     if said:
         raise Fault(f"type mismatch: {chr(10).join(said)}")
@@ -143,7 +143,7 @@ def _misnamed(value: Any, path: str | None) -> Iterator[str]:
 
 
 def plain(value: Any) -> Any:
-    """Return a value of an expression as JSON has it. Raises Fault for what JSON cannot say."""
+    """Convert a CEL value to JSON. Raises Fault if JSON cannot represent it."""
     if isinstance(value, dict):
         return {key: plain(part) for key, part in value.items()}
     if isinstance(value, list):

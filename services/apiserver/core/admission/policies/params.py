@@ -14,7 +14,7 @@ _NONE_FOUND = "no params found for policy binding with `Deny` parameterNotFoundA
 
 
 class ParamFault(Exception):
-    """A binding whose parameters cannot be had."""
+    """The params of a binding cannot be resolved."""
 
 
 def params_of(
@@ -23,10 +23,10 @@ def params_of(
     namespace: str,
     find: Callable[[Resource, str, str], Iterable[Json]],
 ) -> Sequence[Json | None]:
-    """Return the parameters with each of which a policy judges a request of a namespace.
+    """Return the param objects for a request in a namespace; the policy runs once for each.
 
-    Without a kind, or without a reference, it judges once and has none. `find` yields the objects
-    of a namespace, or of the cluster, and of a name if there is one. Raises ParamFault.
+    Without a paramKind or paramRef, the policy runs once with no params. `find` yields the objects
+    in a namespace (or cluster-wide), filtered by name if one is given. Raises ParamFault.
     """
     if kind is None or reference is None:
         return [None]

@@ -1,6 +1,6 @@
 """Type-checks a policy's expressions against the types of the resources that it matches.
 
-Nothing follows from it: the policy's status says it.
+The result is only reported in the policy's status and does not affect admission.
 Source: Kubernetes .../pkg/admission/plugin/policy/validating/typechecking.go.
 """
 
@@ -15,15 +15,15 @@ from ... import trees
 from ..expressions import Compiler
 
 KINDS_MAX: Final = 10
-"""Checked of one policy."""
+"""Maximum number of kinds to type-check per policy."""
 
 
 def named_kinds(
     policy: Json, find: Callable[[str, str, str], Resource | None]
 ) -> Sequence[Resource]:
-    """Return the resources that a policy's rules name, without a `*` among them.
+    """Return the resources that a policy's rules name explicitly, skipping wildcards.
 
-    `find` returns a resource by its group, version and plural.
+    `find` looks up a resource by group, version and plural.
     """
     found: set[Resource] = set()
     for rule in trees.items(policy, "spec.matchConstraints.resourceRules"):
@@ -39,7 +39,7 @@ def named_kinds(
 
 
 def warnings(policy: Json, kinds: Mapping[str, CelType], params: CelType | None) -> list[Json]:
-    """Return the warnings for a policy's status; `kinds` are what it judges, by name."""
+    """Return the expressionWarnings of a policy; `kinds` are the matched types, by name."""
     found = []
     for path, validation in trees.indexed(policy, "spec.validations"):
         for key in ("expression", "messageExpression"):
@@ -66,14 +66,14 @@ def _said(policy: Json, text: str, kinds: Mapping[str, CelType], params: CelType
 
 
 def is_checked(policy: Json) -> bool:
-    """Return whether a policy's status is about what it is now."""
+    """Return whether the policy's current generation has been type-checked."""
     status = trees.members(policy, "status")
     generation = trees.count(policy, "metadata.generation")
     return "typeChecking" in status and status.get("observedGeneration") == generation
 
 
 def status(policy: Json, found: Sequence[Json]) -> Json:
-    """Return a policy's status, which says what was found."""
+    """Return the policy's status with the type-checking warnings."""
     return {
         **trees.members(policy, "status"),
         "observedGeneration": trees.count(policy, "metadata.generation"),

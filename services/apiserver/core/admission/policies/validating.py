@@ -15,33 +15,36 @@ from ... import trees
 from ..expressions import CONDITIONS_BUDGET, Compiler, Expression, Fault, OutOfBudget, Run, is_met
 
 MESSAGE_BYTES_MAX: Final = 5 * 1024
-"""Of a message that an expression makes."""
+"""Maximum size of a messageExpression result."""
 ANNOTATION_CHARS_MAX: Final = 10 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Denial:
-    """What speaks against a request."""
+    """A reason to deny a request."""
 
     message: str
     reason: str = "Invalid"
     index: int = 0
-    """Of the validation."""
+    """Index of the failed validation."""
 
 
 @dataclass(slots=True)
 class PolicyResult:
-    """What a policy says of one request, with one object of parameters."""
+    """The result of evaluating a policy for one request and one param object."""
 
     denials: list[Denial] = field(default_factory=list)
-    """What happens then, a binding says."""
+    """Failed validations, handled according to the binding's validationActions."""
     annotations: list[tuple[str, str]] = field(default_factory=list)
     faults: list[Denial] = field(default_factory=list)
-    """Annotations without a value, which refuse the request whatever a binding says."""
+    """Audit annotations that failed to evaluate.
+
+    These deny the request regardless of the binding.
+    """
 
 
 class ValidatingPolicy:
-    """Every expression of a policy."""
+    """The compiled variables, match conditions, validations and audit annotations of a policy."""
 
     def __init__(self, policy: Json) -> None:
         spec = trees.members(policy, "spec")
@@ -68,7 +71,7 @@ class ValidatingPolicy:
         }
 
     def judge(self, values: Mapping[str, Any]) -> PolicyResult:
-        """Judge a request by the variables that expressions can name."""
+        """Evaluate the policy against a request's CEL variables."""
         found = PolicyResult()
         try:
             run = Run({**values, "namespaceObject": None}, self._variables, CONDITIONS_BUDGET)
@@ -111,7 +114,9 @@ def _optional(compiler: Compiler, text: str | None) -> Expression | None:
 
 
 def _message(validation: Json, expression: Expression | None, run: Run) -> str:
-    """Return what an expression says, or the policy's own message, or the failed expression."""
+    """Return the messageExpression's result, else the static message, else the failed
+    expression.
+    """
     said = ""
     if expression is not None:
         try:
