@@ -32,7 +32,7 @@ class EventRateLimit:
         messages = []
         for limit in self._limits:
             key = limit.key(attributes.namespace, user, attributes.new)
-            if not limit.takes(key, self._clock.monotonic_s()):
+            if not limit.try_accept(key, self._clock.monotonic_s()):
                 messages.append(f"limit reached on type {limit.type} for key {key}")
         if messages:
             text = messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]"

@@ -72,7 +72,11 @@ class PodSecurity:
         # lazy import: most namespaces are privileged
         from ..core.admission.pod_security import judge
 
-        if is_pod and attributes.old and not judge.matters(attributes.new, attributes.old):
+        if (
+            is_pod
+            and attributes.old
+            and not judge.is_significant_update(attributes.new, attributes.old)
+        ):
             return
         group_resource = (attributes.resource.group, attributes.resource.plural)
         pod = attributes.new if is_pod else templates.template_of(group_resource, attributes.new)
@@ -129,7 +133,7 @@ class PodSecurity:
         if attributes.old is not None and not levels.checks_pods(policy, old):
             return
         if name in self._namespaces:
-            if message := levels.said_of_exempt(name, policy, self._default, labels):
+            if message := levels.exempt_namespace_warning(name, policy, self._default, labels):
                 request_notes.warn(message)
         elif attributes.old is not None:
             await self._warn_of_pods(name, policy)
@@ -142,12 +146,12 @@ class PodSecurity:
         entries = self._objects.of(PODS).select(
             paths.collection(PODS, namespace), Selection(namespace)
         )
-        pods = judge.by_importance(
+        pods = judge.prioritize_pods(
             tree
             for tree in (entry.tree() for entry in entries)
             if trees.text(tree, "spec.runtimeClassName") not in self._classes
         )
-        existing, checked = judge.Existing(namespace, policy.enforce), 0
+        existing, checked = judge.ExistingPodsCheck(namespace, policy.enforce), 0
         for pod in pods[:CHECKED_MAX]:
             existing.see(pod)
             checked += 1

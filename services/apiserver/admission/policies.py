@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.resource import Json, Resource
 
-from ..core.admission.matching import Place
+from ..core.admission.matching import RequestTarget
 from .chain import Attributes
 from .policy_settings import PolicySettings
 from .summary import Summary
@@ -53,7 +53,7 @@ class ValidatingAdmissionPolicy:
         """Requests that match the constraints of a bound policy."""
         if not self._policies.get() or not self._bindings.get():
             return False
-        return self._evaluator.handles(Place(verb, resource, subresource))
+        return self._evaluator.handles(RequestTarget(verb, resource, subresource))
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise the ApiError of the first policy that denies the request."""
@@ -83,7 +83,7 @@ class MutatingAdmissionPolicy:
         """Requests that match the constraints of a bound policy, except deletes."""
         if verb == "delete" or not self._policies.get() or not self._bindings.get():
             return False
-        return self._mutator.handles(Place(verb, resource, subresource))
+        return self._mutator.handles(RequestTarget(verb, resource, subresource))
 
     async def admit(self, attributes: Attributes) -> None:
         """Mutate the object. Raises Forbidden if a policy fails."""

@@ -14,7 +14,7 @@ from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
 from ..core.admission.invocations import Invocation
-from ..core.admission.matching import Matcher, Place, in_namespace, namespace_labels
+from ..core.admission.matching import Matcher, RequestTarget, in_namespace, namespace_labels
 from ..core.admission.policies.hooks import Binding, Hook, Hooks
 from ..core.admission.policies.mutating import MutatingPolicy
 from ..core.admission.policies.params import ParamFault, params_of
@@ -68,11 +68,11 @@ class Cases(Generic[P]):
         """Drop the cached matches, because the served versions of a resource may have changed."""
         self._hooks = None
 
-    def handles(self, place: Place) -> bool:
+    def handles(self, place: RequestTarget) -> bool:
         """Return whether any policy matches the verb, resource and subresource."""
         return bool(self._invocations(place))
 
-    def _invocations(self, place: Place) -> Sequence[Invocation[Hook[P]]]:
+    def _invocations(self, place: RequestTarget) -> Sequence[Invocation[Hook[P]]]:
         generation = (self._policies.changes, self._bindings.changes)
         if self._hooks is None or generation != self._generation:
             self._hooks = Hooks(self._policies.get(), self._bindings.get(), self._make)
@@ -81,7 +81,7 @@ class Cases(Generic[P]):
 
     async def of(self, attributes: Attributes) -> AsyncIterator[Case[P]]:
         """Yield every (policy, binding, param) combination that matches a request."""
-        place = Place(attributes.verb, attributes.resource, attributes.subresource)
+        place = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
         for invocation in self._invocations(place):
             hook = invocation.hook
             if not await self._matches(hook.matcher, place, attributes):
@@ -109,7 +109,9 @@ class Cases(Generic[P]):
                 for param in found:
                     yield Case(hook, binding, invocation.resource, param)
 
-    async def _matches(self, matcher: Matcher, place: Place, attributes: Attributes) -> bool:
+    async def _matches(
+        self, matcher: Matcher, place: RequestTarget, attributes: Attributes
+    ) -> bool:
         """Return whether the request also matches the resource names and selectors."""
         if matcher.has_names and not matcher.matched(
             place, self.views.equivalents(place), _name(attributes)

@@ -43,7 +43,7 @@ class Priority:
         chosen = found.by_name.get(name) if name else found.default or priorities.PriorityClass()
         if chosen is None:
             raise _forbidden(attributes, f"no PriorityClass with name {name} was found")
-        if why := priorities.settle(spec, chosen):
+        if why := priorities.set_priority(spec, chosen):
             raise _forbidden(attributes, why)
 
     async def validate(self, attributes: Attributes) -> None:

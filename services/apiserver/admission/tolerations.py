@@ -65,7 +65,7 @@ class ExtendedResourceToleration:
     async def admit(self, attributes: Attributes) -> None:
         """Tolerate each device's own taint."""
         spec = trees.members(attributes.new, "spec")
-        if found := tolerations.for_devices(spec):
+        if found := tolerations.for_extended_resources(spec):
             spec["tolerations"] = found
 
     def basis(self, attributes: Attributes) -> str:

@@ -6,7 +6,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
 
-from ..core.admission.matching import Place
+from ..core.admission.matching import RequestTarget
 from ..core.webhooks.reviews import Kind
 from ..core.writing import versions
 from ..served_resources import ServedResources
@@ -34,7 +34,7 @@ class Views:
                 return each
         return None
 
-    def equivalents(self, place: Place) -> Sequence[Resource]:
+    def equivalents(self, place: RequestTarget) -> Sequence[Resource]:
         """Return the other versions and groups in which the same objects are served."""
         found = self._resources.at(
             place.resource.group, place.resource.version, place.resource.plural

@@ -16,7 +16,7 @@ from .. import request_notes
 from ..core import trees
 from ..core.admission.invocations import Invocation
 from ..core.admission.matching import NAMESPACES as OF_NAMESPACES
-from ..core.admission.matching import Place, in_namespace, namespace_labels
+from ..core.admission.matching import RequestTarget, in_namespace, namespace_labels
 from ..core.webhooks import reviews
 from ..core.webhooks.hooks import Hook
 from ..core.webhooks.reviews import Verdict
@@ -186,9 +186,9 @@ class WebhookCalls:
         return {"metadata": {"labels": found.labels}}
 
 
-def place_of(asked: Attributes) -> Place:
+def place_of(asked: Attributes) -> RequestTarget:
     """Return where in the API something is asked."""
-    return Place(asked.verb, asked.resource, asked.subresource)
+    return RequestTarget(asked.verb, asked.resource, asked.subresource)
 
 
 def internal(text: str) -> Internal:

@@ -16,7 +16,7 @@ from pybernetes.machinery.patch import apply_json_patch
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import request_notes
-from ..core.admission.matching import Place
+from ..core.admission.matching import RequestTarget
 from ..wire.decode import FieldValidation, normalised
 from .chain import Attributes
 from .summary import Summary
@@ -57,7 +57,7 @@ class _Webhooks:
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Whatever the rules of a webhook name."""
-        return bool(self._concerned(Place(verb, resource, subresource)))
+        return bool(self._concerned(RequestTarget(verb, resource, subresource)))
 
     def basis(self, _: Attributes) -> None:
         """Webhooks may say something else each time."""
@@ -68,7 +68,7 @@ class _Webhooks:
 
         return WebhookCalls(self._settings, self._stage)
 
-    def _concerned(self, place: Place) -> "Sequence[Invocation[Hook]]":
+    def _concerned(self, place: RequestTarget) -> "Sequence[Invocation[Hook]]":
         hooks = self._hooks.get()
         return () if hooks is None else hooks.invocations(place, self._calls.views.equivalents)
 
@@ -87,7 +87,7 @@ class MutatingWebhooks(_Webhooks):
         part = rounds.of(self.name)
         part.begin(attributes.new, is_second=rounds.is_second)
         for invocation in self._concerned(
-            Place(attributes.verb, attributes.resource, attributes.subresource)
+            RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
         ):
             hook = invocation.hook
             if rounds.is_second and not part.is_due(hook.id):
@@ -152,7 +152,7 @@ class ValidatingWebhooks(_Webhooks):
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise the ApiError of a webhook that refuses, or that cannot be asked."""
-        place = Place(attributes.verb, attributes.resource, attributes.subresource)
+        place = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
         meant = [
             invocation
             for invocation in self._concerned(place)

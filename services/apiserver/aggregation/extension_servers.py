@@ -21,7 +21,7 @@ from pybernetes.machinery.resource import Json
 from ..core import trees
 from ..core.aggregation import conditions, descriptions
 from ..core.aggregation.conditions import Condition
-from ..core.aggregation.descriptions import Described
+from ..core.aggregation.descriptions import GroupVersionDiscovery
 from ..core.watching.selection import Selection
 from ..storage import paths
 from ..webhooks.calls import JSON_TYPE, OF_SERVICE, SERVICES, SLICES
@@ -77,7 +77,7 @@ class ExtensionServers:
         place = (API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
         self._served = parts.resources.find(*place)
         self._states: dict[str, _State] = {}
-        self._described: dict[str, Described] = {}
+        self._described: dict[str, GroupVersionDiscovery] = {}
         self._swaggers: dict[str, tuple[float, Json]] = {}
         """What servers have at /openapi/v2, and when they were asked: few clients want it."""
         self._woken = asyncio.Event()
@@ -162,9 +162,9 @@ class ExtensionServers:
     async def _check(self, name: str, apiservice: Json) -> None:
         """Ask one server; write down what it is worth."""
         spec = trees.members(apiservice, "spec")
-        condition = conditions.obstacle(spec["service"], *self._around(apiservice))
+        condition = conditions.check_service(spec["service"], *self._around(apiservice))
         before = self._described.get(name)
-        described = Described(
+        described = GroupVersionDiscovery(
             group=spec.get("group") or "",
             version=spec["version"],
             group_priority=spec["groupPriorityMinimum"],
@@ -177,7 +177,7 @@ class ExtensionServers:
                 described = await self._ask(spec, described)
                 condition = conditions.PASSED
             except ApiError as error:
-                condition = conditions.unanswered(error.message)
+                condition = conditions.discovery_failed(error.message)
         if described != before:
             self._described[name] = described
             self._tell(name, described)
@@ -190,7 +190,7 @@ class ExtensionServers:
             state.due_s = self._clock.monotonic_s() + wait_s
         await self._write(name, condition)
 
-    async def _ask(self, spec: Json, described: Described) -> Described:
+    async def _ask(self, spec: Json, described: GroupVersionDiscovery) -> GroupVersionDiscovery:
         """Return what a server says of a version. Raises ApiError."""
         resources = descriptions.of_list(await self._get(spec, f"/{described.root}", JSON_TYPE))
         document = await self._get(spec, "/apis", descriptions.ACCEPT, may_fail=True)

@@ -70,7 +70,7 @@ class LocalServices:
         for first in range(0, len(wanted.missing), TOGETHER):
             some = wanted.missing[first : first + TOGETHER]
             await self._transactor.add([(API_SERVICES, self._new(each)) for each in some])
-        for tree in wanted.unmarked:
+        for tree in wanted.status_updates:
             name = trees.name_of(tree)
             await self._registry.update(
                 self._served, "", name, tree, Options(), subresource="status"

@@ -13,7 +13,7 @@ import orjson
 
 from pybernetes.machinery.resource import Json, Resource
 
-from .aggregation.descriptions import Described
+from .aggregation.descriptions import GroupVersionDiscovery
 from .aggregation.registration import VERSION_PRIORITY, group_priority
 from .custom.kind import CustomResource
 from .writing import convert
@@ -93,7 +93,7 @@ class Discovery:
         self._groups: dict[str, dict[str, dict[str, Served]]] = {}
         self._aggregates: dict[str, orjson.Fragment] = {}
         """What was said of groups in the aggregated form."""
-        self._described: dict[str, Described] = {}
+        self._described: dict[str, GroupVersionDiscovery] = {}
         """What other servers add, by the name of their APIService."""
         self.add(served)
 
@@ -115,7 +115,7 @@ class Discovery:
             self._groups.pop(group, None)
         self._aggregates.pop(group, None)
 
-    def describe(self, name: str, described: Described | None) -> None:
+    def describe(self, name: str, described: GroupVersionDiscovery | None) -> None:
         """Tell of what the server behind an APIService has; None: no more."""
         before = self._described.pop(name, None)
         if described is not None:
@@ -185,7 +185,7 @@ class Discovery:
         found |= dict.fromkeys(self._groups.get(group, {}), VERSION_PRIORITY)
         return sorted(found, key=lambda each: (found[each], version_key(each)), reverse=True)
 
-    def _added(self, group: str) -> dict[str, Described]:
+    def _added(self, group: str) -> dict[str, GroupVersionDiscovery]:
         """Return the versions that other servers have of a group."""
         return {each.version: each for each in self._described.values() if each.group == group}
 

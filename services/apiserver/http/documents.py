@@ -16,7 +16,7 @@ from pybernetes.machinery.platforms import go_architecture
 from pybernetes.machinery.resource import Json
 
 from ..config import Config
-from ..core.aggregation.descriptions import Described
+from ..core.aggregation.descriptions import GroupVersionDiscovery
 from ..core.custom.definition import Definition
 from ..core.discovery import Discovery
 from ..served_resources import ServedResources
@@ -88,7 +88,7 @@ class Documents:
             self._discovery.add(self._served.custom.offered(after))
         self._cache.clear()
 
-    def describe(self, name: str, described: Described | None) -> None:
+    def describe(self, name: str, described: GroupVersionDiscovery | None) -> None:
         """Tell of what the server behind an APIService has; None: no more."""
         self._discovery.describe(name, described)
         self._cache.clear()

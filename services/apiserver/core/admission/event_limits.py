@@ -32,15 +32,15 @@ class Limit:
         self._buckets_max: int = config.get("cacheSize") or BUCKETS_MAX
         self._buckets: OrderedDict[str, tuple[float, float]] = OrderedDict()
 
-    def takes(self, key: str, now_s: float) -> bool:
+    def try_accept(self, key: str, now_s: float) -> bool:
         """Count one event, and return whether it is within the limit."""
-        held, since_s = self._buckets.pop(key, (self._burst, now_s))
-        held = min(self._burst, held + (now_s - since_s) * self._per_s)
-        is_taken = held >= 1
-        self._buckets[key] = (held - 1 if is_taken else held, now_s)
+        tokens, updated_s = self._buckets.pop(key, (self._burst, now_s))
+        tokens = min(self._burst, tokens + (now_s - updated_s) * self._per_s)
+        is_allowed = tokens >= 1
+        self._buckets[key] = (tokens - 1 if is_allowed else tokens, now_s)
         if len(self._buckets) > self._buckets_max:
             self._buckets.popitem(last=False)
-        return is_taken
+        return is_allowed
 
     def key(self, namespace: str, user: str, event: Json) -> str:
         """Return the key of the bucket that an event counts against."""

@@ -34,14 +34,14 @@ CONDITIONS_BUDGET: Final = 2_500_000
 """Cost budget for all match conditions."""
 CALL_BUDGET: Final = 1_000_000
 """Cost budget for one expression."""
-_TOO_MUCH: Final = (
+_OUT_OF_BUDGET: Final = (
     "validation failed due to running out of cost budget, no further validation rules will be run"
 )
 
 
 def _object(name: str, /, **fields: CelType) -> CelType:
-    known = {key: Field(key, kind) for key, kind in fields.items()}
-    return object_of(f"kubernetes.{name}", known.get)
+    declared_fields = {key: Field(key, kind) for key, kind in fields.items()}
+    return object_of(f"kubernetes.{name}", declared_fields.get)
 
 
 _LABELS: Final = map_of(STRING, STRING)
@@ -165,17 +165,17 @@ class Compiler:
         """`params`: declare that variable. `types`: types of `object`, `oldObject` and `params`."""
         self._variables: dict[str, Field] = {}
         self.variables: dict[str, Expression] = {}
-        known = types or {}
-        declared = {name: known.get(name, DYN) for name in ("object", "oldObject")}
+        known_types = types or {}
+        declared = {name: known_types.get(name, DYN) for name in ("object", "oldObject")}
         declared |= {"request": REQUEST, "namespaceObject": NAMESPACE}
         if params:
-            declared["params"] = known.get("params", DYN)
+            declared["params"] = known_types.get("params", DYN)
         if composes:
             declared["variables"] = object_of("kubernetes.variables", self._variables.get)
-        asking = {"authorizer": AUTHORIZER, "authorizer.requestResource": RESOURCE_CHECK}
-        self._silent = Environment(declared, KUBERNETES)
-        self._usual = Environment(declared | asking, KUBERNETES)
-        self._patching = Environment(declared | asking, _PATCHING)
+        authorizer_types = {"authorizer": AUTHORIZER, "authorizer.requestResource": RESOURCE_CHECK}
+        self._without_authorizer = Environment(declared, KUBERNETES)
+        self._with_authorizer = Environment(declared | authorizer_types, KUBERNETES)
+        self._patching = Environment(declared | authorizer_types, _PATCHING)
 
     def compile(
         self,
@@ -190,15 +190,23 @@ class Compiler:
         `has_authorizer`: it may use the authorizer. `patches`: it may construct objects and
         patches.
         """
-        environment = self._patching if patches else self._usual if asks else self._silent
+        environment = (
+            self._patching
+            if patches
+            else self._with_authorizer
+            if asks
+            else self._without_authorizer
+        )
         try:
             program = environment.compile(text)
         except CompileError as error:
             return Expression(text, None, f"compilation failed: {error}")
         if wanted and program.type not in wanted:
             names = [*map(_name, wanted)]
-            what = names[0] if len(names) == 1 else f"one of [{' '.join(names)}]"
-            return Expression(text, None, f"must evaluate to {what} but got {_name(program.type)}")
+            expected = names[0] if len(names) == 1 else f"one of [{' '.join(names)}]"
+            return Expression(
+                text, None, f"must evaluate to {expected} but got {_name(program.type)}"
+            )
         return Expression(text, program)
 
     def mutation(self, text: str, *, is_patch: bool) -> Expression:
@@ -241,7 +249,7 @@ class Run:
         variables: Mapping[str, Expression] | None = None,
         budget: int = BUDGET,
     ) -> None:
-        self._left = budget
+        self._remaining = budget
         self._values = {**values, "variables": _Variables(variables or {}, self)}
 
     def value(self, expression: Expression) -> Any:
@@ -264,9 +272,9 @@ class Run:
         return value
 
     def _spend(self, cost: int) -> None:
-        self._left -= cost
-        if self._left < 0:
-            raise OutOfBudget(_TOO_MUCH)
+        self._remaining -= cost
+        if self._remaining < 0:
+            raise OutOfBudget(_OUT_OF_BUDGET)
 
 
 class _Variables(dict[str, Any]):
@@ -283,13 +291,13 @@ class _Variables(dict[str, Any]):
     def __missing__(self, key: str) -> Any:
         expression = self._expressions[key]
         if expression.program is None:
-            why = f'composited variable "{key}" fails to compile: {expression.fault}'
-            raise EvaluationError(why)
+            message = f'composited variable "{key}" fails to compile: {expression.fault}'
+            raise EvaluationError(message)
         try:
             value = self[key] = self._run.evaluate(expression.program)
         except EvaluationError as error:
-            why = f'composited variable "{key}" fails to evaluate: {error}'
-            raise EvaluationError(why) from None
+            message = f'composited variable "{key}" fails to evaluate: {error}'
+            raise EvaluationError(message) from None
         return value
 
 
@@ -299,16 +307,16 @@ def is_met(conditions: Mapping[str, Expression], run: Run, *, ignores_faults: bo
     If none is false and one fails to evaluate, raises Fault, or returns False with
     `ignores_faults`.
     """
-    said = []
+    errors = []
     for condition in conditions.values():
         try:
             if run.value(condition) is False:
                 return False
         except OutOfBudget as error:
-            said = [str(error)]
+            errors = [str(error)]
             break
         except Fault as error:
-            said.append(str(error))
-    if said and not ignores_faults:
-        raise Fault(said[0] if len(said) == 1 else f"[{', '.join(said)}]")
-    return not said
+            errors.append(str(error))
+    if errors and not ignores_faults:
+        raise Fault(errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]")
+    return not errors

@@ -6,7 +6,7 @@ from typing import Generic, Protocol, TypeVar
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
 
-from .matching import Matcher, Place
+from .matching import Matcher, RequestTarget
 
 
 class HasMatcher(Protocol):
@@ -36,10 +36,10 @@ class HookIndex(Generic[H]):
     def __init__(self, hooks: Sequence[H], is_exempt: Callable[[Resource], bool]) -> None:
         self._hooks = hooks
         self._is_exempt = is_exempt
-        self._invocations: dict[Place, Sequence[Invocation[H]]] = {}
+        self._invocations: dict[RequestTarget, Sequence[Invocation[H]]] = {}
 
     def invocations(
-        self, place: Place, equivalents: Callable[[Place], Sequence[Resource]]
+        self, place: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]
     ) -> Sequence[Invocation[H]]:
         """Return the hooks whose rules match requests at a place; computed once."""
         found = self._invocations.get(place)
@@ -48,7 +48,7 @@ class HookIndex(Generic[H]):
         return found
 
     def _matching(
-        self, place: Place, equivalents: Callable[[Place], Sequence[Resource]]
+        self, place: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]
     ) -> Iterator[Invocation[H]]:
         if not self._hooks or self._is_exempt(place.resource):
             return

@@ -30,7 +30,7 @@ _EXEMPT: Final = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class RequestTarget:
     """The verb, resource and subresource of a request."""
 
     verb: str
@@ -49,7 +49,7 @@ class Matcher:
 
     def __init__(self, config: Json) -> None:
         self._rules = trees.items(config, "rules") or trees.items(config, "resourceRules")
-        self._takes_all = not self._rules and "clientConfig" not in config
+        self._matches_all = not self._rules and "clientConfig" not in config
         self._excluded = trees.items(config, "excludeResourceRules")
         self._is_exact = config.get("matchPolicy") == EXACT
         self._objects = labels.from_label_selector(config.get("objectSelector") or {})
@@ -59,7 +59,7 @@ class Matcher:
         """Whether any rule has resourceNames, so that matching depends on the object's name."""
 
     def matched(
-        self, place: Place, equivalents: Sequence[Resource], name: str | None = None
+        self, target: RequestTarget, equivalents: Sequence[Resource], name: str | None = None
     ) -> Resource | None:
         """Return the resource that the request matches as, or None if it does not match.
 
@@ -68,11 +68,11 @@ class Matcher:
         """
         others = () if self._is_exact else equivalents
         excluded = [each for each in self._excluded if name is not None or not _names(each)]
-        if _matched(excluded, place, others, name) is not None:
+        if _matched(excluded, target, others, name) is not None:
             return None
-        if self._takes_all:
-            return place.resource
-        return _matched(self._rules, place, others, name)
+        if self._matches_all:
+            return target.resource
+        return _matched(self._rules, target, others, name)
 
     def selects(self, *objects: Json | None) -> bool:
         """Return whether the objectSelector selects the new object or the old one."""
@@ -83,32 +83,34 @@ class Matcher:
         )
 
 
-def in_namespace(place: Place) -> bool:
+def in_namespace(target: RequestTarget) -> bool:
     """Return whether a namespaceSelector applies to the request."""
-    resource = place.resource
+    resource = target.resource
     return resource.namespaced or (resource.group, resource.plural) == NAMESPACES
 
 
-def namespace_labels(place: Place, new: Json | None, namespace: Json | None) -> Mapping[str, str]:
+def namespace_labels(
+    target: RequestTarget, new: Json | None, namespace: Json | None
+) -> Mapping[str, str]:
     """Return the labels to match a namespaceSelector against; `namespace` is the stored one.
 
     A namespace that is being created or updated is matched by its new labels.
     """
-    is_itself = (place.resource.group, place.resource.plural) == NAMESPACES
-    if is_itself and not place.subresource and place.verb in ("create", "update"):
+    is_itself = (target.resource.group, target.resource.plural) == NAMESPACES
+    if is_itself and not target.subresource and target.verb in ("create", "update"):
         return trees.labels_of(new)
     return trees.labels_of(namespace)
 
 
 def _matched(
-    rules: Sequence[Json], place: Place, equivalents: Sequence[Resource], name: str | None
+    rules: Sequence[Json], target: RequestTarget, equivalents: Sequence[Resource], name: str | None
 ) -> Resource | None:
     for rule in rules:
-        if _is_named(rule, name) and _matches(rule, place, place.resource):
-            return place.resource
+        if _is_named(rule, name) and _matches(rule, target, target.resource):
+            return target.resource
     for rule in rules:
         for other in equivalents:
-            if _is_named(rule, name) and _matches(rule, place, other):
+            if _is_named(rule, name) and _matches(rule, target, other):
                 return other
     return None
 
@@ -122,15 +124,15 @@ def _is_named(rule: Json, name: str | None) -> bool:
     return name is None or not wanted or name in wanted
 
 
-def _matches(rule: Json, place: Place, resource: Resource) -> bool:
+def _matches(rule: Json, target: RequestTarget, resource: Resource) -> bool:
     return (
-        _has(rule, "operations", place.verb.upper())
+        _has(rule, "operations", target.verb.upper())
         and _has(rule, "apiGroups", resource.group)
         and _has(rule, "apiVersions", resource.version)
         and _is_in_scope(rule.get("scope") or ANY, resource)
         and any(
-            _means(wanted, resource.plural, place.subresource)
-            for wanted in trees.items(rule, "resources")
+            _matches_resource(pattern, resource.plural, target.subresource)
+            for pattern in trees.items(rule, "resources")
         )
     )
 
@@ -144,7 +146,7 @@ def _is_in_scope(scope: str, resource: Resource) -> bool:
     return scope == ANY or (scope == "Namespaced") == resource.namespaced
 
 
-def _means(wanted: str, plural: str, subresource: str) -> bool:
+def _matches_resource(wanted: str, plural: str, subresource: str) -> bool:
     """Match a resource against a pattern: `pods`, `pods/log`, `pods/*`, `*/status` or `*/*`."""
     resource, _, part = wanted.partition("/")
     return resource in (ANY, plural) and part in (ANY, subresource)

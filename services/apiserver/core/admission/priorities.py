@@ -44,24 +44,28 @@ def classes(found: Iterable[Json]) -> PriorityClasses:
     return PriorityClasses(by_name, min(defaults, key=lambda each: each.value, default=None))
 
 
-def settle(spec: Json, found: PriorityClass) -> str:
+def set_priority(spec: Json, priority_class: PriorityClass) -> str:
     """Set a pod's priority from its class. Return the reason for rejection, or ""."""
-    given = spec.get("priority")
-    if given is not None and given != found.value:
+    pod_priority = spec.get("priority")
+    if pod_priority is not None and pod_priority != priority_class.value:
         return (
-            f"the integer value of priority ({given}) must not be provided in pod spec; priority "
-            f"admission controller computed {found.value} from the given PriorityClass name"
+            f"the integer value of priority ({pod_priority}) must not be provided in pod spec; priority "
+            f"admission controller computed {priority_class.value} from the given PriorityClass name"
         )
     policy = spec.get("preemptionPolicy")
-    if found.preemption_policy and policy is not None and policy != found.preemption_policy:
+    if (
+        priority_class.preemption_policy
+        and policy is not None
+        and policy != priority_class.preemption_policy
+    ):
         return (
             f"the string value of PreemptionPolicy ({policy}) must not be provided in pod spec; "
-            f"priority admission controller computed {found.preemption_policy} from the given "
+            f"priority admission controller computed {priority_class.preemption_policy} from the given "
             "PriorityClass name"
         )
-    if found.name:
-        spec["priorityClassName"] = found.name
-    spec["priority"] = found.value
-    if found.preemption_policy:
-        spec["preemptionPolicy"] = found.preemption_policy
+    if priority_class.name:
+        spec["priorityClassName"] = priority_class.name
+    spec["priority"] = priority_class.value
+    if priority_class.preemption_policy:
+        spec["preemptionPolicy"] = priority_class.preemption_policy
     return ""

@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from ..resources.requirements import is_extended
 
-NODE_TROUBLES: Final = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+NODE_FAILURE_TAINTS: Final = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 _NO_EXECUTE: Final = "NoExecute"
 
 
@@ -21,7 +21,7 @@ def missing(present: Iterable[Json], seconds: int) -> list[Json]:
     present = list(present)
     return [
         {"key": key, "operator": "Exists", "effect": _NO_EXECUTE, "tolerationSeconds": seconds}
-        for key in NODE_TROUBLES
+        for key in NODE_FAILURE_TAINTS
         if not any(
             each.get("key") in (key, None, "") and each.get("effect") in (_NO_EXECUTE, None, "")
             for each in present
@@ -29,9 +29,9 @@ def missing(present: Iterable[Json], seconds: int) -> list[Json]:
     ]
 
 
-def for_devices(spec: Json) -> list[Json]:
+def for_extended_resources(spec: Json) -> list[Json]:
     """Return a pod's tolerations, plus one for each extended resource that it requests."""
-    wanted = {
+    resources = {
         name
         for part in ("containers", "initContainers")
         for container in trees.items(spec, part)
@@ -39,7 +39,7 @@ def for_devices(spec: Json) -> list[Json]:
         if is_extended(name)
     }
     found = trees.items(spec, "tolerations")
-    for key in sorted(wanted):
+    for key in sorted(resources):
         added = {"key": key, "operator": "Exists", "effect": "NoSchedule"}
         same = [_identity(each) == _identity(added) for each in found]
         found = [added if is_same else each for each, is_same in zip(found, same, strict=True)] + (
@@ -50,19 +50,19 @@ def for_devices(spec: Json) -> list[Json]:
 
 def merged(first: Sequence[Json], second: Sequence[Json]) -> list[Json]:
     """Merge two lists of tolerations, dropping those that another one covers."""
-    everything, kept = [*first, *second], list[Json]()
-    for index, each in enumerate(everything):
-        later = (other for other in everything[index + 1 :] if other != each)
-        if any(covers(other, each) for other in kept):
+    combined, result = [*first, *second], list[Json]()
+    for index, each in enumerate(combined):
+        later = (other for other in combined[index + 1 :] if other != each)
+        if any(covers(other, each) for other in result):
             continue
         if not any(covers(other, each) for other in later):
-            kept.append(each)
-    return kept
+            result.append(each)
+    return result
 
 
 def are_allowed(found: Sequence[Json], allowed: Sequence[Json]) -> bool:
     """Return whether every toleration is covered by an allowed one."""
-    return not allowed or all(any(covers(most, each) for most in allowed) for each in found)
+    return not allowed or all(any(covers(limit, each) for limit in allowed) for each in found)
 
 
 def covers(wide: Json, narrow: Json) -> bool:
@@ -75,8 +75,8 @@ def covers(wide: Json, narrow: Json) -> bool:
         return False
     if effect and (narrow.get("effect") or "") != effect:
         return False
-    ever = float("inf")
-    longest, seconds = (each.get("tolerationSeconds", ever) for each in (wide, narrow))
+    forever = float("inf")
+    longest, seconds = (each.get("tolerationSeconds", forever) for each in (wide, narrow))
     if effect == _NO_EXECUTE and seconds > longest:
         return False
     if exists:

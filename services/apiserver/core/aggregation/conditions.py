@@ -30,17 +30,19 @@ LOCAL: Final = Condition("True", "Local", "Local APIServices are always availabl
 PASSED: Final = Condition("True", "Passed", "all checks passed")
 
 
-def unanswered(why: str) -> Condition:
+def discovery_failed(message: str) -> Condition:
     """Return the condition for a failed discovery check."""
-    return Condition("False", "FailedDiscoveryCheck", why)
+    return Condition("False", "FailedDiscoveryCheck", message)
 
 
-def obstacle(reference: Json, service: Json | None, slices: Sequence[Json]) -> Condition | None:
+def check_service(
+    reference: Json, service: Json | None, slices: Sequence[Json]
+) -> Condition | None:
     """Check the APIService's Service and endpoints. Return the failure condition, or None."""
     name, namespace = reference["name"], reference["namespace"]
-    which, port = f'service/{name} in "{namespace}"', reference.get("port") or HTTPS_PORT
+    description, port = f'service/{name} in "{namespace}"', reference.get("port") or HTTPS_PORT
     if service is None:
-        return Condition("False", "ServiceNotFound", f"{which} is not present")
+        return Condition("False", "ServiceNotFound", f"{description} is not present")
     if (trees.text(service, "spec.type") or "ClusterIP") != "ClusterIP":
         return None
     names = [
@@ -49,12 +51,14 @@ def obstacle(reference: Json, service: Json | None, slices: Sequence[Json]) -> C
         if each["port"] == port
     ]
     if not names:
-        return Condition("False", "ServicePortError", f"{which} is not listening on port {port}")
+        return Condition(
+            "False", "ServicePortError", f"{description} is not listening on port {port}"
+        )
     if not slices:
-        message = f"cannot find endpointslices for {which}"
+        message = f"cannot find endpointslices for {description}"
         return Condition("False", "EndpointsNotFound", message)
-    if not any(_is_ready(piece, names[0]) for piece in slices):
-        message = f'endpointslices for {which} have no addresses with port name "{names[0]}"'
+    if not any(_is_ready(endpoint_slice, names[0]) for endpoint_slice in slices):
+        message = f'endpointslices for {description} have no addresses with port name "{names[0]}"'
         return Condition("False", "MissingEndpoints", message)
     return None
 
@@ -68,13 +72,13 @@ def is_available(apiservice: Json) -> bool:
 def with_condition(apiservice: Json, new: Condition, now: datetime) -> Json | None:
     """Return the APIService with the condition set, or None if it is unchanged."""
     old = _current(apiservice)
-    said = {"status": new.status, "reason": new.reason, "message": new.message}
-    if old is not None and said.items() <= old.items():
+    fields = {"status": new.status, "reason": new.reason, "message": new.message}
+    if old is not None and fields.items() <= old.items():
         return None
     since = timestamps.format(now)
     if old is not None and old.get("status") == new.status:
         since = old.get("lastTransitionTime") or since
-    condition = {"type": AVAILABLE, "lastTransitionTime": since, **said}
+    condition = {"type": AVAILABLE, "lastTransitionTime": since, **fields}
     conditions: list[Any] = [
         condition if each is old else each for each in trees.items(apiservice, "status.conditions")
     ]
@@ -91,11 +95,12 @@ def _current(apiservice: Json) -> Json | None:
     return None
 
 
-def _is_ready(piece: Json, port_name: str) -> bool:
+def _is_ready(endpoint_slice: Json, port_name: str) -> bool:
     has_port = any(
         (port.get("name") or "") == port_name and port.get("port")
-        for port in trees.items(piece, "ports")
+        for port in trees.items(endpoint_slice, "ports")
     )
     return has_port and any(
-        trees.at(each, "conditions.ready") is not False for each in trees.items(piece, "endpoints")
+        trees.at(each, "conditions.ready") is not False
+        for each in trees.items(endpoint_slice, "endpoints")
     )

@@ -25,7 +25,7 @@ CURRENT, STALE = "Current", "Stale"
 
 
 @dataclass(frozen=True, slots=True)
-class Described:
+class GroupVersionDiscovery:
     """Discovery information for a group version served by an extension API server."""
 
     group: str
@@ -75,7 +75,7 @@ def of_list(resources: Json) -> tuple[Json, ...]:
         name, _, part = each["name"].partition("/")
         scope = "Namespaced" if each.get("namespaced") else "Cluster"
         if not part:
-            found[name] = _described(each, name, scope)
+            found[name] = _resource_entry(each, name, scope)
             continue
         parent = found.setdefault(name, {"resource": name, "scope": scope, "responseKind": _KIND})
         parent.setdefault("subresources", []).append(
@@ -91,8 +91,8 @@ def _kind(found: Json) -> Json:
     return {key: found.get(key) or "" for key in _KIND}
 
 
-def _described(found: Json, name: str, scope: str) -> Json:
-    made: Json = {
+def _resource_entry(found: Json, name: str, scope: str) -> Json:
+    resource: Json = {
         "resource": name,
         "responseKind": _kind(found),
         "scope": scope,
@@ -100,7 +100,7 @@ def _described(found: Json, name: str, scope: str) -> Json:
         "verbs": found.get("verbs") or [],
     }
     optional: dict[str, Any] = {key: found.get(key) for key in ("shortNames", "categories")}
-    return {**made, **{key: value for key, value in optional.items() if value}}
+    return {**resource, **{key: value for key, value in optional.items() if value}}
 
 
 def _with_kinds(found: Json) -> Json:
@@ -109,5 +109,5 @@ def _with_kinds(found: Json) -> Json:
         {**each, "responseKind": each.get("responseKind") or _KIND}
         for each in trees.items(found, "subresources")
     ]
-    made = {**found, "responseKind": found.get("responseKind") or _KIND}
-    return {**made, "subresources": parts} if parts else made
+    resource = {**found, "responseKind": found.get("responseKind") or _KIND}
+    return {**resource, "subresources": parts} if parts else resource

@@ -61,14 +61,14 @@ class Changes:
     missing: tuple[Json, ...]
     left: tuple[str, ...]
     """Names of APIServices whose group version is no longer served."""
-    unmarked: tuple[Json, ...]
+    status_updates: tuple[Json, ...]
     """Local APIServices that lacked the Available condition, with the condition set."""
 
 
 def changes(
     built_in: Iterable[tuple[str, str]],
     custom: Iterable[tuple[str, str]],
-    there: Mapping[str, Json],
+    existing: Mapping[str, Json],
     now: datetime,
 ) -> Changes:
     """Compare the served (group, version) pairs with the existing APIServices, keyed by name."""
@@ -77,19 +77,19 @@ def changes(
     missing = [
         _registered(name, *wanted[name], now)
         for name in sorted(wanted)
-        if name not in there and wanted[name][0] not in _UNREGISTERED
+        if name not in existing and wanted[name][0] not in _UNREGISTERED
     ]
-    left = [
+    obsolete = [
         name
-        for name, found in there.items()
+        for name, found in existing.items()
         if name not in wanted and trees.labels_of(found).get(MANAGED) == ALWAYS
     ]
-    unmarked = [
+    status_updates = [
         with_condition(found, LOCAL, now)
-        for name, found in there.items()
-        if trees.at(found, "spec.service") is None and name not in left
+        for name, found in existing.items()
+        if trees.at(found, "spec.service") is None and name not in obsolete
     ]
-    return Changes(tuple(missing), tuple(left), tuple(each for each in unmarked if each))
+    return Changes(tuple(missing), tuple(obsolete), tuple(each for each in status_updates if each))
 
 
 def group_priority(group: str) -> int:
@@ -106,6 +106,6 @@ def _registered(name: str, group: str, version: str, managed: str, now: datetime
         "versionPriority": version_priority,
     }
     spec |= {"group": group, "version": version} if group else {"version": version}
-    made = with_condition({"spec": spec}, LOCAL, now)
-    assert made is not None
-    return {"metadata": {"name": name, "labels": {MANAGED: managed}}, **made}
+    apiservice = with_condition({"spec": spec}, LOCAL, now)
+    assert apiservice is not None
+    return {"metadata": {"name": name, "labels": {MANAGED: managed}}, **apiservice}

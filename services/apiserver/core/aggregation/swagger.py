@@ -12,39 +12,39 @@ _PARTS: Final = ("definitions", "parameters")
 """The sections that `$ref` can point to, as in `#/definitions/NAME`."""
 
 
-def merged(ours: Json, others: Mapping[str, Json]) -> Json:
+def merged(local: Json, others: Mapping[str, Json]) -> Json:
     """Merge the other documents' paths, and everything they reference, into the local document.
 
     `others` is keyed by each server's path prefix, such as `apis/example.com/v1`. Conflicting names
     are renamed.
     """
-    whole = {**ours, "paths": dict(ours["paths"])}
+    result = {**local, "paths": dict(local["paths"])}
     for part in _PARTS:
-        whole[part] = dict(ours.get(part) or {})
+        result[part] = dict(local.get(part) or {})
     for root, document in others.items():
         paths = {
             path: item
             for path, item in (document.get("paths") or {}).items()
-            if f"{path}/".startswith(f"/{root}/") and path not in whole["paths"]
+            if f"{path}/".startswith(f"/{root}/") and path not in result["paths"]
         }
-        names = _names(whole, document, _reachable(document, paths))
-        for (part, name), given in names.items():
-            whole[part][given] = _renamed(document[part][name], names)
+        names = _names(result, document, _reachable(document, paths))
+        for (part, name), new_name in names.items():
+            result[part][new_name] = _renamed(document[part][name], names)
         for path, item in paths.items():
-            whole["paths"][path] = _renamed(item, names)
-    return whole
+            result["paths"][path] = _renamed(item, names)
+    return result
 
 
 def _reachable(document: Json, start: Any) -> list[tuple[str, str]]:
     """Return the transitive closure of a tree's references."""
     found: dict[tuple[str, str], None] = {}
-    waiting = list(_references(start))
-    while waiting:
-        part, name = reference = waiting.pop()
+    pending = list(_references(start))
+    while pending:
+        part, name = reference = pending.pop()
         if reference in found or name not in (document.get(part) or {}):
             continue
         found[reference] = None
-        waiting.extend(_references(document[part][name]))
+        pending.extend(_references(document[part][name]))
     return list(found)
 
 
@@ -67,38 +67,38 @@ def _split(target: str) -> tuple[str, str]:
 
 
 def _names(
-    whole: Json, document: Json, wanted: Sequence[tuple[str, str]]
+    result: Json, document: Json, wanted: Sequence[tuple[str, str]]
 ) -> dict[tuple[str, str], str]:
     """Return the merged name of each entry, renaming those that conflict with an existing one.
 
     An entry that references a conflicting entry is renamed too.
     """
-    others = {
+    conflicting = {
         (part, name)
         for part, name in wanted
-        if name in whole[part] and whole[part][name] != document[part][name]
+        if name in result[part] and result[part][name] != document[part][name]
     }
     is_complete = False
     while not is_complete:
         found = {
             (part, name)
             for part, name in wanted
-            if others.intersection(_references(document[part][name]))
+            if conflicting.intersection(_references(document[part][name]))
         }
-        is_complete = found <= others
-        others |= found
+        is_complete = found <= conflicting
+        conflicting |= found
     return {
-        (part, name): _free_name(whole[part], name) if (part, name) in others else name
+        (part, name): _free_name(result[part], name) if (part, name) in conflicting else name
         for part, name in wanted
     }
 
 
 def _free_name(taken: Mapping[str, Any], name: str) -> str:
-    given, number = name, 1
-    while given in taken:
+    new_name, number = name, 1
+    while new_name in taken:
         number += 1
-        given = f"{name}_v{number}"
-    return given
+        new_name = f"{name}_v{number}"
+    return new_name
 
 
 def _renamed(tree: Any, names: Mapping[tuple[str, str], str]) -> Any:

@@ -52,7 +52,7 @@ class Event:
     def __init__(
         self,
         detail: Detail,
-        asked: RequestInfo,
+        request: RequestInfo,
         user: AuditedUser | None,
         access: Access,
         version: str,
@@ -61,24 +61,24 @@ class Event:
         """`version` is the resource's API version; `user` is None if authentication failed."""
         self.detail = detail
         self.level = detail.level
-        self.audit_id = asked.audit_id
+        self.audit_id = request.audit_id
         self._received = timestamps.format_micro(now)
-        agent = asked.agent
+        agent = request.agent
         if len(agent) > AGENT_CHARS_MAX:
             agent = agent[:AGENT_CHARS_MAX] + "...TRUNCATED"
         self._head: Json = {
             "kind": "Event",
             "apiVersion": "audit.k8s.io/v1",
             "level": LEVELS[detail.level],
-            "auditID": asked.audit_id,
+            "auditID": request.audit_id,
         }
         self._request: Json = {
-            "requestURI": asked.uri,
+            "requestURI": request.uri,
             "verb": access.verb,
             "user": user_info(user) if user is not None else {},
         }
         self._source: Json = {
-            "sourceIPs": list(asked.sources),
+            "sourceIPs": list(request.sources),
             **({"userAgent": agent} if agent else {}),
         }
         self._object = {} if access.path else _reference(access, version)
@@ -101,7 +101,7 @@ class Event:
                 if found and not self._object.get(key):
                     self._object[key] = found
         if self.level >= REQUEST:
-            self._bodies["requestObject"] = self._shown(body)
+            self._bodies["requestObject"] = self._logged_body(body)
 
     def answered(self, code: int, body: Any = None, why: str = "") -> None:
         """Record the response; `message` is used if the body is not a Status."""
@@ -121,7 +121,7 @@ class Event:
                 "code": code,
             }
         if self.level >= RESPONSE and body is not None:
-            self._bodies["responseObject"] = self._shown(body)
+            self._bodies["responseObject"] = self._logged_body(body)
 
     @property
     def code(self) -> int:
@@ -151,19 +151,19 @@ class Event:
             **({"annotations": dict(self.annotations)} if self.annotations else {}),
         }
 
-    def _shown(self, body: Any) -> Any:
+    def _logged_body(self, body: Any) -> Any:
         if not self.detail.omits_managed_fields or not isinstance(body, dict):
             return body
-        shown = _without_managers(body)
+        stripped = _without_managed_fields(body)
         for key, inner in (("items", ""), ("rows", "object")):
             if isinstance(body.get(key), list):
-                shown[key] = [
-                    {**each, inner: _without_managers(each.get(inner) or {})}
+                stripped[key] = [
+                    {**each, inner: _without_managed_fields(each.get(inner) or {})}
                     if inner
-                    else _without_managers(each)
+                    else _without_managed_fields(each)
                     for each in body[key]
                 ]
-        return shown
+        return stripped
 
 
 def user_info(user: AuditedUser) -> Json:
@@ -199,7 +199,7 @@ def _ordered(reference: Json) -> Json:
     return {key: reference[key] for key in _REFERENCE if reference.get(key)}
 
 
-def _without_managers(tree: Json) -> Json:
+def _without_managed_fields(tree: Json) -> Json:
     metadata = trees.members(tree, "metadata")
     if "managedFields" not in metadata:
         return dict(tree)

@@ -66,13 +66,15 @@ def app_armor_profile(metadata: Json, spec: Json) -> Finding | None:
         and value not in ("", "runtime/default")
         and not value.startswith("localhost/")
     )
-    who = [parts.setters(bad, pod=bad_pod)] if bad or bad_pod else []
+    subjects = [parts.setters(bad, pod=bad_pod)] if bad or bad_pod else []
     if annotations:
-        who.append(parts.plural("annotation", annotations))
-    if not who:
+        subjects.append(parts.plural("annotation", annotations))
+    if not subjects:
         return None
     values += annotations
-    detail = f"{' and '.join(who)} must not set AppArmor profile type to {parts.quoted(values)}"
+    detail = (
+        f"{' and '.join(subjects)} must not set AppArmor profile type to {parts.quoted(values)}"
+    )
     return Finding(parts.plural("forbidden AppArmor profile", values), detail)
 
 
@@ -104,8 +106,10 @@ def capabilities(_: Json, spec: Json) -> Finding | None:
             found |= added
     if not bad:
         return None
-    what = f"{parts.quoted(sorted(found))} in securityContext.capabilities.add"
-    return Finding("non-default capabilities", f"{parts.listed(bad)} must not include {what}")
+    detail_text = f"{parts.quoted(sorted(found))} in securityContext.capabilities.add"
+    return Finding(
+        "non-default capabilities", f"{parts.listed(bad)} must not include {detail_text}"
+    )
 
 
 def host_namespaces(_: Json, spec: Json) -> Finding | None:
@@ -125,16 +129,16 @@ def host_ports(_: Json, spec: Json) -> Finding | None:
     """Forbid host ports."""
     bad, found = [], set[str]()
     for container in parts.containers(spec):
-        taken = {str(port["hostPort"]) for port in _ports(container) if port.get("hostPort")}
-        if taken:
+        used_ports = {str(port["hostPort"]) for port in _ports(container) if port.get("hostPort")}
+        if used_ports:
             bad.append(container.get("name") or "")
-            found |= taken
+            found |= used_ports
     if not bad:
         return None
     use = "uses" if len(bad) == 1 else "use"
     ports = sorted(found)
-    what = f"{parts.plural('hostPort', ports)} {', '.join(ports)}"
-    return Finding("hostPort", f"{parts.listed(bad)} {use} {what}")
+    detail_text = f"{parts.plural('hostPort', ports)} {', '.join(ports)}"
+    return Finding("hostPort", f"{parts.listed(bad)} {use} {detail_text}")
 
 
 def _ports(container: Json) -> list[Json]:
@@ -152,8 +156,10 @@ def probed_hosts(_: Json, spec: Json) -> Finding | None:
         return None
     use = "uses" if len(bad) == 1 else "use"
     hosts_found = sorted(found)
-    what = f"{parts.plural('probe or lifecycle host', hosts_found)} {parts.quoted(hosts_found)}"
-    return Finding("probe or lifecycle host", f"{parts.listed(sorted(bad))} {use} {what}")
+    detail_text = (
+        f"{parts.plural('probe or lifecycle host', hosts_found)} {parts.quoted(hosts_found)}"
+    )
+    return Finding("probe or lifecycle host", f"{parts.listed(sorted(bad))} {use} {detail_text}")
 
 
 def _hosts(container: Json) -> Iterator[str]:
@@ -169,8 +175,8 @@ def privileged(_: Json, spec: Json) -> Finding | None:
     found = [each for each in parts.containers(spec) if parts.context(each, "privileged")]
     if not found:
         return None
-    who = parts.listed(parts.names(found))
-    return Finding("privileged", f"{who} must not set securityContext.privileged=true")
+    subjects = parts.listed(parts.names(found))
+    return Finding("privileged", f"{subjects} must not set securityContext.privileged=true")
 
 
 def proc_mount(_: Json, spec: Json) -> Finding | None:
@@ -182,40 +188,42 @@ def proc_mount(_: Json, spec: Json) -> Finding | None:
     }
     if not found:
         return None
-    what = parts.quoted(sorted({*found.values()}))
-    who = parts.listed([*found])
-    return Finding("procMount", f"{who} must not set securityContext.procMount to {what}")
+    detail_text = parts.quoted(sorted({*found.values()}))
+    subjects = parts.listed([*found])
+    return Finding(
+        "procMount", f"{subjects} must not set securityContext.procMount to {detail_text}"
+    )
 
 
 def proc_mount_35(metadata: Json, spec: Json) -> Finding | None:
     """Like `proc_mount`, but exempt pods that run in a user namespace."""
-    return None if parts.has_own_users(spec) else proc_mount(metadata, spec)
+    return None if parts.has_user_namespace(spec) else proc_mount(metadata, spec)
 
 
 def _selinux(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
     """Forbid setting the SELinux user or role, and restrict the type."""
     holders = [(spec, True), *((each, False) for each in parts.containers(spec))]
-    bad_pod, bad, types, said = False, list[str](), set[str](), set[str]()
+    bad_pod, bad, types, forbidden_fields = False, list[str](), set[str](), set[str]()
     for holder, is_pod in holders:
         options = parts.context(holder, "seLinuxOptions")
         if options is None:
             continue
-        wrong = {key for key in ("user", "role") if options.get(key)}
+        set_fields = {key for key in ("user", "role") if options.get(key)}
         if (options.get("type") or "") not in allowed:
             types.add(options["type"])
-        elif not wrong:
+        elif not set_fields:
             continue
-        said |= wrong
+        forbidden_fields |= set_fields
         if is_pod:
             bad_pod = True
         else:
             bad.append(holder.get("name") or "")
     if not bad and not bad_pod:
         return None
-    what = [parts.listed(sorted(types), "type")] if types else []
-    what += [f"{key} may not be set" for key in ("user", "role") if key in said]
-    who = parts.setters(bad, pod=bad_pod)
-    detail = f"{who} set forbidden securityContext.seLinuxOptions: {'; '.join(what)}"
+    detail_text = [parts.listed(sorted(types), "type")] if types else []
+    detail_text += [f"{key} may not be set" for key in ("user", "role") if key in forbidden_fields]
+    subjects = parts.setters(bad, pod=bad_pod)
+    detail = f"{subjects} set forbidden securityContext.seLinuxOptions: {'; '.join(detail_text)}"
     return Finding("seLinuxOptions", detail)
 
 
@@ -241,8 +249,8 @@ def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
     )
     if not found:
         return None
-    what = parts.plural("annotation", found)
-    return Finding("seccompProfile", f"forbidden {what} {', '.join(found)}")
+    detail_text = parts.plural("annotation", found)
+    return Finding("seccompProfile", f"forbidden {detail_text} {', '.join(found)}")
 
 
 def seccomp_profile(_: Json, spec: Json) -> Finding | None:
@@ -250,8 +258,10 @@ def seccomp_profile(_: Json, spec: Json) -> Finding | None:
     bad_pod, bad, values = _profiles(spec, "seccompProfile")
     if not bad and not bad_pod:
         return None
-    what = f"securityContext.seccompProfile.type to {parts.quoted(values)}"
-    return Finding("seccompProfile", f"{parts.setters(bad, pod=bad_pod)} must not set {what}")
+    detail_text = f"securityContext.seccompProfile.type to {parts.quoted(values)}"
+    return Finding(
+        "seccompProfile", f"{parts.setters(bad, pod=bad_pod)} must not set {detail_text}"
+    )
 
 
 def _sysctls(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
@@ -275,5 +285,5 @@ def windows_host_process(_: Json, spec: Json) -> Finding | None:
     bad_pod = bool(parts.context(spec, path))
     if not bad and not bad_pod:
         return None
-    what = "securityContext.windowsOptions.hostProcess=true"
-    return Finding("hostProcess", f"{parts.setters(bad, pod=bad_pod)} must not set {what}")
+    detail_text = "securityContext.windowsOptions.hostProcess=true"
+    return Finding("hostProcess", f"{parts.setters(bad, pod=bad_pod)} must not set {detail_text}")

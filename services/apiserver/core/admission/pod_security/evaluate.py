@@ -50,11 +50,11 @@ _RESTRICTED: Final[Mapping[str, Mapping[int, Check]]] = {
     "restrictedVolumes": {0: restricted.volumes},
     "runAsNonRoot": {
         0: restricted.run_as_non_root,
-        35: restricted.unless(parts.has_own_users, restricted.run_as_non_root),
+        35: restricted.unless(parts.has_user_namespace, restricted.run_as_non_root),
     },
     "runAsUser": {
         23: restricted.run_as_user,
-        35: restricted.unless(parts.has_own_users, restricted.run_as_user),
+        35: restricted.unless(parts.has_user_namespace, restricted.run_as_user),
     },
     "seccompProfile_restricted": {
         19: restricted.seccomp_profile,
@@ -81,18 +81,18 @@ def findings(level: Level, metadata: Json, spec: Json) -> list[Finding]:
 @lru_cache(maxsize=64)
 def _checks(level: Level) -> tuple[Check, ...]:
     version = _NEWEST if level.version == LATEST else min(int(level.version[3:]), _NEWEST)
-    usual, strict = _as_of(_BASELINE, version), _as_of(_RESTRICTED, version)
+    baseline_checks, restricted_checks = _as_of(_BASELINE, version), _as_of(_RESTRICTED, version)
     if level.name == BASELINE:
-        return tuple(usual.values())
-    for name in strict:
-        usual.pop(_REPLACED.get(name, ""), None)
-    return (*usual.values(), *strict.values())
+        return tuple(baseline_checks.values())
+    for name in restricted_checks:
+        baseline_checks.pop(_REPLACED.get(name, ""), None)
+    return (*baseline_checks.values(), *restricted_checks.values())
 
 
 def _as_of(checks: Mapping[str, Mapping[int, Check]], version: int) -> dict[str, Check]:
     found = {}
     for name, versions in checks.items():
-        in_force = [since for since in versions if since <= version]
-        if in_force:
-            found[name] = versions[max(in_force)]
+        applicable = [since for since in versions if since <= version]
+        if applicable:
+            found[name] = versions[max(applicable)]
     return found

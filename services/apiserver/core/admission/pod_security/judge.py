@@ -31,30 +31,30 @@ def judge(pod: Json, policy: Policy, faults: Sequence[Cause], *, is_pod: bool) -
     metadata, spec = trees.members(pod, "metadata"), trees.members(pod, "spec")
     verdict = Verdict()
     if faults:
-        said = [f"{cause.field}: {cause.message}" for cause in faults]
-        text = said[0] if len(said) == 1 else f"[{', '.join(said)}]"
+        errors = [f"{cause.field}: {cause.message}" for cause in faults]
+        text = errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]"
         verdict.annotations["error"] = f"Failed to parse policy: {text}"
-    found = {level: _said(level, metadata, spec) for level in (policy.audit, policy.warn)}
+    found = {level: _violations(level, metadata, spec) for level in (policy.audit, policy.warn)}
     if is_pod:
         verdict.annotations["enforce-policy"] = str(policy.enforce)
-        if said_of := found.get(policy.enforce) or _said(policy.enforce, metadata, spec):
-            verdict.refusal = f'violates PodSecurity "{policy.enforce}": {said_of}'
+        if violations := found.get(policy.enforce) or _violations(policy.enforce, metadata, spec):
+            verdict.refusal = f'violates PodSecurity "{policy.enforce}": {violations}'
     if found[policy.audit]:
-        verdict.annotations["audit-violations"] = _would(policy.audit, found[policy.audit])
+        verdict.annotations["audit-violations"] = _would_violate(policy.audit, found[policy.audit])
     if found[policy.warn] and not verdict.refusal:
-        verdict.warning = _would(policy.warn, found[policy.warn])
+        verdict.warning = _would_violate(policy.warn, found[policy.warn])
     return verdict
 
 
-def _said(level: Level, metadata: Json, spec: Json) -> str:
+def _violations(level: Level, metadata: Json, spec: Json) -> str:
     return ", ".join(map(str, evaluate.findings(level, metadata, spec)))
 
 
-def _would(level: Level, said: str) -> str:
-    return f'would violate PodSecurity "{level}": {said}'
+def _would_violate(level: Level, errors: str) -> str:
+    return f'would violate PodSecurity "{level}": {errors}'
 
 
-def matters(new: Json | None, old: Json | None) -> bool:
+def is_significant_update(new: Json | None, old: Json | None) -> bool:
     """Return whether an update needs re-evaluation: it changes images or the number of
     containers.
     """
@@ -71,7 +71,7 @@ def matters(new: Json | None, old: Json | None) -> bool:
     )
 
 
-def by_importance(pods: Iterable[Json]) -> list[Json]:
+def prioritize_pods(pods: Iterable[Json]) -> list[Json]:
     """Order pods so that one pod per controller comes first, followed by the remaining replicas."""
     first, others, owners = list[Json](), list[Json](), set[str]()
     for pod in pods:
@@ -86,7 +86,7 @@ def by_importance(pods: Iterable[Json]) -> list[Json]:
     return first + others
 
 
-class Existing:
+class ExistingPodsCheck:
     """Collects the violations of a new enforce level among a namespace's existing pods."""
 
     def __init__(self, namespace: str, level: Level) -> None:
@@ -101,30 +101,30 @@ class Existing:
         spec = trees.members(pod, "spec")
         found = evaluate.findings(self._level, trees.members(pod, "metadata"), spec)
         if found:
-            said, name = ", ".join(each.reason for each in found), trees.name_of(pod)
-            self._counts[said] += 1
-            self._first[said] = min(name, self._first.get(said, name))
+            errors, name = ", ".join(each.reason for each in found), trees.name_of(pod)
+            self._counts[errors] += 1
+            self._first[errors] = min(name, self._first.get(errors, name))
 
-    def warnings(self, seen: int, total: int) -> list[str]:
+    def warnings(self, checked: int, total: int) -> list[str]:
         """Return the warnings after `checked` of `total` pods were evaluated."""
-        said = []
-        if seen < total:
-            said.append(
+        errors = []
+        if checked < total:
+            errors.append(
                 "new PodSecurity enforce level only checked against the first "
-                f"{seen} of {total} existing pods"
+                f"{checked} of {total} existing pods"
             )
         if self._counts:
-            said.append(
+            errors.append(
                 f'existing pods in namespace "{self._namespace}" violate the new PodSecurity '
                 f'enforce level "{self._level}"'
             )
-        return said + sorted(
-            f"{self._first[what]}{_others(count - 1)}: {what}"
-            for what, count in self._counts.items()
+        return errors + sorted(
+            f"{self._first[reasons]}{_other_pods_suffix(count - 1)}: {reasons}"
+            for reasons, count in self._counts.items()
         )
 
 
-def _others(count: int) -> str:
+def _other_pods_suffix(count: int) -> str:
     if not count:
         return ""
     return f" (and {count} other pod{'s' if count > 1 else ''})"

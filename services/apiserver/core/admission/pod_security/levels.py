@@ -76,8 +76,10 @@ def policy_of(labels: Mapping[str, str], default: Policy) -> tuple[Policy, list[
                 faults.append(_fault(f"{mode}-version", version, _VERSIONS))
                 version = LATEST
             found[mode] = replace(found[mode], version=version)
-    is_stated = labels.get(f"{PREFIX}enforce") in LEVELS and f"{PREFIX}warn" not in labels
-    if is_stated and found["enforce"].rank > found["warn"].rank:
+    warn_follows_enforce = (
+        labels.get(f"{PREFIX}enforce") in LEVELS and f"{PREFIX}warn" not in labels
+    )
+    if warn_follows_enforce and found["enforce"].rank > found["warn"].rank:
         found["warn"] = replace(found["warn"], name=found["enforce"].name)
         if f"{PREFIX}warn-version" not in labels:
             found["warn"] = found["enforce"]
@@ -121,19 +123,21 @@ def checks_pods(new: Policy, old: Policy) -> bool:
     return not is_same_version or new.enforce.rank > old.enforce.rank
 
 
-def said_of_exempt(name: str, policy: Policy, default: Policy, labels: Mapping[str, str]) -> str:
+def exempt_namespace_warning(
+    name: str, policy: Policy, default: Policy, labels: Mapping[str, str]
+) -> str:
     """Return the warning for Pod Security labels on an exempt namespace, or "" if none is
     needed.
     """
     if policy.is_privileged or policy == default:
         return ""
-    said = [
+    modes = [
         f"{mode}={getattr(policy, mode)}"
         for mode in MODES
         if getattr(policy, mode).name != PRIVILEGED
         and any(f"{PREFIX}{mode}{part}" in labels for part in ("", "-version"))
     ]
     return (
-        f'namespace "{name}" is exempt from Pod Security, and the policy ({", ".join(said)}) '
+        f'namespace "{name}" is exempt from Pod Security, and the policy ({", ".join(modes)}) '
         "will be ignored"
     )

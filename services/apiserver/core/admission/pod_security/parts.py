@@ -46,14 +46,14 @@ def quoted(texts: Sequence[str]) -> str:
     return ", ".join(f'"{text}"' for text in texts)
 
 
-def listed(found: Sequence[str], what: str = "container") -> str:
+def listed(found: Sequence[str], noun: str = "container") -> str:
     """Return `container "a"`, or `containers "a", "b"`."""
-    return f"{plural(what, found)} {quoted(found)}"
+    return f"{plural(noun, found)} {quoted(found)}"
 
 
-def plural(what: str, found: Sequence[Any]) -> str:
+def plural(noun: str, found: Sequence[Any]) -> str:
     """Pluralize a noun unless there is exactly one item."""
-    return what if len(found) == 1 else f"{what}s"
+    return noun if len(found) == 1 else f"{noun}s"
 
 
 def setters(found: Sequence[str], *, pod: bool) -> str:
@@ -66,6 +66,6 @@ def is_windows(spec: Json) -> bool:
     return trees.text(spec, "os.name") == "windows"
 
 
-def has_own_users(spec: Json) -> bool:
+def has_user_namespace(spec: Json) -> bool:
     """Return whether the pod runs in a user namespace (`hostUsers: false`)."""
     return spec.get("hostUsers") is False

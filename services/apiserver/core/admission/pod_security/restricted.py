@@ -57,21 +57,21 @@ def allow_privilege_escalation(_: Json, spec: Json) -> Finding | None:
 
 def capabilities(_: Json, spec: Json) -> Finding | None:
     """Require dropping ALL capabilities; only NET_BIND_SERVICE may be added back."""
-    keeping, adding, added = list[str](), list[str](), set[str]()
+    not_dropping, adding, added = list[str](), list[str](), set[str]()
     for container in parts.containers(spec):
         found = parts.context(container, "capabilities") or {}
         if "ALL" not in (found.get("drop") or ()):
-            keeping.append(container.get("name") or "")
-        if wrong := {*(found.get("add") or ())} - {"NET_BIND_SERVICE"}:
+            not_dropping.append(container.get("name") or "")
+        if forbidden := {*(found.get("add") or ())} - {"NET_BIND_SERVICE"}:
             adding.append(container.get("name") or "")
-            added |= wrong
-    said, path = [], "securityContext.capabilities"
-    if keeping:
-        said.append(f'{parts.listed(keeping)} must set {path}.drop=["ALL"]')
+            added |= forbidden
+    details, path = [], "securityContext.capabilities"
+    if not_dropping:
+        details.append(f'{parts.listed(not_dropping)} must set {path}.drop=["ALL"]')
     if adding:
-        what = parts.quoted(sorted(added))
-        said.append(f"{parts.listed(adding)} must not include {what} in {path}.add")
-    return Finding("unrestricted capabilities", "; ".join(said)) if said else None
+        values_text = parts.quoted(sorted(added))
+        details.append(f"{parts.listed(adding)} must not include {values_text} in {path}.add")
+    return Finding("unrestricted capabilities", "; ".join(details)) if details else None
 
 
 def volumes(_: Json, spec: Json) -> Finding | None:
@@ -80,45 +80,47 @@ def volumes(_: Json, spec: Json) -> Finding | None:
     for volume in trees.items(spec, "volumes"):
         if not any(volume.get(key) is not None for key in _VOLUMES):
             bad.append(volume.get("name") or "")
-            held = (key for key in _OTHER_VOLUMES if volume.get(key) is not None)
-            found.add(next(held, "unknown"))
+            volume_types = (key for key in _OTHER_VOLUMES if volume.get(key) is not None)
+            found.add(next(volume_types, "unknown"))
     if not bad:
         return None
     use = "uses" if len(bad) == 1 else "use"
-    what = parts.listed(sorted(found), "restricted volume type")
-    return Finding("restricted volume types", f"{parts.listed(bad, 'volume')} {use} {what}")
+    values_text = parts.listed(sorted(found), "restricted volume type")
+    return Finding("restricted volume types", f"{parts.listed(bad, 'volume')} {use} {values_text}")
 
 
 def run_as_non_root(_: Json, spec: Json) -> Finding | None:
     """Require runAsNonRoot=true."""
     pod, key, reason = parts.context(spec, "runAsNonRoot"), "runAsNonRoot", "runAsNonRoot != true"
-    bad, silent = _judged(spec, key, lambda value: value is True)
+    bad, unset = _bad_and_unset(spec, key, lambda value: value is True)
     if bad or pod is False:
-        who = parts.setters(bad, pod=pod is False)
-        return Finding(reason, f"{who} must not set securityContext.runAsNonRoot=false")
-    if silent and not pod:
-        who = parts.listed(silent)
-        return Finding(reason, f"pod or {who} must set securityContext.runAsNonRoot=true")
+        subjects = parts.setters(bad, pod=pod is False)
+        return Finding(reason, f"{subjects} must not set securityContext.runAsNonRoot=false")
+    if unset and not pod:
+        subjects = parts.listed(unset)
+        return Finding(reason, f"pod or {subjects} must set securityContext.runAsNonRoot=true")
     return None
 
 
-def _judged(spec: Json, key: str, is_good: Callable[[Any], bool]) -> tuple[list[str], list[str]]:
+def _bad_and_unset(
+    spec: Json, key: str, is_good: Callable[[Any], bool]
+) -> tuple[list[str], list[str]]:
     """Return the containers that set a securityContext field to a bad value, and those that omit
     it.
     """
-    bad, silent = [], []
+    bad, unset = [], []
     for container in parts.containers(spec):
         found = parts.context(container, key)
         if found is None:
-            silent.append(container.get("name") or "")
+            unset.append(container.get("name") or "")
         elif not is_good(found):
             bad.append(container.get("name") or "")
-    return bad, silent
+    return bad, unset
 
 
 def run_as_user(_: Json, spec: Json) -> Finding | None:
     """Forbid runAsUser=0."""
-    bad, _silent = _judged(spec, "runAsUser", lambda value: value != 0)
+    bad, _unset = _bad_and_unset(spec, "runAsUser", lambda value: value != 0)
     bad_pod = parts.context(spec, "runAsUser") == 0
     if not bad and not bad_pod:
         return None
@@ -130,8 +132,8 @@ def seccomp_profile(metadata: Json, spec: Json) -> Finding | None:
     found = baseline.seccomp_profile(metadata, spec)
     if found is not None or parts.context(spec, "seccompProfile") is not None:
         return found
-    _, silent = _judged(spec, "seccompProfile", bool)
-    if not silent:
+    _, unset = _bad_and_unset(spec, "seccompProfile", bool)
+    if not unset:
         return None
-    what = 'securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost"'
-    return Finding("seccompProfile", f"pod or {parts.listed(silent)} must set {what}")
+    values_text = 'securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost"'
+    return Finding("seccompProfile", f"pod or {parts.listed(unset)} must set {values_text}")

@@ -19,12 +19,12 @@ _TEMPLATES: Final[Mapping[tuple[str, str], str]] = {
 }
 
 
-def has_template(which: tuple[str, str]) -> bool:
+def has_template(group_resource: tuple[str, str]) -> bool:
     """Return whether a (group, plural) resource has a pod template."""
-    return which in _TEMPLATES
+    return group_resource in _TEMPLATES
 
 
-def template_of(which: tuple[str, str], obj: Json | None) -> Json | None:
+def template_of(group_resource: tuple[str, str], obj: Json | None) -> Json | None:
     """Return an object's pod template, or None."""
-    found = trees.at(obj, _TEMPLATES[which])
+    found = trees.at(obj, _TEMPLATES[group_resource])
     return found if isinstance(found, dict) else None

@@ -84,19 +84,19 @@ def _patched(obj: Json, operations: list[Any], _: Type) -> Json:
 def _applied(obj: Json, config: Object, type_: Type) -> Json:
     """Merge an apply configuration into an object."""
     _check_names(config, "Object")
-    said = {**plain(config), "apiVersion": obj.get("apiVersion"), "kind": obj.get("kind")}
-    if found := typed.faults(type_, said):
-        why = f"failed to convert patch object to typed object: {typed.listed(found)}"
-        raise Fault(f"error applying patch: {why}")
+    patch = {**plain(config), "apiVersion": obj.get("apiVersion"), "kind": obj.get("kind")}
+    if found := typed.faults(type_, patch):
+        message = f"failed to convert patch object to typed object: {typed.listed(found)}"
+        raise Fault(f"error applying patch: {message}")
     shape = shapes.of_type(type_)
-    if atomics := [*_atomics(shape, said, "")]:
+    if atomics := [*_atomics(shape, patch, "")]:
         listed = ", ".join(atomics)
         raise Fault(
             "error applying patch: invalid ApplyConfiguration: may not mutate atomic arrays, maps "
             f"or structs: {listed}"
         )
     try:
-        changed: Json = apply.merge(shape, obj, said)
+        changed: Json = apply.merge(shape, obj, patch)
     except ValueError as error:
         raise Fault(f"error applying patch: failed to merge patch: {error}") from None
     return changed
@@ -120,9 +120,9 @@ def _atomics(shape: Shape, value: Any, path: str) -> Iterator[str]:
 
 def _check_names(value: Any, path: str, *, is_root: bool = True) -> None:
     """Raise Fault if an object's type name does not match its field path."""
-    said = [*_misnamed(value, path if is_root else None)]
-    if said:
-        raise Fault(f"type mismatch: {chr(10).join(said)}")
+    patch = [*_misnamed(value, path if is_root else None)]
+    if patch:
+        raise Fault(f"type mismatch: {chr(10).join(patch)}")
 
 
 def _misnamed(value: Any, path: str | None) -> Iterator[str]:

@@ -30,18 +30,18 @@ def params_of(
     """
     if kind is None or reference is None:
         return [None]
-    wanted = reference.get("namespace") or ""
+    param_namespace = reference.get("namespace") or ""
     if kind.namespaced:
-        wanted = wanted or namespace
-        if not wanted:
+        param_namespace = param_namespace or namespace
+        if not param_namespace:
             raise ParamFault(
                 "cannot use namespaced paramRef in policy binding that matches cluster-scoped "
                 "resources"
             )
-    elif wanted:
+    elif param_namespace:
         raise ParamFault("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
     name = reference.get("name") or ""
-    found = list(find(kind, wanted, name))
+    found = list(find(kind, param_namespace, name))
     if not name:
         selector = labels.from_label_selector(reference.get("selector") or {})
         found = [each for each in found if selector.matches(trees.labels_of(each))]

@@ -31,8 +31,8 @@ def named_kinds(
         if any("*" in text for text in (*groups, *versions)):
             continue
         plurals = [text for text in trees.items(rule, "resources") if text.isalnum()]
-        for place in product(sorted(groups), sorted(versions), sorted(plurals)):
-            resource = find(*place)
+        for gvr in product(sorted(groups), sorted(versions), sorted(plurals)):
+            resource = find(*gvr)
             if resource is not None and len(found) < KINDS_MAX:
                 found.add(resource)
     return sorted(found, key=lambda each: (each.group, each.version, each.kind))
@@ -44,14 +44,16 @@ def warnings(policy: Json, kinds: Mapping[str, CelType], params: CelType | None)
     for path, validation in trees.indexed(policy, "spec.validations"):
         for key in ("expression", "messageExpression"):
             text = validation.get(key)
-            said = _said(policy, text, kinds, params) if text else ""
-            if said:
-                found.append({"fieldRef": f"{path}.{key}", "warning": said})
+            warning = _type_errors(policy, text, kinds, params) if text else ""
+            if warning:
+                found.append({"fieldRef": f"{path}.{key}", "warning": warning})
     return found
 
 
-def _said(policy: Json, text: str, kinds: Mapping[str, CelType], params: CelType | None) -> str:
-    said = []
+def _type_errors(
+    policy: Json, text: str, kinds: Mapping[str, CelType], params: CelType | None
+) -> str:
+    errors = []
     for name, kind in kinds.items():
         types = {"object": kind, "oldObject": kind}
         if params is not None:
@@ -61,8 +63,8 @@ def _said(policy: Json, text: str, kinds: Mapping[str, CelType], params: CelType
         for variable in trees.items(policy, "spec.variables"):
             compiler.define(variable["name"], variable["expression"])
         if fault := compiler.compile(text).fault:
-            said.append(f"{name}: {fault.removeprefix('compilation failed: ')}\n")
-    return "\n".join(said)
+            errors.append(f"{name}: {fault.removeprefix('compilation failed: ')}\n")
+    return "\n".join(errors)
 
 
 def is_checked(policy: Json) -> bool:

@@ -117,15 +117,15 @@ def _message(validation: Json, expression: Expression | None, run: Run) -> str:
     """Return the messageExpression's result, else the static message, else the failed
     expression.
     """
-    said = ""
+    evaluated = ""
     if expression is not None:
         try:
-            said = str(run.value(expression)).strip()
+            evaluated = str(run.value(expression)).strip()
         except OutOfBudget as error:
             raise Fault(f"failed messageExpression: {error}") from None
         except Fault:
-            said = ""
-    if "\n" in said or len(said.encode()) > MESSAGE_BYTES_MAX:
-        said = ""
-    given = (validation.get("message") or "").strip()
-    return said or given or f"failed expression: {validation['expression'].strip()}"
+            evaluated = ""
+    if "\n" in evaluated or len(evaluated.encode()) > MESSAGE_BYTES_MAX:
+        evaluated = ""
+    static_message = (validation.get("message") or "").strip()
+    return evaluated or static_message or f"failed expression: {validation['expression'].strip()}"

@@ -7,7 +7,7 @@ import pytest
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.services.apiserver.core.admission.matching import (
     Matcher,
-    Place,
+    RequestTarget,
     is_exempt,
     namespace_labels,
 )
@@ -44,44 +44,44 @@ def test_resources_and_their_subresources(resources: list[str], plain: bool, log
     found = webhook(rule(resources=resources))
     # As in Kubernetes, `pods/*` means the pod itself, too, for its subresource is empty.
     whole = plain or resources == ["pods/*"]
-    assert (found.matched(Place("create", PODS), ()) is not None) == whole
-    assert (found.matched(Place("create", PODS, "log"), ()) is not None) == log
+    assert (found.matched(RequestTarget("create", PODS), ()) is not None) == whole
+    assert (found.matched(RequestTarget("create", PODS, "log"), ()) is not None) == log
 
 
 @pytest.mark.parametrize(
     ("parts", "place", "is_meant"),
     [
-        ({"operations": ["CREATE", "CONNECT"]}, Place("connect", PODS, "exec"), False),
-        ({"operations": ["CREATE"]}, Place("update", PODS), False),
-        ({"apiGroups": ["apps"]}, Place("create", PODS), False),
-        ({"apiGroups": [""]}, Place("create", PODS), True),
-        ({"apiVersions": ["v2"]}, Place("create", PODS), False),
-        ({"scope": "Cluster"}, Place("create", PODS), False),
-        ({"scope": "Cluster"}, Place("create", NODES), True),
-        ({"scope": "Cluster"}, Place("create", SPACES), True),
-        ({"scope": "Namespaced"}, Place("create", SPACES), False),
+        ({"operations": ["CREATE", "CONNECT"]}, RequestTarget("connect", PODS, "exec"), False),
+        ({"operations": ["CREATE"]}, RequestTarget("update", PODS), False),
+        ({"apiGroups": ["apps"]}, RequestTarget("create", PODS), False),
+        ({"apiGroups": [""]}, RequestTarget("create", PODS), True),
+        ({"apiVersions": ["v2"]}, RequestTarget("create", PODS), False),
+        ({"scope": "Cluster"}, RequestTarget("create", PODS), False),
+        ({"scope": "Cluster"}, RequestTarget("create", NODES), True),
+        ({"scope": "Cluster"}, RequestTarget("create", SPACES), True),
+        ({"scope": "Namespaced"}, RequestTarget("create", SPACES), False),
     ],
 )
-def test_every_part_of_a_rule_must_fit(parts: Json, place: Place, is_meant: bool) -> None:
+def test_every_part_of_a_rule_must_fit(parts: Json, place: RequestTarget, is_meant: bool) -> None:
     assert (webhook(rule(**parts)).matched(place, ()) is not None) == is_meant
 
 
 def test_other_versions_of_the_same_objects_are_meant_unless_the_policy_is_exact() -> None:
     old = rule(apiGroups=["autoscaling"], apiVersions=["v1"])
-    place = Place("create", NEW)
+    place = RequestTarget("create", NEW)
     assert webhook(old).matched(place, [OLD]) == OLD
     assert webhook(old, matchPolicy="Exact").matched(place, [OLD]) is None
     assert webhook(old, rule(apiVersions=["v2"])).matched(place, [OLD]) == NEW
 
 
 def test_no_rule_means_nothing_to_a_webhook_and_everything_to_a_policy() -> None:
-    place = Place("create", PODS)
+    place = RequestTarget("create", PODS)
     assert webhook().matched(place, ()) is None
     assert Matcher({}).matched(place, ()) == PODS
 
 
 def test_names_and_exceptions_of_policies() -> None:
-    place = Place("create", PODS)
+    place = RequestTarget("create", PODS)
     named = Matcher({"resourceRules": [rule(resourceNames=["a"])]})
     assert [named.matched(place, (), name) for name in ("a", "b", None)] == [PODS, None, PODS]
     excepted = Matcher({"excludeResourceRules": [rule(resourceNames=["a"])]})
@@ -99,9 +99,9 @@ def test_selectors_look_at_the_old_object_too() -> None:
 
 def test_a_namespace_that_is_written_has_the_labels_that_it_will_have() -> None:
     new, old = {"metadata": {"labels": {"a": "new"}}}, {"metadata": {"labels": {"a": "old"}}}
-    assert namespace_labels(Place("update", SPACES), new, old) == {"a": "new"}
-    assert namespace_labels(Place("delete", SPACES), None, old) == {"a": "old"}
-    assert namespace_labels(Place("update", PODS), new, old) == {"a": "old"}
+    assert namespace_labels(RequestTarget("update", SPACES), new, old) == {"a": "new"}
+    assert namespace_labels(RequestTarget("delete", SPACES), None, old) == {"a": "old"}
+    assert namespace_labels(RequestTarget("update", PODS), new, old) == {"a": "old"}
 
 
 def test_configurations_of_admission_are_nobodys_concern() -> None:

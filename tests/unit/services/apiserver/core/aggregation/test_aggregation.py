@@ -7,7 +7,7 @@ import pytest
 from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.core.aggregation import conditions, descriptions, registration
 from pybernetes.services.apiserver.core.aggregation.conditions import LOCAL, PASSED
-from pybernetes.services.apiserver.core.aggregation.descriptions import Described
+from pybernetes.services.apiserver.core.aggregation.descriptions import GroupVersionDiscovery
 from pybernetes.services.apiserver.core.aggregation.swagger import merged
 from pybernetes.services.apiserver.core.discovery import Discovery
 
@@ -49,15 +49,15 @@ def piece(name: str = "https", *, is_ready: bool = True) -> Json:
 def test_what_keeps_a_server_from_being_asked(
     service: Json | None, slices: list[Json], reason: str, message: str
 ) -> None:
-    found = conditions.obstacle(REFERENCE, service, slices)
+    found = conditions.check_service(REFERENCE, service, slices)
     assert found is not None
     assert (found.reason, found.message) == (reason, message)
 
 
 def test_a_server_behind_a_ready_endpoint_can_be_asked() -> None:
-    assert conditions.obstacle(REFERENCE, SERVICE, [piece()]) is None
+    assert conditions.check_service(REFERENCE, SERVICE, [piece()]) is None
     outside = {"spec": {"type": "ExternalName", "externalName": "example.com"}}
-    assert conditions.obstacle(REFERENCE, outside, []) is None
+    assert conditions.check_service(REFERENCE, outside, []) is None
 
 
 def test_a_condition_is_written_only_when_it_changes_and_keeps_its_time() -> None:
@@ -72,7 +72,7 @@ def test_a_condition_is_written_only_when_it_changes_and_keeps_its_time() -> Non
         "Local",
         "2026-01-01T00:00:00Z",
     )
-    failed = conditions.with_condition(passed, conditions.unanswered("no"), LATER)
+    failed = conditions.with_condition(passed, conditions.discovery_failed("no"), LATER)
     assert failed is not None
     assert not conditions.is_available(failed)
 
@@ -85,7 +85,7 @@ def test_our_own_groups_are_registered_and_those_of_gone_definitions_are_not() -
     assert made["v1."]["spec"]["groupPriorityMinimum"] == 18_000
     assert made["v1.toys.example.com"]["metadata"]["labels"] == {registration.MANAGED: "true"}
     again = registration.changes(served, [], made, NOW)
-    assert (again.missing, again.left, again.unmarked) == ((), ("v1.toys.example.com",), ())
+    assert (again.missing, again.left, again.status_updates) == ((), ("v1.toys.example.com",), ())
 
 
 def test_servers_that_know_only_the_elder_discovery_are_described_too() -> None:
@@ -103,11 +103,13 @@ def test_servers_that_know_only_the_elder_discovery_are_described_too() -> None:
 
 def test_discovery_tells_of_other_servers_by_their_priority_and_forgets_them() -> None:
     discovery = Discovery(())
-    first = Described("a.example.com", "v1", 100, 10, ({"resource": "toys"},), is_current=True)
-    second = Described("a.example.com", "v2", 100, 20)
+    first = GroupVersionDiscovery(
+        "a.example.com", "v1", 100, 10, ({"resource": "toys"},), is_current=True
+    )
+    second = GroupVersionDiscovery("a.example.com", "v2", 100, 20)
     discovery.describe("v1.a.example.com", first)
     discovery.describe("v2.a.example.com", second)
-    discovery.describe("v1.b.example.com", Described("b.example.com", "v1", 200, 10))
+    discovery.describe("v1.b.example.com", GroupVersionDiscovery("b.example.com", "v1", 200, 10))
     assert [each["name"] for each in discovery.group_list()["groups"]] == [
         "b.example.com",
         "a.example.com",

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.services.apiserver.core.admission.matching import Place
+from pybernetes.services.apiserver.core.admission.matching import RequestTarget
 from pybernetes.services.apiserver.core.admission.policies.hooks import Hooks
 from pybernetes.services.apiserver.core.admission.policies.params import ParamFault, params_of
 
@@ -26,7 +26,7 @@ def concerned(resource: Resource, *bound: str) -> list[str]:
     policies = [policy("all", "*"), policy("maps", "configmaps"), policy("pods", "pods")]
     bindings = [{"spec": {"policyName": name}} for name in bound]
     hooks = Hooks(policies, bindings, lambda tree: tree)
-    place = Place("create", resource)
+    place = RequestTarget("create", resource)
     return [found.hook.name for found in hooks.invocations(place, lambda _: ())]
 
 
