@@ -33,7 +33,7 @@ DRAIN_S = 1.0
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
-    """Serve health, follow the cluster, and run the loops while we lead."""
+    """Serve health checks, and run the informers and controllers while this is the leader."""
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     rpc = RpcServer(config.listen, tls)
     progress = Progress()

@@ -39,20 +39,20 @@ NODE_LEASES = "kube-node-lease"
 
 
 class Metadata(msgspec.Struct, frozen=True):
-    """The metadata of an object of any kind; one subclass a resource."""
+    """The metadata of an object of any kind; one subclass per resource."""
 
     resource: ClassVar[Resource]
     metadata: ObjectMeta = ObjectMeta()
 
 
 class Caches:
-    """One informer a kind; `find` also knows those that were added later."""
+    """One informer per kind; `find` also returns informers that were added later."""
 
     def __init__(self, informers: Informers) -> None:
         self._informers = informers
         self._by_kind: dict[type[Kind], Informer[Any]] = {}
         self._partial: set[type[Kind]] = set()
-        """Kinds of which only some objects are in a cache."""
+        """Kinds whose informer is restricted by a field selector or a namespace."""
         self._whole: dict[tuple[str, str], Informer[Any]] = {}
         self.pods = self.of(Pod)
         self.replicasets = self.of(ReplicaSet)
@@ -70,7 +70,7 @@ class Caches:
         self._index()
 
     def of(self, kind: type[T], *, field_selector: str = "", namespace: str = "") -> Informer[T]:
-        """Return the cache of a kind, and remember that writes of it are seen there."""
+        """Return the informer for a kind, and register it for `find`."""
         made = self._informers.of(kind, field_selector=field_selector, namespace=namespace)
         if not field_selector and not namespace:
             self._partial.discard(kind)
@@ -82,26 +82,26 @@ class Caches:
         return made
 
     def of_resource(self, resource: Resource) -> Informer[Any]:
-        """Return the cache of all objects of a resource, whichever of its versions.
+        """Return the informer for all objects of a resource, in any version.
 
-        Unless somebody reads more of them, it holds their metadata only.
+        It is metadata-only unless a typed informer for the resource exists.
         """
         known = self._whole.get((resource.group, resource.plural))
         return self.of(_view(resource)) if known is None else known
 
     def drop(self, resource: Resource) -> list[Object]:
-        """Follow a resource no more; return the objects that are left in its cache."""
+        """Stop watching a resource; return the objects left in its cache."""
         informer = self._whole.pop((resource.group, resource.plural))
         del self._by_kind[informer.kind]
         self._informers.drop(informer)
         return informer.list()
 
     def find(self, kind: type[Kind]) -> Informer[Kind] | None:
-        """Return the cache of a kind, if we keep one."""
+        """Return the informer for a kind, if there is one."""
         return self._by_kind.get(kind)
 
     def whole(self) -> dict[tuple[str, str], Informer[Kind]]:
-        """Return the caches that hold all objects of a resource, by (group, plural)."""
+        """Return the unfiltered informers, by (group, plural)."""
         return dict(self._whole)
 
     def _index(self) -> None:
@@ -149,14 +149,14 @@ def label_keys(obj: Object) -> Iterator[str]:
 def candidates(
     children: Informer[T], owner: Object, selector: LabelSelector | None
 ) -> tuple[T, ...]:
-    """Return what `owner` controls and the orphans that it might adopt."""
+    """Return the objects that `owner` controls and the orphans that it might adopt."""
     mine = children.by_index("controller", owner.metadata.uid)
     orphans = children.by_index("orphan", selector_key(owner, selector))
     return (*mine, *orphans)
 
 
 def owners_of(owners: Informer[T], obj: Object) -> Iterator[T]:
-    """Return the owner of `obj`; of an orphan all whose selector may match."""
+    """Yield the controller of `obj`; for an orphan, all owners whose selector may match."""
     meta = obj.metadata
     ref = controller_of(meta)
     if ref is None:
@@ -169,7 +169,7 @@ def owners_of(owners: Informer[T], obj: Object) -> Iterator[T]:
 
 
 def controller_uid(obj: Object) -> Iterable[str]:
-    """Return the uid of the owner that manages the object."""
+    """Index function: the uid of the object's controller, if it has one."""
     ref = controller_of(obj.metadata)
     return () if ref is None else (ref.uid,)
 
@@ -179,7 +179,7 @@ def _orphan_keys(obj: Object) -> Iterable[str]:
 
 
 def selector_key(owner: Object, selector: LabelSelector | None) -> str:
-    """Return the key under which `owners_of` looks for who selects an orphan."""
+    """Return the index key under which `owners_of` finds this owner for an orphan."""
     return key_for(owner.metadata.namespace, selector.match_labels if selector else {})
 
 

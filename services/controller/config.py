@@ -78,7 +78,7 @@ class Config:
     tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
-        """Refuse numbers that make no sense, and loops that nobody knows: ValueError."""
+        """Raise ValueError for out-of-range values and unknown controller names."""
         with checking("--apiserver", self.apiserver):
             targets.check(self.apiserver)
         for chosen in self.controllers:
@@ -115,7 +115,7 @@ class Config:
                 raise ValueError(f"{_flag(name)}: must be 0 or more")
 
     def runs(self, controller: str) -> bool:
-        """Say whether a control loop is to run.
+        """Whether a controller is enabled.
 
         Source: kube-controller-manager, IsControllerEnabled.
         """

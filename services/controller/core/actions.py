@@ -1,7 +1,8 @@
 """The actions that a reconciler can return. They are plain values; `perform.py` executes them.
 
-Each write names the object that was seen. Its uid is a precondition always, its resourceVersion
-unless the action says otherwise; so an action on a stale world fails instead of harming.
+Each write carries the observed object. Its uid is always a precondition, and so is its
+resourceVersion unless the action opts out. An action based on a stale cache therefore fails instead
+of doing harm.
 """
 
 from collections.abc import Mapping
@@ -30,10 +31,10 @@ class Object(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class WriteEvents:
-    """What to tell humans about `about` once a write succeeded, or failed.
+    """The Events to record on `about` when a write succeeds or fails.
 
-    `{name}` in a text stands for the name of the written object, `{error}` for what went wrong.
-    Without a reason nothing is said.
+    In a message, `{name}` is replaced by the written object's name and `{error}` by the error. An
+    empty reason records no Event.
     """
 
     about: Object
@@ -54,44 +55,44 @@ class Create:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """Delete exactly this object; that it is gone already is success."""
+    """Delete the object with this uid; NotFound counts as success."""
 
     obj: Object
     propagation: str | None = None
     grace_period_s: int | None = None
     is_versioned: bool = False
-    """Whether the object must also be unchanged."""
+    """Whether the resourceVersion is a precondition too."""
     said: WriteEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Patch:
-    """Merge a tree into exactly this object."""
+    """Apply a merge patch to the object with this uid."""
 
     obj: Object
     tree: Json
     subresource: str = ""
     is_versioned: bool = True
-    """Whether the object must also be unchanged; not needed for what only we write."""
+    """Whether the resourceVersion is a precondition too; not needed for single-writer fields."""
     said: WriteEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Adopt:
-    """Make `owner` the controller of an orphan, if the owner still lives."""
+    """Make `owner` the controller of an orphan, if the owner still exists."""
 
     owner: Object
     obj: Object
     finalizer: str = ""
-    """Put on the orphan by the same write."""
+    """Added to the orphan in the same write."""
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Independent writes, carried out at the same time; but creates with a slow start.
+    """Independent writes that run concurrently; creates use slow start.
 
-    One, then one more beside each that succeeds: if a quota refuses the first, the server is not
-    asked hundreds of times.
+    Slow start begins with one create and adds one more for each success. If a quota rejects the
+    first, the API server does not get hundreds of requests.
     """
 
     actions: "tuple[Create | Delete | Patch, ...]"
@@ -99,7 +100,7 @@ class Batch:
 
 @dataclass(frozen=True, slots=True)
 class DeleteContents:
-    """Delete all objects of some resources in one namespace; one that fails holds up no other."""
+    """Delete all objects of some resources in a namespace; a failure does not block the rest."""
 
     contents: tuple[Resource, ...]
     namespace: str
@@ -107,14 +108,14 @@ class DeleteContents:
 
 @dataclass(frozen=True, slots=True)
 class Finalize:
-    """Drop the finalizer `kubernetes` of a namespace: nothing is in it any more."""
+    """Remove the `kubernetes` finalizer from a namespace that is now empty."""
 
     namespace: Namespace
 
 
 @dataclass(frozen=True, slots=True)
 class Announce:
-    """Record an event for humans."""
+    """Record an Event."""
 
     about: Object
     type: str
@@ -124,7 +125,7 @@ class Announce:
 
 @dataclass(frozen=True, slots=True)
 class RecheckAt:
-    """Look again at that moment, even if nothing changes until then."""
+    """Requeue the object at this time, even if nothing changes until then."""
 
     when: datetime
 
@@ -155,7 +156,7 @@ def labels_patch(old: Mapping[str, str], new: Mapping[str, str]) -> Json:
 
 
 def _spelt(value: Any) -> Any:
-    """Spell moments as the API does."""
+    """Recursively replace datetimes by API timestamps."""
     match value:
         case datetime():
             return timestamps.format(value)

@@ -1,4 +1,6 @@
-"""Writes whose failure does not end the reconcile: the reconciler is told and continues."""
+"""Writes whose failure does not abort the reconcile: the reconciler gets the error and
+continues.
+"""
 
 from dataclasses import field
 
@@ -9,10 +11,10 @@ from ..actions import Delete, Patch
 
 @dataclass(slots=True)
 class Outcome:
-    """What became of a write; known once the reconciler is asked for its next action."""
+    """The result of a write; filled in before the reconciler's generator is resumed."""
 
     error: str = ""
-    """Why it was refused."""
+    """The API server's error message; empty on success."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,6 +26,6 @@ class TryPatch(Patch):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TryEvict(Delete):
-    """An eviction, which disruption budgets may refuse."""
+    """An eviction, which a PDB may refuse."""
 
     outcome: Outcome = field(default_factory=Outcome, compare=False)

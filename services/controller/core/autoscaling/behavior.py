@@ -1,8 +1,8 @@
 """HPA scaling behavior: stabilization windows and rate policies.
 
-First the recent past is asked: upwards the smallest, downwards the largest number that measurements
-asked for within a window counts. Then policies limit the change in a period, and the bounds of the
-autoscaler limit the number. Source: Kubernetes pkg/controller/podautoscaler/horizontal.go.
+Stabilization comes first: scale-up uses the lowest recommendation within its window, scale-down the
+highest. Then the policies limit the change per period, and minReplicas and maxReplicas limit the
+result. Source: Kubernetes pkg/controller/podautoscaler/horizontal.go.
 """
 
 import math
@@ -17,27 +17,29 @@ from pybernetes.api.autoscaling_v2 import (
 from pybernetes.machinery.dataclass import dataclass
 
 REPLICAS_QUICK = 4
-"""So many there may always be at once, without policies. Source: scaleUpLimitMinimum."""
+"""Without policies, scaling up to this count is always allowed. Source: scaleUpLimitMinimum."""
 
 Marks = tuple[tuple[datetime, int], ...]
-"""Numbers, and when they were noted."""
+"""Timestamped replica counts."""
 
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """What an autoscaler remembers. Lost with the process: then it begins with what there is."""
+    """An HPA's recent recommendations and scale events. In memory only: a restart resets it."""
 
     wishes: Marks = ()
-    """How many replicas the measurements asked for."""
+    """Replica counts computed from the metrics."""
     added: Marks = ()
     removed: Marks = ()
 
     def wished(self, replicas: int, now: datetime, window_s: float) -> "History":
-        """Return the history with one wish more, and without those older than the window."""
+        """Return the history with a recommendation added and those older than the window
+        dropped.
+        """
         return History((*_since(self.wishes, now, window_s), (now, replicas)), *self._changes)
 
     def scaled(self, change: int, now: datetime, period_s: float) -> "History":
-        """Return the history with one change more, and without those before the period."""
+        """Return the history with a scale event added and those older than the period dropped."""
         added, removed = (_since(marks, now, period_s) for marks in self._changes)
         if change > 0:
             return History(self.wishes, (*added, (now, change)), removed)
@@ -48,7 +50,7 @@ class History:
         return self.added, self.removed
 
     def replicas_before(self, replicas: int, period_s: int, now: datetime) -> int:
-        """Return how many replicas there were that long ago, going by the changes since."""
+        """Return the replica count of `period_s` ago, derived from the scale events since."""
         added, removed = (
             sum(change for _, change in _since(marks, now, period_s)) for marks in self._changes
         )
@@ -57,7 +59,7 @@ class History:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """A number of replicas, and what to say about how it came about."""
+    """A replica count, with the reason and message for the HPA's condition."""
 
     replicas: int
     reason: str
@@ -66,19 +68,19 @@ class Verdict:
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """What the autoscaler allows."""
+    """An HPA's replica limits and scaling rules."""
 
     least: int
     most: int
     up: HPAScalingRules | None
-    """None: the old rules count, as when there were no policies."""
+    """None if spec.behavior is unset: the legacy rules apply."""
     down: HPAScalingRules | None
     down_window_s: float
-    """How far to look back when going down, unless the rules say."""
+    """The default scale-down stabilization window."""
 
     @property
     def windows_s(self) -> tuple[float, float]:
-        """Return how far to look back when going up, and when going down."""
+        """Return the scale-up and scale-down stabilization windows."""
         up = self.up.stabilization_window_seconds if self.up else None
         down = self.down.stabilization_window_seconds if self.down else None
         return up or 0, self.down_window_s if down is None else down
@@ -91,7 +93,6 @@ class Bounds:
 
 
 def bounds_of(hpa: HorizontalPodAutoscaler, down_window_s: float) -> Bounds:
-    """Return what an autoscaler allows."""
     spec = hpa.spec
     least = 1 if spec.min_replicas is None else spec.min_replicas
     if spec.behavior is None:
@@ -104,7 +105,7 @@ def bounds_of(hpa: HorizontalPodAutoscaler, down_window_s: float) -> Bounds:
 def stabilize(
     current: int, wanted: int, history: History, bounds: Bounds, now: datetime
 ) -> Verdict:
-    """Return what the recent past makes of a wish; the condition AbleToScale says it."""
+    """Apply the stabilization windows to a recommendation; reported in AbleToScale."""
     up_s, down_s = bounds.windows_s
     lowest = min((wanted, *(wish for _, wish in _since(history.wishes, now, up_s))))
     highest = max((wanted, *(wish for _, wish in _since(history.wishes, now, down_s))))
@@ -121,7 +122,7 @@ def stabilize(
 
 
 def limit(current: int, wanted: int, history: History, bounds: Bounds, now: datetime) -> Verdict:
-    """Return what bounds and policies leave of a wish; the condition ScalingLimited says it."""
+    """Apply the rate policies and min/max replicas; reported in ScalingLimited."""
     if wanted > current or bounds.up is None:
         fastest = _most(current, history, bounds.up, now)
         if wanted > min(bounds.most, fastest):
@@ -143,7 +144,7 @@ _OUTSIDE = "the desired replica count is {} than the {} replica count"
 
 
 def _most(current: int, history: History, rules: HPAScalingRules | None, now: datetime) -> int:
-    """Return how many replicas there may be now."""
+    """Return the highest replica count that the scale-up policies allow now."""
     if rules is None:
         return max(2 * current, REPLICAS_QUICK)
 
@@ -151,13 +152,14 @@ def _most(current: int, history: History, rules: HPAScalingRules | None, now: da
         before = history.replicas_before(current, policy.period_seconds, now)
         if policy.type == "Pods":
             return before + policy.value
-        return math.ceil(before * (1 + policy.value / 100))  # up, else one pod would stay alone
+        # round up, or a single pod would never scale
+        return math.ceil(before * (1 + policy.value / 100))
 
     return max(current, _selected(rules, map(reach, rules.policies), current, max, min))
 
 
 def _least(current: int, history: History, rules: HPAScalingRules | None, now: datetime) -> int:
-    """Return how few replicas there may be now."""
+    """Return the lowest replica count that the scale-down policies allow now."""
     if rules is None:
         return 0
 
@@ -177,7 +179,7 @@ def _selected(
     widest: Callable[[Iterable[int]], int],
     closest: Callable[[Iterable[int]], int],
 ) -> int:
-    """Return the number of the policy that counts."""
+    """Return the limit of the policy that selectPolicy chooses."""
     found = [*reached]
     if rules.select_policy == "Disabled" or not found:
         return current
@@ -185,6 +187,6 @@ def _selected(
 
 
 def _since(marks: Marks, now: datetime, period_s: float) -> Marks:
-    """Return what was noted within a period."""
+    """Return the entries from the last `period_s` seconds."""
     start = now - timedelta(seconds=period_s)
     return tuple(mark for mark in marks if mark[0] > start)

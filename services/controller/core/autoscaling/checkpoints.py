@@ -1,6 +1,7 @@
 """VPA checkpoints: persist the usage history of containers across restarts.
 
-Without it a restart would size everything by what it needs at that moment.
+Without them, recommendations after a restart would be based on current usage alone.
+
 Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/recommender/{checkpoint,util}.
 """
 
@@ -23,12 +24,12 @@ from .recommender import CPU_CORES, MEMORY_BYTES, Usage
 
 VERSION = "v3"
 WEIGHT_MAX = 10_000
-"""Of the heaviest bucket; what rounds to nothing is left out."""
+"""Stored weight of the heaviest bucket; buckets that round to zero are omitted."""
 
 
 @dataclass(frozen=True, slots=True)
 class StoredCheckpoints:
-    """The checkpoints of one autoscaler, by container, and how old they may get."""
+    """A VPA's checkpoints by container name, and how often they are rewritten."""
 
     found: Mapping[str, VerticalPodAutoscalerCheckpoint]
     period: timedelta
@@ -37,7 +38,7 @@ class StoredCheckpoints:
 def keep(
     vpa: VerticalPodAutoscaler, usage: Mapping[str, Usage], kept: StoredCheckpoints, now: datetime
 ) -> Iterator[Action]:
-    """Write down what is known of each container, unless that was done just now."""
+    """Write a checkpoint for each container, unless its checkpoint is recent."""
     for name in sorted(usage):
         old = kept.found.get(name)
         last = old.status.last_update_time if old else None
@@ -59,7 +60,7 @@ def keep(
 
 
 def usage_of(checkpoint: VerticalPodAutoscalerCheckpoint) -> Usage:
-    """Return what a checkpoint says; nothing is known if its histograms are of another kind."""
+    """Load the usage from a checkpoint; empty if its version is not supported."""
     status = checkpoint.status
     if status.version != VERSION:
         return Usage()
@@ -107,7 +108,7 @@ def _histogram(written: HistogramCheckpoint, buckets: Buckets) -> Histogram:
 
 
 def _replaced(old: VerticalPodAutoscalerCheckpoint, new: Json) -> Json:
-    """Return the histograms so that a merge patch also takes out what is no longer in them."""
+    """Return a merge patch for the histograms that also removes buckets that no longer exist."""
     parts = {
         "cpuHistogram": old.status.cpu_histogram,
         "memoryHistogram": old.status.memory_histogram,

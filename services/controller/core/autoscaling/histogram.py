@@ -11,28 +11,28 @@ from datetime import UTC, datetime, timedelta
 from pybernetes.machinery.dataclass import dataclass
 
 HALF_LIFE = timedelta(days=1)
-"""A sample of yesterday counts half as much as one of today."""
+"""The weight of a sample halves in this time."""
 
 GROWTH = 1.05
-"""Each bucket is wider than the one before by a twentieth: so exact is a percentile."""
+"""Each bucket is 5 % wider than the previous one, which sets the precision of percentiles."""
 
 EXPONENT_MAX = 100
-"""Weights grow with time; before they are too large for numbers, all are scaled down."""
+"""Weights grow exponentially with time; beyond this exponent all are rescaled to avoid overflow."""
 
 WEIGHT_MIN = 1e-5
-"""Less than a sample that is more than two weeks old."""
+"""Lighter buckets are dropped: this is less than the weight of a two-week-old sample."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
 class Buckets:
-    """Where buckets begin and end."""
+    """Exponential bucket boundaries."""
 
     first: float
-    """Width of the smallest."""
+    """Width of the first bucket."""
     most: float
-    """What is larger is in the last one."""
+    """Larger values fall into the last bucket."""
 
     def index(self, value: float) -> int:
         """Return the number of the bucket that holds a value."""
@@ -53,14 +53,14 @@ class Histogram:
     buckets: Buckets
     weights: Mapping[int, float] = field(default_factory=dict)
     since: datetime = _EPOCH
-    """A sample of this moment weighs one."""
+    """The reference time: a sample taken then has weight 1."""
 
     def plus(self, value: float, at: datetime) -> "Histogram":
-        """Return the histogram with a sample more."""
+        """Return the histogram with a sample added."""
         return self._changed(value, at, 1.0)
 
     def minus(self, value: float, at: datetime) -> "Histogram":
-        """Return the histogram without a sample that it has."""
+        """Return the histogram with an existing sample removed."""
         return self._changed(value, at, -1.0)
 
     def percentile(self, share: float) -> float:
@@ -85,7 +85,7 @@ class Histogram:
         return replace(found, weights=weights)
 
     def _moved(self, at: datetime) -> "Histogram":
-        """Return the same histogram, with weights in terms of another moment."""
+        """Return the same histogram with its reference time shifted towards `at`."""
         days = math.floor((at - self.since) / HALF_LIFE)
         scaled = {index: weight * 2.0**-days for index, weight in self.weights.items()}
         kept = {index: weight for index, weight in scaled.items() if weight >= WEIGHT_MIN}

@@ -29,30 +29,30 @@ from .targets import Scaled
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """What holds for all autoscalers."""
+    """Settings that apply to all HPAs."""
 
     period_s: float
-    """Between two looks."""
+    """The sync period."""
     down_window_s: float
-    """How far to look back when going down, unless an autoscaler says."""
+    """The default scale-down stabilization window."""
     tolerance: float
     patience: ReadinessDelays
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     hpa: HorizontalPodAutoscaler
     scale: Scaled | None
     error: str
-    """Why there is no scale."""
+    """Why the scale subresource could not be read."""
     pods: Sequence[Pod]
-    """Those that the scale selects."""
+    """The pods that match the scale's selector."""
     rivals: Sequence[str]
-    """All autoscalers that select any of these pods, this one included."""
+    """All HPAs that select any of these pods, this one included."""
     readings: Sequence[Reading]
-    """One for each metric, if `is_measured`."""
+    """One per metric, if `uses_metrics` is true."""
     history: History
     rules: Rules
     now: datetime
@@ -60,7 +60,7 @@ class Observed:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaProposal:
-    """What the measurements ask for."""
+    """The replica count computed from the metrics."""
 
     replicas: int
     why: str
@@ -68,13 +68,13 @@ class ReplicaProposal:
 
 
 def is_measured(hpa: HorizontalPodAutoscaler, replicas: int) -> bool:
-    """Whether measurements decide: there are replicas, and neither too few nor too many."""
+    """Whether metrics decide: the replica count is non-zero and within min and max."""
     least = 1 if hpa.spec.min_replicas is None else hpa.spec.min_replicas
     return replicas != 0 and least <= replicas <= hpa.spec.max_replicas
 
 
 def reconcile(seen: Observed) -> Generator[Action, None, History]:
-    """Scale the target if it should be, and report; return what to remember."""
+    """Scale the target if needed and update the status; return the new history."""
     report = _Report(seen.hpa, seen.now)
     history = seen.history
     if seen.scale is None:
@@ -91,7 +91,7 @@ def reconcile(seen: Observed) -> Generator[Action, None, History]:
 
 
 class _Report:
-    """A status in the making."""
+    """Builds the HPA's new status."""
 
     def __init__(self, hpa: HorizontalPodAutoscaler, now: datetime) -> None:
         self._hpa = hpa
@@ -99,7 +99,6 @@ class _Report:
         self._conditions = {found.type: found for found in hpa.status.conditions}
 
     def say(self, type_: str, is_true: bool, reason: str, message: str) -> None:
-        """Set a condition."""
         old, status = self._conditions.get(type_), str(is_true)
         is_same = old is not None and old.status == status
         self._conditions[type_] = HorizontalPodAutoscalerCondition(
@@ -118,7 +117,7 @@ class _Report:
         *,
         is_scaled: bool = False,
     ) -> Iterator[Action]:
-        """Write numbers and conditions."""
+        """Write the status with these replica counts and metrics."""
         return self.written(
             {
                 "current_replicas": current,
@@ -143,7 +142,7 @@ class _Report:
 
 
 def _scale(seen: Observed, scale: Scaled, report: _Report) -> Generator[Action, None, History]:
-    """Decide and carry out; return what to remember."""
+    """Compute the desired replicas and scale the target; return the new history."""
     hpa, current = seen.hpa, scale.spec.replicas
     bounds = bounds_of(hpa, seen.rules.down_window_s)
     history = seen.history if seen.history.wishes else History(((seen.now, current),))
@@ -188,7 +187,7 @@ def _scale(seen: Observed, scale: Scaled, report: _Report) -> Generator[Action, 
 def _within(
     current: int, wish: int, history: History, bounds: Bounds, report: _Report, now: datetime
 ) -> int:
-    """Return what the past, the policies and the bounds leave of a wish, and say so."""
+    """Apply stabilization, policies and min/max to a recommendation, and set the conditions."""
     calm: Verdict = stabilize(current, wish, history, bounds, now)
     report.say("AbleToScale", True, calm.reason, calm.message)
     allowed = limit(current, calm.replicas, history, bounds, now)
@@ -200,7 +199,7 @@ def _within(
 def _wish(
     seen: Observed, scale: Scaled, report: _Report
 ) -> Generator[Action, None, ReplicaProposal]:
-    """Return what the metric asks for that asks for most; -1 replicas if that is unknown."""
+    """Return the highest proposal of any metric; -1 replicas if it cannot be computed."""
     if (error := _selects_badly(seen, scale)) is not None:
         yield Announce(seen.hpa, "Warning", error.reason, error.message)
         reason, text = error.reason, error.message
@@ -246,13 +245,13 @@ def _wish(
 
 
 def _is_young(seen: Observed) -> bool:
-    """Whether Kubernetes would not have looked yet: pods made together with it are not measured."""
+    """Whether the HPA is within its first sync period, when new pods have no metrics yet."""
     made = seen.hpa.metadata.creation_timestamp
     return made is not None and seen.now < made + timedelta(seconds=seen.rules.period_s)
 
 
 def _selects_badly(seen: Observed, scale: Scaled) -> Failure | None:
-    """Return why it is unclear which pods are the target's."""
+    """Return a failure if the scale's selector is missing, invalid or ambiguous."""
     selector = scale.status.selector
     if not selector:
         return Failure("SelectorRequired", "selector is required", "")
@@ -268,7 +267,7 @@ def _selects_badly(seen: Observed, scale: Scaled) -> Failure | None:
 
 
 def _tolerance(hpa: HorizontalPodAutoscaler, usual: float) -> Tolerance:
-    """Return how far off a measurement may be in either direction."""
+    """Return the scale-down and scale-up tolerances."""
     behavior = hpa.spec.behavior or HorizontalPodAutoscalerBehavior()
     down, up = (
         usual

@@ -37,25 +37,23 @@ _NANOS = 1_000_000_000
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """What the metrics APIs answered to one metric."""
+    """The metrics API response for one metric."""
 
     samples: Samples | None = None
-    """Of each pod, for metrics of pods."""
+    """Per-pod samples, for Resource, ContainerResource and Pods metrics."""
     values_milli: Sequence[int] = ()
-    """For metrics of objects and of the world outside."""
+    """For Object and External metrics."""
     error: str = ""
-    """Why there is no answer."""
+    """Why the metric could not be fetched."""
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What is scaled, as a metric needs to know it."""
+    """The state of the scale target that metrics are evaluated against."""
 
     namespace: str
     wanted: int
-    """Replicas in its spec."""
     running: int
-    """Replicas in its status."""
     pods: Sequence[Pod]
     tolerance: Tolerance
     patience: ReadinessDelays
@@ -64,26 +62,26 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """How many replicas a metric asks for."""
+    """The replica count that one metric proposes."""
 
     replicas: int
     name: str
-    """What humans call the metric."""
+    """The metric's description for Events and conditions."""
     status: MetricStatus
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Why a metric asks for nothing."""
+    """Why a metric gives no replica count."""
 
     reason: str
     message: str
     context: str
-    """Which metric it was."""
+    """A message prefix that identifies the metric."""
 
 
 def propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal | Failure:
-    """Return what one metric asks for."""
+    """Return the replica count that one metric proposes, or the failure."""
     match metric:
         case MetricSpec(type="Resource", resource=ResourceMetricSource(name=name)):
             reason, context = "FailedGetResourceMetric", f"failed to get {name} resource"
@@ -110,7 +108,7 @@ def propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal | 
 
 
 def _detail(metric: MetricSpec) -> str:
-    """Return what else Kubernetes says before the reason."""
+    """Return the additional prefix that Kubernetes puts before the error."""
     if metric.external is not None:
         name = metric.external.metric.name
         if metric.external.target.average_value is not None:
@@ -147,7 +145,7 @@ def _propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal:
 def _of_resource(
     resource: str, container: str, wanted: MetricTarget, reading: Reading, target: Target
 ) -> tuple[int, str, MetricValueStatus]:
-    """Return the replicas, the name and the value. Raises Unmeasured."""
+    """Return the replica count, the metric's description and its value. Raises MetricError."""
     is_share = wanted.average_value is None
     with_context = f"failed to get {resource} {'utilization' if is_share else 'usage'}: "
     try:
@@ -217,7 +215,7 @@ def _of_outside(source: ExternalMetricSource, reading: Reading, target: Target) 
 def _of_one_number(
     wanted: MetricTarget, reading: Reading, target: Target
 ) -> tuple[int, MetricValueStatus]:
-    """Return the replicas, and the value as it is told. Raises Unmeasured."""
+    """Return the replica count and the value for the status. Raises MetricError."""
     total = min(sum(reading.values_milli), replicas.VALUE_MAX)
     if wanted.average_value is not None and (wanted.type != "Value" or wanted.value is None):
         each = quantity.milli(wanted.average_value)
@@ -230,7 +228,7 @@ def _of_one_number(
 
 
 def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> dict[str, Sample]:
-    """Return what each pod uses of a resource, or one container of it, where all is known."""
+    """Return the resource usage of each pod, or of one container; skip incomplete metrics."""
     found: dict[str, Sample] = {}
     for each in metrics:
         chosen = [part.usage for part in each.containers if container in ("", part.name)]
@@ -242,12 +240,12 @@ def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> 
 
 
 def _amount(resource: str, milli: int) -> str:
-    """Return thousandths as Kubernetes spells them: memory in powers of two."""
+    """Format milli-units as a Kubernetes quantity, with binary suffixes for memory."""
     return quantity.spelled_like(Decimal(milli) / 1000, "1Ki" if resource == "memory" else "1")
 
 
 def _shown(selector: LabelSelector | None) -> str:
-    """Return a selector as Go prints it."""
+    """Format a selector as Go prints it."""
     if selector is None:
         return "nil"
     parts = (

@@ -20,18 +20,18 @@ Place = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """Usage by the names of containers, and what is needed to go on with each single one."""
+    """Usage by container name, plus the per-container state needed to update it."""
 
     usage: Mapping[str, Usage] = field(default_factory=dict)
     peaks: Mapping[Place, Peak] = field(default_factory=dict)
     measured: Mapping[Place, datetime] = field(default_factory=dict)
-    """When each was measured last: no measurement counts twice."""
+    """The time of each container's last sample, so that no sample counts twice."""
     killed: Mapping[Place, datetime] = field(default_factory=dict)
-    """When each was last killed for want of memory."""
+    """The time of each container's last OOM kill."""
 
 
 def learn(memory: Memory, pods: Iterable[Pod], metrics: Iterable[PodMetrics]) -> Memory:
-    """Return the memory with new measurements, and new kills for want of memory."""
+    """Return the history updated with new metrics samples and OOM kills."""
     living = {pod.metadata.name: pod for pod in pods}
     notes = _Notes(memory, {pod.metadata.uid for pod in living.values()})
     for measured in metrics:
@@ -55,12 +55,12 @@ def learn(memory: Memory, pods: Iterable[Pod], metrics: Iterable[PodMetrics]) ->
 
 
 def killed_for_memory(ended: ContainerStateTerminated | None) -> datetime | None:
-    """Return when a container was killed for want of memory; None if it was not."""
+    """Return when a container was OOM-killed; None if it was not."""
     return ended.finished_at if ended is not None and ended.reason == "OOMKilled" else None
 
 
 class _Notes:
-    """A memory in the making; it forgets what is about pods that are gone."""
+    """Builds an updated history, dropping the state of deleted pods."""
 
     def __init__(self, memory: Memory, uids: set[str]) -> None:
         self._usage = dict(memory.usage)
@@ -69,7 +69,7 @@ class _Notes:
         self._killed = _of(uids, memory.killed)
 
     def measure(self, place: Place, cores: float, used: int, at: datetime) -> None:
-        """Take a measurement, if it is a new one."""
+        """Add a sample, unless it was already counted."""
         if place in self._measured and at <= self._measured[place]:
             return
         self._measured[place] = at
@@ -77,7 +77,7 @@ class _Notes:
         self._remember(place, *with_memory(usage, self._peaks.get(place), used, at))
 
     def kill(self, place: Place, requested: int, at: datetime) -> None:
-        """Take note of a kill, if it is a new one."""
+        """Add an OOM kill, unless it was already counted."""
         if place in self._killed and at <= self._killed[place]:
             return
         self._killed[place] = at
@@ -90,7 +90,6 @@ class _Notes:
         self._peaks[place] = peak
 
     def memory(self) -> Memory:
-        """Return what is remembered now."""
         return Memory(self._usage, self._peaks, self._measured, self._killed)
 
 

@@ -1,7 +1,8 @@
 """The VPA recommender: computes container requests from observed usage.
 
-Processor time is sampled all the time, memory by its daily peak. The target covers nine in ten
-samples and a margin; its bounds are wide at first and narrow as the history grows.
+CPU is sampled continuously, memory by its daily peak. The target is the 90th percentile plus a
+margin. The bounds start wide and narrow as the history grows.
+
 Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/recommender/{logic,model}.
 """
 
@@ -21,23 +22,23 @@ TARGET, LOWER, UPPER = 0.9, 0.5, 0.95
 MARGIN = 0.15
 POD_CPU_MILLI_MIN = 25
 POD_MEMORY_BYTES_MIN = 250 << 20
-"""Of a whole pod: its containers share them."""
+"""Per-pod minimums, split among the containers."""
 
 PEAK_PERIOD = timedelta(days=1)
 SAMPLES_A_DAY = 24 * 60
 OOM_RATIO = 1.2
 OOM_BYTES_MIN = 100 << 20
-"""Who was killed for want of memory gets at least so much more."""
+"""The minimum memory increase after an OOM kill."""
 
 AMOUNT_MAX = 10**14
-"""Thousandths of cores, or bytes. Source: MaxResourceAmount."""
+"""Millicores or bytes. Source: MaxResourceAmount."""
 
 Resources = dict[str, str]
 
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What all containers of one name have used."""
+    """The aggregated usage of all containers with the same name."""
 
     cpu: Histogram = field(default_factory=lambda: Histogram(CPU_CORES))
     memory: Histogram = field(default_factory=lambda: Histogram(MEMORY_BYTES))
@@ -46,14 +47,16 @@ class Usage:
     samples: int = 0
 
     def with_cpu(self, cores: float, at: datetime) -> "Usage":
-        """Return the usage with one measurement more."""
+        """Return the usage with a CPU sample added."""
         first, last = min(self.first or at, at), max(self.last or at, at)
         cpu = self.cpu.plus(cores, at)
         return replace(self, cpu=cpu, first=first, last=last, samples=self.samples + 1)
 
     @property
     def days(self) -> float:
-        """Return how long the history is, or would be with as many samples a minute each."""
+        """Return the history length in days, capped by the sample count at one sample per
+        minute.
+        """
         if self.first is None or self.last is None:
             return 0.0
         return min((self.last - self.first) / timedelta(days=1), self.samples / SAMPLES_A_DAY)
@@ -61,23 +64,22 @@ class Usage:
 
 @dataclass(frozen=True, slots=True)
 class Peak:
-    """The most memory that one container has used in its present day."""
+    """A container's peak memory usage in its current 24-hour interval."""
 
     until: datetime
     used: int = 0
     oom: int = 0
-    """What it would have used, had it not been killed."""
+    """The estimated memory need after an OOM kill."""
 
     @property
     def bytes(self) -> int:
-        """Return what counts."""
         return max(self.used, self.oom)
 
 
 def with_memory(
     usage: Usage, peak: Peak | None, used: int, at: datetime, *, is_oom: bool = False
 ) -> tuple[Usage, Peak]:
-    """Return usage and peak with one measurement more: each day of a container counts once."""
+    """Add a memory sample; the histogram holds one peak per container and day."""
     peak = peak or Peak(at)
     memory = usage.memory
     if at >= peak.until:
@@ -91,14 +93,14 @@ def with_memory(
 
 
 def needed_after_oom(requested: int, peak: Peak | None) -> int:
-    """Return how much memory a container would have needed that was killed for want of it."""
+    """Estimate how much memory an OOM-killed container needed."""
     had = max(requested, peak.used if peak else 0)
     return max(had + OOM_BYTES_MIN, int(had * OOM_RATIO))
 
 
 @dataclass(frozen=True, slots=True)
 class Recommendation:
-    """What one container should ask for."""
+    """The recommended requests for one container."""
 
     target: Resources
     lower: Resources
@@ -106,7 +108,7 @@ class Recommendation:
 
 
 def recommend(usage: Usage, containers: int) -> Recommendation:
-    """Return what is best for one of so many containers of a pod."""
+    """Return the recommendation for one container of a pod with `containers` containers."""
     days = usage.days
     widened = 1 + 1 / days if days else float("inf")
     narrowed = (1 + 0.001 / days) ** -2 if days else 0.0

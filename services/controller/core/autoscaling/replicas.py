@@ -1,7 +1,8 @@
 """The HPA replica calculator: the desired replicas for one metric.
 
-The formula is `ceil(replicas * measured / wanted)`. Care is for pods that have not been measured or
-are not ready yet: they are taken to use whatever makes the change smaller, never its opposite.
+The formula is `ceil(replicas * current / target)`. Unready pods and pods without metrics get an
+assumed usage that dampens the change but never reverses it.
+
 Source: Kubernetes pkg/controller/podautoscaler/replica_calculator.go, metrics/utilization.go.
 """
 
@@ -21,38 +22,38 @@ VALUE_MAX = 2**63 - 1
 
 
 class Unmeasured(Exception):
-    """There is no answer; the text says why, in Kubernetes' words."""
+    """The replica count cannot be computed; the message matches Kubernetes'."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """What was measured of one pod."""
+    """One pod's metric value."""
 
     milli: int
-    """Thousandths, of a core or of whatever it is."""
+    """In milli-units."""
     at: datetime
     window_s: float
 
 
 Samples = Mapping[str, Sample]
-"""By the names of pods."""
+"""By pod name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Tolerance:
-    """How far off a measurement may be, as a share, before anything happens."""
+    """The relative deviation from the target within which the HPA does not scale."""
 
     down: float
     up: float
 
     def holds(self, ratio: float) -> bool:
-        """Whether measured / wanted is near enough to one."""
+        """Whether the usage ratio is within the tolerance."""
         return 1.0 - self.down <= ratio <= 1.0 + self.up
 
 
 @dataclass(frozen=True, slots=True)
 class ReadinessDelays:
-    """How long the processor time of a young pod says little."""
+    """How long the CPU samples of a starting pod are ignored."""
 
     cpu_initialization_s: float
     initial_readiness_delay_s: float
@@ -60,65 +61,61 @@ class ReadinessDelays:
 
 @dataclass(frozen=True, slots=True)
 class Counted:
-    """The pods of a target, by how much is known of them."""
+    """The target's pods, grouped by readiness and availability of metrics."""
 
     samples: Samples
-    """Of those that count."""
+    """Without those of unready, failed and terminating pods."""
     ready: int
     unready: frozenset[str]
     missing: frozenset[str]
-    """They run, but nobody measured them."""
+    """Running pods without metrics."""
 
 
 class Gauge(Protocol):
-    """Compares what was measured with what is wanted."""
+    """Compares usage with a metric's target."""
 
     def ratio(self, milli: Mapping[str, int]) -> float:
-        """Return measured / wanted. Raises Unmeasured."""
+        """Return current / target. Raises MetricError."""
         ...
 
     def full(self, pod: str) -> int:
-        """Return what a pod is taken to use that nobody measured, when others use little."""
+        """Return the usage assumed for a pod without metrics on scale-down."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Average:
-    """So much for each pod."""
+    """An AverageValue target."""
 
     target_milli: int
 
     def ratio(self, milli: Mapping[str, int]) -> float:
-        """Return measured / wanted."""
         return self.average(milli) / self.target_milli
 
     def full(self, pod: str) -> int:
-        """Return what is wanted."""
         return self.target_milli
 
     @staticmethod
     def average(milli: Mapping[str, int]) -> int:
-        """Return what a pod uses, on average."""
         return sum(milli.values()) // len(milli)
 
 
 @dataclass(frozen=True, slots=True)
 class Utilization:
-    """A share of what the pods request."""
+    """A Utilization target: a percentage of the pods' requests."""
 
     target_percent: int
     requests_milli: Mapping[str, int]
 
     def ratio(self, milli: Mapping[str, int]) -> float:
-        """Return measured / wanted. Raises Unmeasured."""
         return self.percent(milli) / self.target_percent
 
     def full(self, pod: str) -> int:
-        """Return all that the pod requests, or more if that is wanted."""
+        """Return the pod's request, scaled up if the target is above 100 %."""
         return self.requests_milli[pod] * max(100, self.target_percent) // 100
 
     def percent(self, milli: Mapping[str, int]) -> int:
-        """Return what the pods use of what they request. Raises Unmeasured."""
+        """Return usage as a percentage of requests. Raises MetricError."""
         known = [pod for pod in milli if pod in self.requests_milli]
         requested = sum(self.requests_milli[pod] for pod in known)
         if not requested:
@@ -129,7 +126,7 @@ class Utilization:
 def count(
     found: Sequence[Pod], samples: Samples, resource: str, patience: ReadinessDelays, now: datetime
 ) -> Counted:
-    """Tell the pods that can be judged from the others. Raises Unmeasured if there is none."""
+    """Group pods into ready, unready and missing. Raises MetricError if no sample is usable."""
     if not found:
         raise Unmeasured("no pods returned by selector while calculating replica count")
     ready = 0
@@ -154,7 +151,7 @@ def count(
 
 
 def _is_starting(pod: Pod, sample: Sample, patience: ReadinessDelays, now: datetime) -> bool:
-    """Whether what the pod uses is still what its start takes."""
+    """Whether the pod's CPU sample may still reflect its startup."""
     ready, started = pods.condition(pod, "Ready"), pod.status.start_time
     if ready is None or started is None:
         return True
@@ -166,7 +163,7 @@ def _is_starting(pod: Pod, sample: Sample, patience: ReadinessDelays, now: datet
 
 
 def for_pods(current: int, counted: Counted, gauge: Gauge, tolerance: Tolerance) -> int:
-    """Return how many replicas would use as much each as is wanted. Raises Unmeasured."""
+    """Return the replica count that brings per-pod usage to the target. Raises MetricError."""
     milli = {pod: sample.milli for pod, sample in counted.samples.items()}
     ratio = gauge.ratio(milli)
     waits_for_unready = bool(counted.unready) and ratio > 1.0
@@ -187,10 +184,7 @@ def for_pods(current: int, counted: Counted, gauge: Gauge, tolerance: Tolerance)
 
 
 def for_value(current: int, found: Sequence[Pod], ratio: float, tolerance: Tolerance) -> int:
-    """Return how many replicas bring one number of all of them to what is wanted.
-
-    Raises Unmeasured.
-    """
+    """Return the replica count for a Value target. Raises MetricError."""
     if current == 0:
         return _ceil(ratio)
     if tolerance.holds(ratio):
@@ -203,14 +197,14 @@ def for_value(current: int, found: Sequence[Pod], ratio: float, tolerance: Toler
 
 
 def for_share(running: int, total_milli: int, target_milli: int, tolerance: Tolerance) -> int:
-    """Return how many replicas there must be for each to have a given share of one number."""
+    """Return the replica count for an AverageValue target of an Object or External metric."""
     if running and tolerance.holds(total_milli / (target_milli * running)):
         return running
     return _ceil(total_milli / target_milli)
 
 
 def requests(found: Iterable[Pod], resource: str, container: str) -> dict[str, int]:
-    """Return what each pod requests, or one container of it. Raises Unmeasured if one does not."""
+    """Return each pod's request, or one container's. Raises MetricError if one is missing."""
     return {pod.metadata.name: _request(pod, resource, container) for pod in found}
 
 
@@ -230,7 +224,7 @@ def _request(pod: Pod, resource: str, container: str) -> int:
 
 
 def _running(pod: Pod) -> list[Container]:
-    """Return the containers that run side by side: sidecars are among the init containers."""
+    """Return the regular containers and the sidecars (restartable init containers)."""
     sidecars = [each for each in pod.spec.init_containers if each.restart_policy == "Always"]
     return [*pod.spec.containers, *sidecars]
 

@@ -10,33 +10,33 @@ from pybernetes.machinery.resource import Resource
 
 
 class Target(Protocol):
-    """A reference to what is scaled, in any version."""
+    """A scaleTargetRef, in any API version."""
 
     @property
     def api_version(self) -> str:
-        """Its group counts."""
+        """Only the group is used."""
         ...
 
     @property
     def kind(self) -> str:
-        """Its kind."""
+        """The kind of the target."""
         ...
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """The name of the target."""
         ...
 
 
 class Scaled(Scale, frozen=True, kw_only=True):
-    """The Scale of an object; its resource is the object's, so that it can be written."""
+    """A Scale that carries its parent object's resource, so that it can be patched."""
 
     resource: ClassVar[Resource]
 
 
 @cache
 def scaled(resource: Resource) -> type[Scaled]:
-    """Return the type of the Scales of a resource."""
+    """Return the Scale subclass for a resource."""
     made: Any = msgspec.defstruct(
         "Scaled", [], bases=(Scaled,), namespace={"resource": resource}, frozen=True, kw_only=True
     )

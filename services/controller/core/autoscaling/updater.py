@@ -1,7 +1,8 @@
 """The VPA updater: finds pods whose requests differ from the recommendation, and acts on them.
 
-Differs: pods are resized in place even if there are few of them, for nothing is taken away; how few
-there may be (`minReplicas`) only matters to evictions.
+Differs: `minReplicas` applies only to evictions. In-place resizes ignore it, because they remove no
+pod.
+
 Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/updater.
 """
 
@@ -21,24 +22,24 @@ from .attempts import Outcome, TryEvict, TryPatch
 from .observations import killed_for_memory
 
 DIFFERENCE_MIN = 0.1
-"""Less is not worth the trouble."""
+"""Smaller relative differences do not trigger an update."""
 SETTLED_AFTER = timedelta(hours=12)
-"""A pod that is within the bounds is only made anew when it is older."""
+"""A pod whose requests are within the bounds is evicted only after this age."""
 QUICK_OOM = timedelta(minutes=10)
-"""Who was killed so soon after its start needs more at once."""
+"""A container that is OOM-killed this soon after its start triggers an immediate update."""
 RESIZE_DEFERRED_MAX = timedelta(minutes=5)
 RESIZE_MAX = timedelta(hours=1)
 MIN_REPLICAS = 2
 TOLERANCE = 0.5
-"""Share of the replicas that may be missing."""
+"""The fraction of replicas that may be evicted at once."""
 
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """How badly a pod needs other resources."""
+    """How urgently a pod's resources need an update."""
 
     is_outside: bool
-    """One of its requests is out of bounds."""
+    """Whether a request is outside the recommended bounds."""
     grows: bool
     difference: float
     """Relative, summed over the resources."""
@@ -46,11 +47,11 @@ class Need:
 
 @dataclass(frozen=True, slots=True)
 class Advice:
-    """The newest recommendation, and what its namespace allows."""
+    """A VPA's latest recommendation, and the LimitRanges of its namespace."""
 
     vpa: VerticalPodAutoscaler
     tree: Json
-    """The autoscaler with its newest recommendation."""
+    """The VPA as JSON, with its latest recommendation."""
     ranges: Sequence[Json] = ()
     """The LimitRanges."""
 
@@ -65,7 +66,7 @@ class Advice:
 def update(
     advice: Advice, found: Sequence[Pod], configured: int, now: datetime
 ) -> Iterator[Action]:
-    """Resize pods, or evict them, as the autoscaler's mode says; so many there should be."""
+    """Resize or evict pods according to updateMode; `configured` is the desired replica count."""
     mode = vertical_scaling.mode_of(advice.tree)
     if mode not in ("Recreate", "InPlaceOrRecreate"):
         return
@@ -84,7 +85,7 @@ def update(
 
 
 def need_of(pod: Pod, advice: Advice) -> Need:
-    """Compare what a pod asks for with what it should."""
+    """Compare a pod's requests with the recommendation."""
     is_outside = grows = False
     wanted: dict[str, int] = {}
     asked: dict[str, int] = {}
@@ -106,7 +107,7 @@ def need_of(pod: Pod, advice: Advice) -> Need:
 
 
 def is_due(need: Need, pod: Pod, now: datetime) -> bool:
-    """Whether it is worth making a pod anew."""
+    """Whether the pod should be evicted to apply the recommendation."""
     if _was_killed_soon(pod):
         return need.difference > 0
     if need.is_outside:
@@ -148,7 +149,7 @@ def _bounds(tree: Json, container: str) -> Mapping[str, Mapping[str, str]]:
 
 
 def _resize(pod: Pod, advice: Advice, evictions: "_Evictions") -> Iterator[Action]:
-    """Give a pod other resources while it runs; evict it if the server says that this cannot be."""
+    """Resize a pod in place; evict it if the API server rejects the resize."""
     wanted = {container["name"]: resources for container, resources in advice.resources_of(pod)}
     containers = [
         {**each, "resources": wanted.get(each["name"], each.get("resources") or {})}
@@ -165,7 +166,7 @@ def _resize(pod: Pod, advice: Advice, evictions: "_Evictions") -> Iterator[Actio
 
 
 class _Evictions:
-    """Evictions of one pass: never so many that too few pods are left."""
+    """Limits the evictions of one reconcile so that enough pods keep running."""
 
     def __init__(self, advice: Advice, live: Sequence[Pod], configured: int) -> None:
         policy = advice.vpa.spec.update_policy
@@ -183,7 +184,7 @@ class _Evictions:
         outcome = Outcome()
         yield TryEvict(pod, outcome=outcome)
         if outcome.error:
-            return  # a disruption budget: the next pass asks again
+            return  # blocked by a PDB: the next reconcile retries
         if pod.status.phase != "Pending":
             self._evicted += 1
         text = "Pod was evicted by VPA Updater to apply resource recommendation."
@@ -192,7 +193,7 @@ class _Evictions:
         yield Announce(self._advice.vpa, "Normal", "EvictedPod", text)
 
     def _is_spared(self, pod: Pod) -> bool:
-        """Whether enough others run."""
+        """Whether enough other pods are running to evict this one."""
         if pod.status.phase == "Pending":
             return True
         may_miss = int(self._configured * TOLERANCE)
@@ -202,7 +203,7 @@ class _Evictions:
 
 
 def _meets(advice: Advice, pod: Pod) -> bool:
-    """Whether a change is of the kind for which the autoscaler allows evictions."""
+    """Whether the change meets the VPA's evictionRequirements."""
     policy = advice.vpa.spec.update_policy
     ups, downs = set[str](), set[str]()
     for container, resources in advice.resources_of(pod):

@@ -28,25 +28,25 @@ from .recommender import Usage, recommend
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     vpa: VerticalPodAutoscaler
     error: str
     """Why the target's pods cannot be found."""
     pods: Sequence[Pod]
     replicas: int
-    """How many pods there should be."""
+    """The target's desired replica count."""
     usage: Mapping[str, Usage]
-    """By the names of containers."""
+    """By container name."""
     kept: StoredCheckpoints
     ranges: Sequence[LimitRange]
-    """Of the namespace."""
+    """The LimitRanges of the namespace."""
     period_s: float
     now: datetime
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Report what is recommended, then bring pods there."""
+    """Publish the recommendation in the status, then apply it to the pods."""
     vpa = seen.vpa
     tree = tree_of(vpa)
     status = _status(seen, tree)
@@ -96,7 +96,7 @@ def _condition(
 
 
 def _recommendation(seen: Observed, tree: Json) -> RecommendedPodResources | None:
-    """Return what is best for each container that is to be scaled; None if nothing is known."""
+    """Return the recommendation for each scaled container; None if there is no usage yet."""
     found = []
     for name in sorted(seen.usage):
         policy = vertical_scaling.policy_of(tree, name)

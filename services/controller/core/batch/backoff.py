@@ -1,7 +1,9 @@
 """Job failure backoff: each consecutive failure doubles the delay before the next pod.
 
 Source: Kubernetes pkg/controller/job/backoff_utils.go.
-Differs: what ended is read from the pods, not remembered, so a restart does not shorten the wait.
+
+Differs: finish times are read from the pods, not kept in memory, so a restart does not shorten the
+backoff.
 """
 
 from datetime import UTC, datetime, timedelta
@@ -23,14 +25,14 @@ _NEVER = datetime.min.replace(tzinfo=UTC)
 
 @dataclass(frozen=True, slots=True)
 class Failures:
-    """The last failures of a Job, whatever the order in which one hears of them."""
+    """A Job's most recent pod failures, independent of the order in which they are observed."""
 
     ended: tuple[tuple[datetime, str], ...] = ()
-    """When the newest of them ended, and the pods' uids; oldest first."""
+    """(finish time, pod uid) of the most recent failures, oldest first."""
     succeeded_at: datetime = _NEVER
 
     def including(self, spec: JobSpec, pod: Pod) -> "Failures":
-        """Return this with what one pod came to, if it has come to something."""
+        """Return the failures updated with a pod's result, if the pod has finished."""
         if pod.status.phase == "Succeeded":
             return Failures(self.ended, max(self.succeeded_at, ended_at(pod)))
         if not has_failed(spec, pod) or was_removed(pod):
@@ -41,18 +43,18 @@ class Failures:
         return Failures(tuple(ended[-COUNTED_MAX:]), self.succeeded_at)
 
     def until(self) -> datetime | None:
-        """Return until when no pod may follow; None if the last one succeeded."""
+        """Return when the backoff expires; None if the last pod succeeded."""
         row = [moment for moment, _ in self.ended if moment > self.succeeded_at]
         return row[-1] + wait(len(row)) if row else None
 
 
 def wait(failures: int) -> timedelta:
-    """Return how long to wait after so many failures in a row."""
+    """Return the backoff after this number of consecutive failures."""
     return min(INITIAL * (1 << min(failures, COUNTED_MAX) - 1), LONGEST)
 
 
 def ended_at(pod: Pod) -> datetime:
-    """Return when a pod ended, as exactly as it says."""
+    """Return a pod's finish time, from the most precise field available."""
     sidecars = {each.name for each in pod.spec.init_containers if each.restart_policy == "Always"}
     statuses = (
         *pod.status.container_statuses,

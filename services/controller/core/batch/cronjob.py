@@ -1,7 +1,8 @@
 """The CronJob reconciler: creates one Job for each scheduled time, never two.
 
-A Job's name and an annotation say for which time it was made. So whoever made it and crashed finds
-it again.
+A Job's name and an annotation record its scheduled time, so the controller recognizes the Job after
+a crash.
+
 Source: Kubernetes pkg/controller/cronjob (cronjob_controllerv2.go, utils.go).
 """
 
@@ -32,30 +33,33 @@ from . import job_conditions, schedules
 
 SCHEDULED = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 SKEW = timedelta(milliseconds=100)
-"""We look so much later than the schedule says: clocks differ. Source: nextScheduleDelta."""
+"""Requeue this long after the scheduled time, to allow for clock skew.
+
+Source: nextScheduleDelta.
+"""
 
 LOOK_AFTER = timedelta(minutes=10)
-"""We look at least so often: timers stand still while a machine sleeps, and clocks are set."""
+"""The maximum requeue delay: timers pause while a machine is suspended, and clocks can be reset."""
 
 _ALWAYS = datetime.min.replace(tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one pass depends on."""
+    """The inputs of one reconcile."""
 
     cronjob: CronJob
     jobs: tuple[Job, ...]
-    """Those that the CronJob controls."""
+    """The Jobs that the CronJob controls."""
     occupant: Job | None
-    """Who has the name of the Job that is due, whoever made it."""
+    """An existing Job with the name of the due Job, regardless of its owner."""
     now: datetime
     set_at: datetime | None = None
-    """When the schedule was changed, if we saw it."""
+    """When the schedule was last changed, if the change was observed."""
 
 
 def reconcile(seen: Observed) -> Iterator[Action]:
-    """Remove old Jobs, report, then start what is due."""
+    """Delete old Jobs, update the status, then create the Job that is due."""
     owner = seen.cronjob
     yield from _thin_out(owner, seen.jobs)
     status, events = _followed(seen)
@@ -86,7 +90,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
 
 
 def name_at(owner: CronJob, moment: datetime) -> str:
-    """Return the name of the Job for a time: the same however often it is made."""
+    """Return the deterministic Job name for a scheduled time."""
     return f"{owner.metadata.name}-{int(moment.timestamp()) // 60}"
 
 
@@ -100,7 +104,7 @@ def due_name(owner: CronJob, now: datetime, set_at: datetime | None = None) -> s
 
 
 def _followed(seen: Observed) -> tuple[CronJobStatus, list[Announce]]:
-    """Return the status after what has become of the Jobs, and what humans should hear of it."""
+    """Return the status updated from the current Jobs, and the Events to record."""
     owner, status = seen.cronjob, seen.cronjob.status
     known, present = {ref.uid for ref in status.active}, set[str]()
     begun: list[ObjectReference] = []
@@ -135,7 +139,7 @@ def _followed(seen: Observed) -> tuple[CronJobStatus, list[Announce]]:
 
 
 def _starts(owner: CronJob, jobs: Iterable[Job]) -> Iterator[datetime]:
-    """Yield for which times we made Jobs that could not be noted yet."""
+    """Yield the scheduled times of created Jobs that the status does not record yet."""
     return (_made_for(owner, job) for job in jobs if _is_news(owner, job))
 
 
@@ -144,7 +148,7 @@ def _latest(*moments: datetime | None) -> datetime | None:
 
 
 def _start(seen: Observed, due: schedules.Due, status: CronJobStatus) -> Iterator[Action]:
-    """Make the Job that is due, if the others let it run."""
+    """Create the Job that is due, subject to concurrencyPolicy."""
     owner = seen.cronjob
     if due.missed > schedules.MISSED_MAX:
         text = (
@@ -181,7 +185,7 @@ def _start(seen: Observed, due: schedules.Due, status: CronJobStatus) -> Iterato
 
 
 def new_job(owner: CronJob, moment: datetime) -> Json:
-    """Return the Job for a time."""
+    """Return the Job manifest for a scheduled time."""
     template = owner.spec.job_template
     zone = schedules.zone_of(owner.spec.time_zone)
     stamp = moment.astimezone(zone).isoformat(timespec="seconds").replace("+00:00", "Z")
@@ -199,12 +203,12 @@ def new_job(owner: CronJob, moment: datetime) -> Json:
 
 
 def _is_news(owner: CronJob, job: Job) -> bool:
-    """Whether we made a Job and could not note it yet."""
+    """Whether the controller created this Job but has not recorded it in the status yet."""
     return _made_for(owner, job) > (owner.status.last_schedule_time or _ALWAYS)
 
 
 def _made_for(owner: CronJob, job: Job) -> datetime:
-    """Return for which time we made a Job; one that somebody else made is as old as can be."""
+    """Return a Job's scheduled time; datetime.min if this controller did not create it."""
     try:
         moment = timestamps.parse(job.metadata.annotations.get(SCHEDULED, ""))
     except ValueError:
@@ -225,7 +229,7 @@ def _reference(job: Job) -> ObjectReference:
 
 
 def _thin_out(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Action]:
-    """Remove the oldest Jobs of those that have ended, if their starts are on record."""
+    """Delete finished Jobs beyond the history limits, once the status records their start."""
     ended: dict[str, list[Job]] = {"Complete": [], "Failed": []}
     for job in jobs:
         final = job_conditions.finished(job)
@@ -262,7 +266,7 @@ def _report(owner: CronJob, status: CronJobStatus) -> Iterator[Action]:
 
 
 def _refused(owner: CronJob, error: ValueError) -> Announce:
-    """Say why nothing is ever started."""
+    """Return the warning Event for an invalid schedule or time zone."""
     schedule, zone = owner.spec.schedule, owner.spec.time_zone
     try:
         schedules.zone_of(zone)
