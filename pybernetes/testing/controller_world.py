@@ -24,12 +24,12 @@ from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import (
     Action,
     Adopt,
-    Announce,
     Batch,
     Create,
     Delete,
     Patch,
     RecheckAt,
+    RecordEvent,
 )
 from pybernetes.services.controller.core.ownership import adopted
 
@@ -237,7 +237,7 @@ class World(View):
                 else:
                     is_status = action.subresource == "status"
                     self.edit(type(obj), meta.name, action.tree, status=is_status)
-            case Announce() | RecheckAt():
+            case RecordEvent() | RecheckAt():
                 return False
             case _:
                 raise AssertionError(action)

@@ -55,16 +55,16 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     parts = Parts(
         client, caches, clock, SystemIds(), tasks, DiscoveredResources(client, caches.of_resource)
     )
-    loops = [
+    controllers = [
         make(parts.acting_as(user_of(name)), config)
         for name, make in LOOPS.items()
-        if config.runs(name)
+        if config.is_enabled(name)
     ]
 
     async def lead(term: asyncio.TaskGroup) -> None:
         informers.start()  # not earlier: a standby holds no objects, and a new leader lists afresh
-        for loop in loops:
-            term.create_task(loop.run(config.concurrent_syncs))
+        for controller in controllers:
+            term.create_task(controller.run(config.concurrent_syncs))
 
     if config.leader_elect:
         tasks.create_task(elected.run(lead), name="elected")

@@ -53,7 +53,7 @@ class Caches:
         self._by_kind: dict[type[Kind], Informer[Any]] = {}
         self._partial: set[type[Kind]] = set()
         """Kinds whose informer is restricted by a field selector or a namespace."""
-        self._whole: dict[tuple[str, str], Informer[Any]] = {}
+        self._unfiltered: dict[tuple[str, str], Informer[Any]] = {}
         self.pods = self.of(Pod)
         self.replicasets = self.of(ReplicaSet)
         self.deployments = self.of(Deployment)
@@ -71,27 +71,27 @@ class Caches:
 
     def of(self, kind: type[T], *, field_selector: str = "", namespace: str = "") -> Informer[T]:
         """Return the informer for a kind, and register it for `find`."""
-        made = self._informers.of(kind, field_selector=field_selector, namespace=namespace)
+        informer = self._informers.of(kind, field_selector=field_selector, namespace=namespace)
         if not field_selector and not namespace:
             self._partial.discard(kind)
-            self._by_kind[kind] = made
-            self._whole[kind.resource.group, kind.resource.plural] = made
+            self._by_kind[kind] = informer
+            self._unfiltered[kind.resource.group, kind.resource.plural] = informer
         elif kind not in self._by_kind:
             self._partial.add(kind)
-            self._by_kind[kind] = made
-        return made
+            self._by_kind[kind] = informer
+        return informer
 
     def of_resource(self, resource: Resource) -> Informer[Any]:
         """Return the informer for all objects of a resource, in any version.
 
         It is metadata-only unless a typed informer for the resource exists.
         """
-        known = self._whole.get((resource.group, resource.plural))
-        return self.of(_view(resource)) if known is None else known
+        informer = self._unfiltered.get((resource.group, resource.plural))
+        return self.of(_metadata_type(resource)) if informer is None else informer
 
     def drop(self, resource: Resource) -> list[Object]:
         """Stop watching a resource; return the objects left in its cache."""
-        informer = self._whole.pop((resource.group, resource.plural))
+        informer = self._unfiltered.pop((resource.group, resource.plural))
         del self._by_kind[informer.kind]
         self._informers.drop(informer)
         return informer.list()
@@ -100,9 +100,9 @@ class Caches:
         """Return the informer for a kind, if there is one."""
         return self._by_kind.get(kind)
 
-    def whole(self) -> dict[tuple[str, str], Informer[Kind]]:
+    def unfiltered(self) -> dict[tuple[str, str], Informer[Kind]]:
         """Return the unfiltered informers, by (group, plural)."""
-        return dict(self._whole)
+        return dict(self._unfiltered)
 
     def _index(self) -> None:
         for children in (self.pods, self.replicasets):
@@ -119,15 +119,15 @@ class Caches:
         self.slices.add_index("service", _slice_keys)
 
 
-def _view(resource: Resource) -> type[Metadata]:
+def _metadata_type(resource: Resource) -> type[Metadata]:
     """Return a type that reads the metadata of one resource's objects."""
-    made = types.new_class(
+    metadata_type = types.new_class(
         f"{resource.kind}Metadata",
         (Metadata,),
         {"frozen": True},
         lambda body: body.update(resource=resource, metadata_only=True),
     )
-    return cast("type[Metadata]", made)
+    return cast("type[Metadata]", metadata_type)
 
 
 def key_for(namespace: str, labels: Mapping[str, str]) -> str:
@@ -150,9 +150,9 @@ def candidates(
     children: Informer[T], owner: Object, selector: LabelSelector | None
 ) -> tuple[T, ...]:
     """Return the objects that `owner` controls and the orphans that it might adopt."""
-    mine = children.by_index("controller", owner.metadata.uid)
+    owned = children.by_index("controller", owner.metadata.uid)
     orphans = children.by_index("orphan", selector_key(owner, selector))
-    return (*mine, *orphans)
+    return (*owned, *orphans)
 
 
 def owners_of(owners: Informer[T], obj: Object) -> Iterator[T]:

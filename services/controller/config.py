@@ -82,7 +82,7 @@ class Config:
         with checking("--apiserver", self.apiserver):
             targets.check(self.apiserver)
         for chosen in self.controllers:
-            if chosen != "*" and _bare(chosen.removeprefix("-")) not in ACCOUNTS:
+            if chosen != "*" and _without_suffix(chosen.removeprefix("-")) not in ACCOUNTS:
                 known = ", ".join(f"{name}-controller" for name in ACCOUNTS)
                 raise ValueError(
                     f'--controllers: "{chosen}" is not in the list of known controllers: {known}'
@@ -114,13 +114,13 @@ class Config:
             if (getattr(self, name) or 0) < 0:
                 raise ValueError(f"{_flag(name)}: must be 0 or more")
 
-    def runs(self, controller: str) -> bool:
+    def is_enabled(self, controller: str) -> bool:
         """Whether a controller is enabled.
 
         Source: kube-controller-manager, IsControllerEnabled.
         """
         for chosen in self.controllers:
-            if _bare(chosen.removeprefix("-")) == controller:
+            if _without_suffix(chosen.removeprefix("-")) == controller:
                 return not chosen.startswith("-")
         return "*" in self.controllers
 
@@ -129,5 +129,5 @@ def _flag(name: str) -> str:
     return f"--{name.replace('_', '-')}"
 
 
-def _bare(name: str) -> str:
+def _without_suffix(name: str) -> str:
     return name.removesuffix("-controller")

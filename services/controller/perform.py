@@ -15,7 +15,6 @@ from pybernetes.machinery.resource import Json, Resource
 from .core.actions import (
     Action,
     Adopt,
-    Announce,
     Batch,
     Create,
     Delete,
@@ -24,6 +23,7 @@ from .core.actions import (
     Object,
     Patch,
     RecheckAt,
+    RecordEvent,
     WriteEvents,
 )
 from .core.namespaces.namespace import FINALIZER
@@ -84,7 +84,7 @@ class Performer:
                 await self._delete_contents(contents, namespace)
             case Finalize(namespace):
                 await self._finalize(namespace, note)
-            case Announce(about, type_, reason, message):
+            case RecordEvent(about, type_, reason, message):
                 self._events.event(about, type_, reason, message)
             case RecheckAt():
                 pass  # the shell's business
@@ -99,12 +99,12 @@ class Performer:
             made = await self._client.create(kind, action.tree, namespace)
         except errors.ApiError as error:
             if not _is_ending(error):
-                self._failed(action.said, error)
+                self._failed(action.events, error)
             raise
         note(made, False)
         name = made.metadata.name
         self._log.info("created", kind=kind.resource.kind, namespace=namespace, name=name)
-        self._succeeded(action.said, name)
+        self._succeeded(action.events, name)
 
     async def _delete(self, action: Delete, note: Note) -> None:
         meta = action.obj.metadata
@@ -121,13 +121,13 @@ class Performer:
         except errors.NotFound:
             return
         except errors.ApiError as error:
-            self._failed(action.said, error)
+            self._failed(action.events, error)
             raise
         note(action.obj, True)
         self._log.info(
             "deleted", kind=action.obj.resource.kind, namespace=meta.namespace, name=meta.name
         )
-        self._succeeded(action.said, meta.name)
+        self._succeeded(action.events, meta.name)
 
     async def _patch(self, action: Patch, note: Note) -> None:
         meta = action.obj.metadata
@@ -146,7 +146,7 @@ class Performer:
             name=meta.name,
             patch=action.tree,
         )
-        self._succeeded(action.said, meta.name)
+        self._succeeded(action.events, meta.name)
 
     async def _adopt(self, action: Adopt, note: Note) -> None:
         """Adopt, if the owner is still the one we know: caches tell late of deletions."""

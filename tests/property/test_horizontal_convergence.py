@@ -16,12 +16,12 @@ from pybernetes.services.controller.core.autoscaling import horizontal
 from pybernetes.services.controller.core.autoscaling.behavior import History
 from pybernetes.services.controller.core.autoscaling.measures import Reading
 from pybernetes.services.controller.core.autoscaling.replicas import ReadinessDelays, Sample
-from pybernetes.services.controller.core.autoscaling.targets import scaled
+from pybernetes.services.controller.core.autoscaling.targets import scale_type
 from pybernetes.services.controller.core.workloads import deployment, replicaset
 from pybernetes.testing.controller_world import Faults, Loop, View, World
 
 TARGET_MILLI = 1_000
-RULES = horizontal.Rules(15, 0, 0.1, ReadinessDelays(0, 0))
+RULES = horizontal.Settings(15, 0, 0.1, ReadinessDelays(0, 0))
 FAULTS = st.builds(
     Faults,
     st.lists(st.integers(0, 4), max_size=30),
@@ -53,13 +53,13 @@ class Autoscaling:
         self._history = yield from horizontal.reconcile(
             horizontal.Observed(
                 hpa=hpa,
-                scale=msgspec.convert(tree, scaled(Deployment.resource)),
+                scale=msgspec.convert(tree, scale_type(Deployment.resource)),
                 error="",
                 pods=pods,
                 rivals=["default/web"],
                 readings=readings,
                 history=self._history,
-                rules=RULES,
+                settings=RULES,
                 now=view.now,
             )
         )

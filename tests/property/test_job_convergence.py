@@ -82,7 +82,7 @@ class Batch:
         failures, relevant = Failures(), []
         for pod in view.all(Pod):
             if controller_of(pod.metadata) is not None:
-                failures = failures.including(owner.spec, pod)
+                failures = failures.with_pod(owner.spec, pod)
             if matters(pod):
                 relevant.append(pod)
         for action in job.reconcile(job.Observed(owner, tuple(relevant), failures, view.now)):

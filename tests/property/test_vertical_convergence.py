@@ -58,7 +58,7 @@ def scale(view: View, vpa: VerticalPodAutoscaler) -> Iterator[Action]:
             pods=found,
             replicas=view.one(ReplicaSet, "web").spec.replicas,
             usage={"c": Usage(idle.cpu, idle.memory, idle.first, idle.last, 30 * 24 * 60)},
-            kept=StoredCheckpoints(kept, timedelta(days=1)),
+            checkpoints=StoredCheckpoints(kept, timedelta(days=1)),
             ranges=(),
             period_s=60,
             now=view.now,

@@ -50,7 +50,7 @@ class Create:
 
     kind: type[Object]
     tree: Json
-    said: WriteEvents | None = None
+    events: WriteEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Delete:
     grace_period_s: int | None = None
     is_versioned: bool = False
     """Whether the resourceVersion is a precondition too."""
-    said: WriteEvents | None = None
+    events: WriteEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class Patch:
     subresource: str = ""
     is_versioned: bool = True
     """Whether the resourceVersion is a precondition too; not needed for single-writer fields."""
-    said: WriteEvents | None = None
+    events: WriteEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +114,7 @@ class Finalize:
 
 
 @dataclass(frozen=True, slots=True)
-class Announce:
+class RecordEvent:
     """Record an Event."""
 
     about: Object
@@ -131,16 +131,16 @@ class RecheckAt:
 
 
 Write: TypeAlias = Create | Delete | Patch | Adopt
-Action: TypeAlias = Write | Batch | DeleteContents | Finalize | Announce | RecheckAt
+Action: TypeAlias = Write | Batch | DeleteContents | Finalize | RecordEvent | RecheckAt
 
 
 def tree_of(struct: msgspec.Struct) -> Json:
     """Return the JSON tree of a Struct, defaults left out."""
-    tree: Json = _spelt(msgspec.to_builtins(struct, builtin_types=(datetime,)))
+    tree: Json = _format_timestamps(msgspec.to_builtins(struct, builtin_types=(datetime,)))
     return tree
 
 
-def whole(struct: msgspec.Struct) -> Json:
+def replacement_patch(struct: msgspec.Struct) -> Json:
     """Return a merge patch that makes the target equal to `struct`: absent members are null.
 
     Only the first level: members that are objects themselves are merged.
@@ -155,14 +155,14 @@ def labels_patch(old: Mapping[str, str], new: Mapping[str, str]) -> Json:
     return changed | {key: None for key in old if key not in new}
 
 
-def _spelt(value: Any) -> Any:
+def _format_timestamps(value: Any) -> Any:
     """Recursively replace datetimes by API timestamps."""
     match value:
         case datetime():
             return timestamps.format(value)
         case dict():
-            return {key: _spelt(member) for key, member in value.items()}
+            return {key: _format_timestamps(member) for key, member in value.items()}
         case list() | tuple():
-            return [_spelt(member) for member in value]
+            return [_format_timestamps(member) for member in value]
         case _:
             return value

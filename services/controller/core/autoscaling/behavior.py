@@ -16,10 +16,10 @@ from pybernetes.api.autoscaling_v2 import (
 )
 from pybernetes.machinery.dataclass import dataclass
 
-REPLICAS_QUICK = 4
+SCALE_UP_LIMIT_MIN = 4
 """Without policies, scaling up to this count is always allowed. Source: scaleUpLimitMinimum."""
 
-Marks = tuple[tuple[datetime, int], ...]
+TimedCounts = tuple[tuple[datetime, int], ...]
 """Timestamped replica counts."""
 
 
@@ -27,38 +27,38 @@ Marks = tuple[tuple[datetime, int], ...]
 class History:
     """An HPA's recent recommendations and scale events. In memory only: a restart resets it."""
 
-    wishes: Marks = ()
+    wishes: TimedCounts = ()
     """Replica counts computed from the metrics."""
-    added: Marks = ()
-    removed: Marks = ()
+    added: TimedCounts = ()
+    removed: TimedCounts = ()
 
-    def wished(self, replicas: int, now: datetime, window_s: float) -> "History":
+    def with_recommendation(self, replicas: int, now: datetime, window_s: float) -> "History":
         """Return the history with a recommendation added and those older than the window
         dropped.
         """
         return History((*_since(self.wishes, now, window_s), (now, replicas)), *self._changes)
 
-    def scaled(self, change: int, now: datetime, period_s: float) -> "History":
+    def with_scale_event(self, change: int, now: datetime, period_s: float) -> "History":
         """Return the history with a scale event added and those older than the period dropped."""
-        added, removed = (_since(marks, now, period_s) for marks in self._changes)
+        added, removed = (_since(entries, now, period_s) for entries in self._changes)
         if change > 0:
             return History(self.wishes, (*added, (now, change)), removed)
         return History(self.wishes, added, (*removed, (now, -change)))
 
     @property
-    def _changes(self) -> tuple[Marks, Marks]:
+    def _changes(self) -> tuple[TimedCounts, TimedCounts]:
         return self.added, self.removed
 
     def replicas_before(self, replicas: int, period_s: int, now: datetime) -> int:
         """Return the replica count of `period_s` ago, derived from the scale events since."""
         added, removed = (
-            sum(change for _, change in _since(marks, now, period_s)) for marks in self._changes
+            sum(change for _, change in _since(entries, now, period_s)) for entries in self._changes
         )
         return replicas - added + removed
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class ScaleDecision:
     """A replica count, with the reason and message for the HPA's condition."""
 
     replicas: int
@@ -70,8 +70,8 @@ class Verdict:
 class Bounds:
     """An HPA's replica limits and scaling rules."""
 
-    least: int
-    most: int
+    min_replicas: int
+    max_replicas: int
     up: HPAScalingRules | None
     """None if spec.behavior is unset: the legacy rules apply."""
     down: HPAScalingRules | None
@@ -94,59 +94,71 @@ class Bounds:
 
 def bounds_of(hpa: HorizontalPodAutoscaler, down_window_s: float) -> Bounds:
     spec = hpa.spec
-    least = 1 if spec.min_replicas is None else spec.min_replicas
+    min_replicas = 1 if spec.min_replicas is None else spec.min_replicas
     if spec.behavior is None:
-        return Bounds(least, spec.max_replicas, None, None, down_window_s)
+        return Bounds(min_replicas, spec.max_replicas, None, None, down_window_s)
     up = spec.behavior.scale_up or HPAScalingRules()
     down = spec.behavior.scale_down or HPAScalingRules()
-    return Bounds(least, spec.max_replicas, up, down, down_window_s)
+    return Bounds(min_replicas, spec.max_replicas, up, down, down_window_s)
 
 
 def stabilize(
-    current: int, wanted: int, history: History, bounds: Bounds, now: datetime
-) -> Verdict:
+    current: int, desired: int, history: History, bounds: Bounds, now: datetime
+) -> ScaleDecision:
     """Apply the stabilization windows to a recommendation; reported in AbleToScale."""
     up_s, down_s = bounds.windows_s
-    lowest = min((wanted, *(wish for _, wish in _since(history.wishes, now, up_s))))
-    highest = max((wanted, *(wish for _, wish in _since(history.wishes, now, down_s))))
+    lowest = min(
+        (desired, *(recommendation for _, recommendation in _since(history.wishes, now, up_s)))
+    )
+    highest = max(
+        (desired, *(recommendation for _, recommendation in _since(history.wishes, now, down_s)))
+    )
     replicas = highest if bounds.up is None else min(max(current, lowest), highest)
-    if replicas == wanted:
-        return Verdict(replicas, "ReadyForNewScale", "recommended size matches current size")
-    which, extreme = ("lower", "lowest") if wanted >= current else ("higher", "highest")
-    return Verdict(
+    if replicas == desired:
+        return ScaleDecision(replicas, "ReadyForNewScale", "recommended size matches current size")
+    direction, extreme = ("lower", "lowest") if desired >= current else ("higher", "highest")
+    return ScaleDecision(
         replicas,
-        "ScaleUpStabilized" if wanted >= current else "ScaleDownStabilized",
-        f"recent recommendations were {which} than current one, "
+        "ScaleUpStabilized" if desired >= current else "ScaleDownStabilized",
+        f"recent recommendations were {direction} than current one, "
         f"applying the {extreme} recent recommendation",
     )
 
 
-def limit(current: int, wanted: int, history: History, bounds: Bounds, now: datetime) -> Verdict:
+def limit(
+    current: int, desired: int, history: History, bounds: Bounds, now: datetime
+) -> ScaleDecision:
     """Apply the rate policies and min/max replicas; reported in ScalingLimited."""
-    if wanted > current or bounds.up is None:
-        fastest = _most(current, history, bounds.up, now)
-        if wanted > min(bounds.most, fastest):
-            if bounds.most > fastest:
-                return Verdict(fastest, "ScaleUpLimit", _TOO_FAST.format("increasing"))
-            return Verdict(bounds.most, "TooManyReplicas", _OUTSIDE.format("more", "maximum"))
-    if wanted < current or bounds.down is None:
-        fastest = _least(current, history, bounds.down, now)
-        if wanted < max(bounds.least, fastest):
-            if bounds.least < fastest:
-                return Verdict(fastest, "ScaleDownLimit", _TOO_FAST.format("decreasing"))
-            return Verdict(bounds.least, "TooFewReplicas", _OUTSIDE.format("less", "minimum"))
+    if desired > current or bounds.up is None:
+        rate_limit = _scale_up_limit(current, history, bounds.up, now)
+        if desired > min(bounds.max_replicas, rate_limit):
+            if bounds.max_replicas > rate_limit:
+                return ScaleDecision(rate_limit, "ScaleUpLimit", _TOO_FAST.format("increasing"))
+            return ScaleDecision(
+                bounds.max_replicas, "TooManyReplicas", _OUTSIDE.format("more", "maximum")
+            )
+    if desired < current or bounds.down is None:
+        rate_limit = _scale_down_limit(current, history, bounds.down, now)
+        if desired < max(bounds.min_replicas, rate_limit):
+            if bounds.min_replicas < rate_limit:
+                return ScaleDecision(rate_limit, "ScaleDownLimit", _TOO_FAST.format("decreasing"))
+            return ScaleDecision(
+                bounds.min_replicas, "TooFewReplicas", _OUTSIDE.format("less", "minimum")
+            )
     text = "the desired count is within the acceptable range"
-    return Verdict(wanted, "DesiredWithinRange", text)
+    return ScaleDecision(desired, "DesiredWithinRange", text)
 
 
 _TOO_FAST = "the desired replica count is {} faster than the maximum scale rate"
 _OUTSIDE = "the desired replica count is {} than the {} replica count"
 
 
-def _most(current: int, history: History, rules: HPAScalingRules | None, now: datetime) -> int:
+def _scale_up_limit(
+    current: int, history: History, rules: HPAScalingRules | None, now: datetime
+) -> int:
     """Return the highest replica count that the scale-up policies allow now."""
     if rules is None:
-        return max(2 * current, REPLICAS_QUICK)
+        return max(2 * current, SCALE_UP_LIMIT_MIN)
 
     def reach(policy: HPAScalingPolicy) -> int:
         before = history.replicas_before(current, policy.period_seconds, now)
@@ -155,10 +167,12 @@ def _most(current: int, history: History, rules: HPAScalingRules | None, now: da
         # round up, or a single pod would never scale
         return math.ceil(before * (1 + policy.value / 100))
 
-    return max(current, _selected(rules, map(reach, rules.policies), current, max, min))
+    return max(current, _select_policy(rules, map(reach, rules.policies), current, max, min))
 
 
-def _least(current: int, history: History, rules: HPAScalingRules | None, now: datetime) -> int:
+def _scale_down_limit(
+    current: int, history: History, rules: HPAScalingRules | None, now: datetime
+) -> int:
     """Return the lowest replica count that the scale-down policies allow now."""
     if rules is None:
         return 0
@@ -169,24 +183,24 @@ def _least(current: int, history: History, rules: HPAScalingRules | None, now: d
             return before - policy.value
         return int(before * (1 - policy.value / 100))
 
-    return min(current, _selected(rules, map(reach, rules.policies), current, min, max))
+    return min(current, _select_policy(rules, map(reach, rules.policies), current, min, max))
 
 
-def _selected(
+def _select_policy(
     rules: HPAScalingRules,
-    reached: Iterable[int],
+    limits: Iterable[int],
     current: int,
-    widest: Callable[[Iterable[int]], int],
-    closest: Callable[[Iterable[int]], int],
+    max_change: Callable[[Iterable[int]], int],
+    min_change: Callable[[Iterable[int]], int],
 ) -> int:
     """Return the limit of the policy that selectPolicy chooses."""
-    found = [*reached]
+    found = [*limits]
     if rules.select_policy == "Disabled" or not found:
         return current
-    return closest(found) if rules.select_policy == "Min" else widest(found)
+    return min_change(found) if rules.select_policy == "Min" else max_change(found)
 
 
-def _since(marks: Marks, now: datetime, period_s: float) -> Marks:
+def _since(entries: TimedCounts, now: datetime, period_s: float) -> TimedCounts:
     """Return the entries from the last `period_s` seconds."""
     start = now - timedelta(seconds=period_s)
-    return tuple(mark for mark in marks if mark[0] > start)
+    return tuple(entry for entry in entries if entry[0] > start)

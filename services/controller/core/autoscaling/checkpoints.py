@@ -31,22 +31,24 @@ WEIGHT_MAX = 10_000
 class StoredCheckpoints:
     """A VPA's checkpoints by container name, and how often they are rewritten."""
 
-    found: Mapping[str, VerticalPodAutoscalerCheckpoint]
+    by_container: Mapping[str, VerticalPodAutoscalerCheckpoint]
     period: timedelta
 
 
-def keep(
+def save_checkpoints(
     vpa: VerticalPodAutoscaler, usage: Mapping[str, Usage], kept: StoredCheckpoints, now: datetime
 ) -> Iterator[Action]:
     """Write a checkpoint for each container, unless its checkpoint is recent."""
     for name in sorted(usage):
-        old = kept.found.get(name)
+        old = kept.by_container.get(name)
         last = old.status.last_update_time if old else None
         if last is not None and now < last + kept.period:
             continue
         status = tree_of(_status(usage[name], now))
         if old is not None:
-            yield Patch(old, {"status": status | _replaced(old, status)}, is_versioned=False)
+            yield Patch(
+                old, {"status": status | _histograms_patch(old, status)}, is_versioned=False
+            )
             continue
         metadata: Json = {
             "name": f"{vpa.metadata.name}-{name}",
@@ -77,15 +79,15 @@ def _status(usage: Usage, now: datetime) -> VerticalPodAutoscalerCheckpointStatu
     return VerticalPodAutoscalerCheckpointStatus(
         last_update_time=now,
         version=VERSION,
-        cpu_histogram=_written(usage.cpu),
-        memory_histogram=_written(usage.memory),
+        cpu_histogram=_histogram_checkpoint(usage.cpu),
+        memory_histogram=_histogram_checkpoint(usage.memory),
         first_sample_start=usage.first,
         last_sample_start=usage.last,
         total_samples_count=usage.samples,
     )
 
 
-def _written(histogram: Histogram) -> HistogramCheckpoint:
+def _histogram_checkpoint(histogram: Histogram) -> HistogramCheckpoint:
     heaviest = max(histogram.weights.values(), default=1.0)
     shares = {
         str(index): round(weight / heaviest * WEIGHT_MAX)
@@ -98,16 +100,16 @@ def _written(histogram: Histogram) -> HistogramCheckpoint:
     )
 
 
-def _histogram(written: HistogramCheckpoint, buckets: Buckets) -> Histogram:
-    total = sum(written.bucket_weights.values())
-    if not total or written.reference_timestamp is None:
+def _histogram(checkpoint: HistogramCheckpoint, buckets: Buckets) -> Histogram:
+    total = sum(checkpoint.bucket_weights.values())
+    if not total or checkpoint.reference_timestamp is None:
         return Histogram(buckets)
-    unit = written.total_weight / total
-    weights = {int(index): share * unit for index, share in written.bucket_weights.items()}
-    return Histogram(buckets, weights, written.reference_timestamp)
+    unit = checkpoint.total_weight / total
+    weights = {int(index): share * unit for index, share in checkpoint.bucket_weights.items()}
+    return Histogram(buckets, weights, checkpoint.reference_timestamp)
 
 
-def _replaced(old: VerticalPodAutoscalerCheckpoint, new: Json) -> Json:
+def _histograms_patch(old: VerticalPodAutoscalerCheckpoint, new: Json) -> Json:
     """Return a merge patch for the histograms that also removes buckets that no longer exist."""
     parts = {
         "cpuHistogram": old.status.cpu_histogram,

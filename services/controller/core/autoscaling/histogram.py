@@ -31,12 +31,12 @@ class Buckets:
 
     first: float
     """Width of the first bucket."""
-    most: float
+    max_value: float
     """Larger values fall into the last bucket."""
 
     def index(self, value: float) -> int:
         """Return the number of the bucket that holds a value."""
-        value = min(value, self.most)
+        value = min(value, self.max_value)
         if value < self.first:
             return 0
         return int(math.log(value * (GROWTH - 1) / self.first + 1, GROWTH))
@@ -57,26 +57,26 @@ class Histogram:
 
     def plus(self, value: float, at: datetime) -> "Histogram":
         """Return the histogram with a sample added."""
-        return self._changed(value, at, 1.0)
+        return self._with_weight(value, at, 1.0)
 
     def minus(self, value: float, at: datetime) -> "Histogram":
         """Return the histogram with an existing sample removed."""
-        return self._changed(value, at, -1.0)
+        return self._with_weight(value, at, -1.0)
 
     def percentile(self, share: float) -> float:
         """Return a value that this share of the samples does not exceed; 0 if there is none."""
         if not self.weights:
             return 0.0
-        wanted = share * sum(self.weights.values())
-        seen = 0.0
+        threshold = share * sum(self.weights.values())
+        cumulative = 0.0
         for index in sorted(self.weights):
-            seen += self.weights[index]
-            if seen >= wanted:
+            cumulative += self.weights[index]
+            if cumulative >= threshold:
                 break
         return self.buckets.start(index + 1)
 
-    def _changed(self, value: float, at: datetime, weight: float) -> "Histogram":
-        found = self if (at - self.since) / HALF_LIFE <= EXPONENT_MAX else self._moved(at)
+    def _with_weight(self, value: float, at: datetime, weight: float) -> "Histogram":
+        found = self if (at - self.since) / HALF_LIFE <= EXPONENT_MAX else self._rebased(at)
         index = self.buckets.index(value)
         weight *= 2 ** ((at - found.since) / HALF_LIFE)
         weights = {**found.weights, index: found.weights.get(index, 0.0) + weight}
@@ -84,9 +84,9 @@ class Histogram:
             del weights[index]
         return replace(found, weights=weights)
 
-    def _moved(self, at: datetime) -> "Histogram":
+    def _rebased(self, at: datetime) -> "Histogram":
         """Return the same histogram with its reference time shifted towards `at`."""
         days = math.floor((at - self.since) / HALF_LIFE)
         scaled = {index: weight * 2.0**-days for index, weight in self.weights.items()}
-        kept = {index: weight for index, weight in scaled.items() if weight >= WEIGHT_MIN}
-        return replace(self, weights=kept, since=self.since + days * HALF_LIFE)
+        weights = {index: weight for index, weight in scaled.items() if weight >= WEIGHT_MIN}
+        return replace(self, weights=weights, since=self.since + days * HALF_LIFE)

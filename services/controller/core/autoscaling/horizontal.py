@@ -19,16 +19,16 @@ from pybernetes.machinery import errors, labels, quantity
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from ..actions import Action, Announce, Patch, RecheckAt, tree_of, whole
+from ..actions import Action, Patch, RecheckAt, RecordEvent, replacement_patch, tree_of
 from .attempts import Outcome, TryPatch
-from .behavior import Bounds, History, Verdict, bounds_of, limit, stabilize
+from .behavior import Bounds, History, ScaleDecision, bounds_of, limit, stabilize
 from .measures import Failure, Proposal, Reading, Target, propose
 from .replicas import ReadinessDelays, Tolerance
-from .targets import Scaled
+from .targets import TargetScale
 
 
 @dataclass(frozen=True, slots=True)
-class Rules:
+class Settings:
     """Settings that apply to all HPAs."""
 
     period_s: float
@@ -44,7 +44,7 @@ class Observed:
     """The inputs of one reconcile."""
 
     hpa: HorizontalPodAutoscaler
-    scale: Scaled | None
+    scale: TargetScale | None
     error: str
     """Why the scale subresource could not be read."""
     pods: Sequence[Pod]
@@ -54,7 +54,7 @@ class Observed:
     readings: Sequence[Reading]
     """One per metric, if `uses_metrics` is true."""
     history: History
-    rules: Rules
+    settings: Settings
     now: datetime
 
 
@@ -63,34 +63,34 @@ class ReplicaProposal:
     """The replica count computed from the metrics."""
 
     replicas: int
-    why: str
+    reason: str
     metrics: tuple[MetricStatus, ...]
 
 
-def is_measured(hpa: HorizontalPodAutoscaler, replicas: int) -> bool:
+def uses_metrics(hpa: HorizontalPodAutoscaler, replicas: int) -> bool:
     """Whether metrics decide: the replica count is non-zero and within min and max."""
-    least = 1 if hpa.spec.min_replicas is None else hpa.spec.min_replicas
-    return replicas != 0 and least <= replicas <= hpa.spec.max_replicas
+    min_replicas = 1 if hpa.spec.min_replicas is None else hpa.spec.min_replicas
+    return replicas != 0 and min_replicas <= replicas <= hpa.spec.max_replicas
 
 
-def reconcile(seen: Observed) -> Generator[Action, None, History]:
+def reconcile(observed: Observed) -> Generator[Action, None, History]:
     """Scale the target if needed and update the status; return the new history."""
-    report = _Report(seen.hpa, seen.now)
-    history = seen.history
-    if seen.scale is None:
-        text = f"the HPA controller was unable to get the target's current scale: {seen.error}"
-        yield Announce(seen.hpa, "Warning", "FailedGetScale", seen.error)
-        report.say("AbleToScale", False, "FailedGetScale", text)
-        yield from report.written({})
+    builder = _StatusBuilder(observed.hpa, observed.now)
+    history = observed.history
+    if observed.scale is None:
+        text = f"the HPA controller was unable to get the target's current scale: {observed.error}"
+        yield RecordEvent(observed.hpa, "Warning", "FailedGetScale", observed.error)
+        builder.set_condition("AbleToScale", False, "FailedGetScale", text)
+        yield from builder.write({})
     else:
         text = "the HPA controller was able to get the target's current scale"
-        report.say("AbleToScale", True, "SucceededGetScale", text)
-        history = yield from _scale(seen, seen.scale, report)
-    yield RecheckAt(seen.now + timedelta(seconds=seen.rules.period_s))
+        builder.set_condition("AbleToScale", True, "SucceededGetScale", text)
+        history = yield from _scale(observed, observed.scale, builder)
+    yield RecheckAt(observed.now + timedelta(seconds=observed.settings.period_s))
     return history
 
 
-class _Report:
+class _StatusBuilder:
     """Builds the HPA's new status."""
 
     def __init__(self, hpa: HorizontalPodAutoscaler, now: datetime) -> None:
@@ -98,7 +98,7 @@ class _Report:
         self._now = now
         self._conditions = {found.type: found for found in hpa.status.conditions}
 
-    def say(self, type_: str, is_true: bool, reason: str, message: str) -> None:
+    def set_condition(self, type_: str, is_true: bool, reason: str, message: str) -> None:
         old, status = self._conditions.get(type_), str(is_true)
         is_same = old is not None and old.status == status
         self._conditions[type_] = HorizontalPodAutoscalerCondition(
@@ -109,7 +109,7 @@ class _Report:
             message=message,
         )
 
-    def counted(
+    def write_counts(
         self,
         current: int,
         desired: int,
@@ -118,7 +118,7 @@ class _Report:
         is_scaled: bool = False,
     ) -> Iterator[Action]:
         """Write the status with these replica counts and metrics."""
-        return self.written(
+        return self.write(
             {
                 "current_replicas": current,
                 "desired_replicas": desired,
@@ -127,130 +127,141 @@ class _Report:
             }
         )
 
-    def written(self, changed: Json) -> Iterator[Action]:
+    def write(self, changed: Json) -> Iterator[Action]:
         """Write the status, if it differs."""
         old = self._hpa.status
         conditions = tuple(self._conditions.values())
         new = msgspec.structs.replace(old, conditions=conditions, **changed)
         if new != old:
             measured = [{"type": each.type, **tree_of(each)} for each in new.current_metrics]
-            tree = whole(new) | {
+            tree = replacement_patch(new) | {
                 "desiredReplicas": new.desired_replicas,
                 "currentMetrics": measured or None,
             }
             yield Patch(self._hpa, {"status": tree}, subresource="status", is_versioned=False)
 
 
-def _scale(seen: Observed, scale: Scaled, report: _Report) -> Generator[Action, None, History]:
+def _scale(
+    observed: Observed, scale: TargetScale, builder: _StatusBuilder
+) -> Generator[Action, None, History]:
     """Compute the desired replicas and scale the target; return the new history."""
-    hpa, current = seen.hpa, scale.spec.replicas
-    bounds = bounds_of(hpa, seen.rules.down_window_s)
-    history = seen.history if seen.history.wishes else History(((seen.now, current),))
+    hpa, current = observed.hpa, scale.spec.replicas
+    bounds = bounds_of(hpa, observed.settings.down_window_s)
+    history = observed.history if observed.history.wishes else History(((observed.now, current),))
     metrics: tuple[MetricStatus, ...] = ()
     if current == 0:
         text = "scaling is disabled since the replica count of the target is zero"
-        report.say("ScalingActive", False, "ScalingDisabled", text)
-        yield from report.counted(current, current, ())
+        builder.set_condition("ScalingActive", False, "ScalingDisabled", text)
+        yield from builder.write_counts(current, current, ())
         return history
-    if current > bounds.most:
-        desired, why = bounds.most, "Current number of replicas above Spec.MaxReplicas"
-    elif current < bounds.least:
-        desired, why = bounds.least, "Current number of replicas below Spec.MinReplicas"
+    if current > bounds.max_replicas:
+        desired, reason = bounds.max_replicas, "Current number of replicas above Spec.MaxReplicas"
+    elif current < bounds.min_replicas:
+        desired, reason = bounds.min_replicas, "Current number of replicas below Spec.MinReplicas"
     else:
-        wish = yield from _wish(seen, scale, report)
-        if wish.replicas < 0:
-            yield from report.counted(current, hpa.status.desired_replicas, wish.metrics)
+        proposal = yield from _compute_replicas(observed, scale, builder)
+        if proposal.replicas < 0:
+            yield from builder.write_counts(current, hpa.status.desired_replicas, proposal.metrics)
             return history
-        why, metrics = wish.why, wish.metrics
-        desired = _within(current, wish.replicas, history, bounds, report, seen.now)
-        history = history.wished(wish.replicas, seen.now, max(bounds.windows_s))
+        reason, metrics = proposal.reason, proposal.metrics
+        desired = _normalize(current, proposal.replicas, history, bounds, builder, observed.now)
+        history = history.with_recommendation(
+            proposal.replicas, observed.now, max(bounds.windows_s)
+        )
     if desired == current:
-        yield from report.counted(current, current, metrics)
+        yield from builder.write_counts(current, current, metrics)
         return history
     outcome = Outcome()
-    size = f"New size: {desired}; reason: {why}"
-    wanted = {"spec": {"replicas": desired}}
-    yield TryPatch(scale, wanted, subresource="scale", is_versioned=False, outcome=outcome)
+    size = f"New size: {desired}; reason: {reason}"
+    patch = {"spec": {"replicas": desired}}
+    yield TryPatch(scale, patch, subresource="scale", is_versioned=False, outcome=outcome)
     if outcome.error:
-        yield Announce(hpa, "Warning", "FailedRescale", f"{size}; error: {outcome.error}")
+        yield RecordEvent(hpa, "Warning", "FailedRescale", f"{size}; error: {outcome.error}")
         text = f"the HPA controller was unable to update the target scale: {outcome.error}"
-        report.say("AbleToScale", False, "FailedUpdateScale", text)
-        yield from report.counted(current, hpa.status.desired_replicas, metrics)
+        builder.set_condition("AbleToScale", False, "FailedUpdateScale", text)
+        yield from builder.write_counts(current, hpa.status.desired_replicas, metrics)
         return history
-    yield Announce(hpa, "Normal", "SuccessfulRescale", size)
+    yield RecordEvent(hpa, "Normal", "SuccessfulRescale", size)
     text = f"the HPA controller was able to update the target scale to {desired}"
-    report.say("AbleToScale", True, "SucceededRescale", text)
-    yield from report.counted(current, desired, metrics, is_scaled=True)
-    return history.scaled(desired - current, seen.now, bounds.period_s)
+    builder.set_condition("AbleToScale", True, "SucceededRescale", text)
+    yield from builder.write_counts(current, desired, metrics, is_scaled=True)
+    return history.with_scale_event(desired - current, observed.now, bounds.period_s)
 
 
-def _within(
-    current: int, wish: int, history: History, bounds: Bounds, report: _Report, now: datetime
+def _normalize(
+    current: int,
+    recommendation: int,
+    history: History,
+    bounds: Bounds,
+    builder: _StatusBuilder,
+    now: datetime,
 ) -> int:
     """Apply stabilization, policies and min/max to a recommendation, and set the conditions."""
-    calm: Verdict = stabilize(current, wish, history, bounds, now)
-    report.say("AbleToScale", True, calm.reason, calm.message)
-    allowed = limit(current, calm.replicas, history, bounds, now)
-    is_limited = allowed.replicas != calm.replicas
-    report.say("ScalingLimited", is_limited, allowed.reason, allowed.message)
+    stabilized: ScaleDecision = stabilize(current, recommendation, history, bounds, now)
+    builder.set_condition("AbleToScale", True, stabilized.reason, stabilized.message)
+    allowed = limit(current, stabilized.replicas, history, bounds, now)
+    is_limited = allowed.replicas != stabilized.replicas
+    builder.set_condition("ScalingLimited", is_limited, allowed.reason, allowed.message)
     return allowed.replicas
 
 
-def _wish(
-    seen: Observed, scale: Scaled, report: _Report
+def _compute_replicas(
+    observed: Observed, scale: TargetScale, builder: _StatusBuilder
 ) -> Generator[Action, None, ReplicaProposal]:
     """Return the highest proposal of any metric; -1 replicas if it cannot be computed."""
-    if (error := _selects_badly(seen, scale)) is not None:
-        yield Announce(seen.hpa, "Warning", error.reason, error.message)
+    if (error := _selector_failure(observed, scale)) is not None:
+        yield RecordEvent(observed.hpa, "Warning", error.reason, error.message)
         reason, text = error.reason, error.message
         if reason == "SelectorRequired":
             reason, text = "InvalidSelector", "the HPA target's scale is missing a selector"
-        report.say("ScalingActive", False, reason, text)
-        yield Announce(seen.hpa, "Warning", "FailedComputeMetricsReplicas", error.message)
+        builder.set_condition("ScalingActive", False, reason, text)
+        yield RecordEvent(observed.hpa, "Warning", "FailedComputeMetricsReplicas", error.message)
         return ReplicaProposal(-1, "", ())
     target = Target(
-        namespace=seen.hpa.metadata.namespace,
-        wanted=scale.spec.replicas,
-        running=scale.status.replicas,
-        pods=seen.pods,
-        tolerance=_tolerance(seen.hpa, seen.rules.tolerance),
-        patience=seen.rules.patience,
-        now=seen.now,
+        namespace=observed.hpa.metadata.namespace,
+        spec_replicas=scale.spec.replicas,
+        status_replicas=scale.status.replicas,
+        pods=observed.pods,
+        tolerance=_tolerance(observed.hpa, observed.settings.tolerance),
+        patience=observed.settings.patience,
+        now=observed.now,
     )
-    asked = seen.hpa.spec.metrics
-    found = [propose(*each, target) for each in zip(asked, seen.readings, strict=True)]
+    metric_specs = observed.hpa.spec.metrics
+    found = [propose(*each, target) for each in zip(metric_specs, observed.readings, strict=True)]
     metrics = tuple(one.status if isinstance(one, Proposal) else MetricStatus() for one in found)
     failures = [one for one in found if isinstance(one, Failure)]
-    if len(failures) == len(asked) and _is_young(seen):
+    if len(failures) == len(metric_specs) and _is_new(observed):
         return ReplicaProposal(-1, "", ())
     for failure in failures:
-        yield Announce(seen.hpa, "Warning", failure.reason, failure.message)
+        yield RecordEvent(observed.hpa, "Warning", failure.reason, failure.message)
     proposals = [one for one in found if isinstance(one, Proposal)]
     best = max(proposals, key=lambda one: one.replicas, default=None)
     current = scale.spec.replicas
     if best is None or (failures and best.replicas < current):
         text = f"the HPA was unable to compute the replica count: {failures[0].message}"
-        report.say("ScalingActive", False, failures[0].reason, text)
-        count = f"({len(failures)} invalid out of {len(asked)})"
+        builder.set_condition("ScalingActive", False, failures[0].reason, text)
+        count = f"({len(failures)} invalid out of {len(metric_specs)})"
         first = f"{failures[0].context}{failures[0].message}"
         text = f"invalid metrics {count}, first error is: {first}"
-        yield Announce(seen.hpa, "Warning", "FailedComputeMetricsReplicas", text)
+        yield RecordEvent(observed.hpa, "Warning", "FailedComputeMetricsReplicas", text)
         return ReplicaProposal(-1, "", metrics)
     text = f"the HPA was able to successfully calculate a replica count from {best.name}"
-    report.say("ScalingActive", True, "ValidMetricFound", text)
+    builder.set_condition("ScalingActive", True, "ValidMetricFound", text)
     why = f"{best.name} above target" if best.replicas > current else ""
     if best.replicas < current:
         why = "All metrics below target"
     return ReplicaProposal(best.replicas, why, metrics)
 
 
-def _is_young(seen: Observed) -> bool:
+def _is_new(observed: Observed) -> bool:
     """Whether the HPA is within its first sync period, when new pods have no metrics yet."""
-    made = seen.hpa.metadata.creation_timestamp
-    return made is not None and seen.now < made + timedelta(seconds=seen.rules.period_s)
+    created = observed.hpa.metadata.creation_timestamp
+    return created is not None and observed.now < created + timedelta(
+        seconds=observed.settings.period_s
+    )
 
 
-def _selects_badly(seen: Observed, scale: Scaled) -> Failure | None:
+def _selector_failure(observed: Observed, scale: TargetScale) -> Failure | None:
     """Return a failure if the scale's selector is missing, invalid or ambiguous."""
     selector = scale.status.selector
     if not selector:
@@ -260,17 +271,17 @@ def _selects_badly(seen: Observed, scale: Scaled) -> Failure | None:
     except errors.BadRequest as error:
         text = "couldn't convert selector into a corresponding internal selector object"
         return Failure("InvalidSelector", f"{text}: {error.message}", "")
-    if len(seen.rivals) > 1:
+    if len(observed.rivals) > 1:
         text = f"pods by selector {selector} are controlled by multiple HPAs"
-        return Failure("AmbiguousSelector", f"{text}: [{' '.join(seen.rivals)}]", "")
+        return Failure("AmbiguousSelector", f"{text}: [{' '.join(observed.rivals)}]", "")
     return None
 
 
-def _tolerance(hpa: HorizontalPodAutoscaler, usual: float) -> Tolerance:
+def _tolerance(hpa: HorizontalPodAutoscaler, default: float) -> Tolerance:
     """Return the scale-down and scale-up tolerances."""
     behavior = hpa.spec.behavior or HorizontalPodAutoscalerBehavior()
     down, up = (
-        usual
+        default
         if rules is None or rules.tolerance is None
         else float(quantity.parse(rules.tolerance))
         for rules in (behavior.scale_down, behavior.scale_up)

@@ -30,7 +30,7 @@ from pybernetes.machinery import durations, quantity
 from pybernetes.machinery.dataclass import dataclass
 
 from . import replicas
-from .replicas import ReadinessDelays, Sample, Samples, Tolerance, Unmeasured
+from .replicas import MetricError, ReadinessDelays, Sample, Samples, Tolerance
 
 _NANOS = 1_000_000_000
 
@@ -52,8 +52,8 @@ class Target:
     """The state of the scale target that metrics are evaluated against."""
 
     namespace: str
-    wanted: int
-    running: int
+    spec_replicas: int
+    status_replicas: int
     pods: Sequence[Pod]
     tolerance: Tolerance
     patience: ReadinessDelays
@@ -103,7 +103,7 @@ def propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal | 
             return Failure("InvalidMetricSourceType", text, "")
     try:
         return _propose(metric, reading, target)
-    except Unmeasured as error:
+    except MetricError as error:
         return Failure(reason, str(error), f"{context} metric value: {_detail(metric)}")
 
 
@@ -122,109 +122,119 @@ def _detail(metric: MetricSpec) -> str:
 def _propose(metric: MetricSpec, reading: Reading, target: Target) -> Proposal:
     if metric.resource is not None:
         source = metric.resource
-        wanted, name, current = _of_resource(source.name, "", source.target, reading, target)
+        desired, name, current = _propose_resource(source.name, "", source.target, reading, target)
         status = ResourceMetricStatus(name=source.name, current=current)
-        return Proposal(wanted, name, MetricStatus(type=metric.type, resource=status))
+        return Proposal(desired, name, MetricStatus(type=metric.type, resource=status))
     if metric.container_resource is not None:
-        of_one = metric.container_resource
-        wanted, name, current = _of_resource(
-            of_one.name, of_one.container, of_one.target, reading, target
+        container_source = metric.container_resource
+        desired, name, current = _propose_resource(
+            container_source.name,
+            container_source.container,
+            container_source.target,
+            reading,
+            target,
         )
         part = ContainerResourceMetricStatus(
-            name=of_one.name, container=of_one.container, current=current
+            name=container_source.name, container=container_source.container, current=current
         )
-        return Proposal(wanted, name, MetricStatus(type=metric.type, container_resource=part))
+        return Proposal(desired, name, MetricStatus(type=metric.type, container_resource=part))
     if metric.pods is not None:
-        return _of_pods(metric.pods, reading, target)
+        return _propose_pods(metric.pods, reading, target)
     if metric.object is not None:
-        return _of_object(metric.object, reading, target)
+        return _propose_object(metric.object, reading, target)
     assert metric.external is not None
-    return _of_outside(metric.external, reading, target)
+    return _propose_external(metric.external, reading, target)
 
 
-def _of_resource(
-    resource: str, container: str, wanted: MetricTarget, reading: Reading, target: Target
+def _propose_resource(
+    resource: str, container: str, metric_target: MetricTarget, reading: Reading, target: Target
 ) -> tuple[int, str, MetricValueStatus]:
     """Return the replica count, the metric's description and its value. Raises MetricError."""
-    is_share = wanted.average_value is None
-    with_context = f"failed to get {resource} {'utilization' if is_share else 'usage'}: "
+    is_utilization = metric_target.average_value is None
+    with_context = f"failed to get {resource} {'utilization' if is_utilization else 'usage'}: "
     try:
         if reading.samples is None:
-            raise Unmeasured(f"unable to get metrics for resource {resource}: {reading.error}")
-        counted = replicas.count(
+            raise MetricError(f"unable to get metrics for resource {resource}: {reading.error}")
+        groups = replicas.group_pods(
             target.pods, reading.samples, resource, target.patience, target.now
         )
-        milli = {pod: sample.milli for pod, sample in counted.samples.items()}
-        if wanted.average_value is not None:
-            average = replicas.Average(quantity.milli(wanted.average_value))
-            found = replicas.for_pods(target.wanted, counted, average, target.tolerance)
-            value = MetricValueStatus(average_value=_amount(resource, average.average(milli)))
+        milli = {pod: sample.milli for pod, sample in groups.samples.items()}
+        if metric_target.average_value is not None:
+            average = replicas.Average(quantity.milli(metric_target.average_value))
+            found = replicas.for_pods(target.spec_replicas, groups, average, target.tolerance)
+            value = MetricValueStatus(
+                average_value=_format_quantity(resource, average.average(milli))
+            )
             return found, f"{resource} resource", value
         requested = replicas.requests(target.pods, resource, container)
-        share = replicas.Utilization(wanted.average_utilization or 0, requested)
-        found = replicas.for_pods(target.wanted, counted, share, target.tolerance)
-        known = {pod: used for pod, used in milli.items() if pod in requested}
+        share = replicas.Utilization(metric_target.average_utilization or 0, requested)
+        found = replicas.for_pods(target.spec_replicas, groups, share, target.tolerance)
+        matched = {pod: used for pod, used in milli.items() if pod in requested}
         value = MetricValueStatus(
             average_utilization=share.percent(milli),
-            average_value=_amount(resource, replicas.Average.average(known)),
+            average_value=_format_quantity(resource, replicas.Average.average(matched)),
         )
-    except Unmeasured as error:
-        raise Unmeasured(f"{with_context}{error}") from None
+    except MetricError as error:
+        raise MetricError(f"{with_context}{error}") from None
     part = "container resource" if container else "resource"
     return found, f"{resource} {part} utilization (percentage of request)", value
 
 
-def _of_pods(source: PodsMetricSource, reading: Reading, target: Target) -> Proposal:
+def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) -> Proposal:
     if reading.samples is None:
-        raise Unmeasured(f"unable to get metric {source.metric.name}: {reading.error}")
-    counted = replicas.count(target.pods, reading.samples, "", target.patience, target.now)
+        raise MetricError(f"unable to get metric {source.metric.name}: {reading.error}")
+    groups = replicas.group_pods(target.pods, reading.samples, "", target.patience, target.now)
     average = replicas.Average(quantity.milli(source.target.average_value or "0"))
-    found = replicas.for_pods(target.wanted, counted, average, target.tolerance)
-    used = average.average({pod: sample.milli for pod, sample in counted.samples.items()})
-    current = MetricValueStatus(average_value=_amount("", used))
+    found = replicas.for_pods(target.spec_replicas, groups, average, target.tolerance)
+    used = average.average({pod: sample.milli for pod, sample in groups.samples.items()})
+    current = MetricValueStatus(average_value=_format_quantity("", used))
     status = PodsMetricStatus(metric=source.metric, current=current)
     name = f"pods metric {source.metric.name}"
     return Proposal(found, name, MetricStatus(type="Pods", pods=status))
 
 
-def _of_object(source: ObjectMetricSource, reading: Reading, target: Target) -> Proposal:
-    name, of = source.metric.name, source.described_object
-    is_shared = source.target.type == "AverageValue"
+def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target) -> Proposal:
+    name, described = source.metric.name, source.described_object
+    is_average = source.target.type == "AverageValue"
     if reading.error:
-        where = f"{of.kind} on {target.namespace} {of.name}"  # in Kubernetes' own order
-        raise Unmeasured(f"unable to get metric {name}: {where}/{reading.error}")
-    found, current = _of_one_number(source.target, reading, target)
-    status = ObjectMetricStatus(metric=source.metric, described_object=of, current=current)
-    said = f"{of.kind} metric {name}"
-    if is_shared:
-        said = f"external metric {name}({_shown(source.metric.selector)})"
-    return Proposal(found, said, MetricStatus(type="Object", object=status))
+        where = (
+            f"{described.kind} on {target.namespace} {described.name}"  # in Kubernetes' own order
+        )
+        raise MetricError(f"unable to get metric {name}: {where}/{reading.error}")
+    found, current = _propose_single_value(source.target, reading, target)
+    status = ObjectMetricStatus(metric=source.metric, described_object=described, current=current)
+    description = f"{described.kind} metric {name}"
+    if is_average:
+        description = f"external metric {name}({_format_selector(source.metric.selector)})"
+    return Proposal(found, description, MetricStatus(type="Object", object=status))
 
 
-def _of_outside(source: ExternalMetricSource, reading: Reading, target: Target) -> Proposal:
-    name, selector = source.metric.name, _shown(source.metric.selector)
+def _propose_external(source: ExternalMetricSource, reading: Reading, target: Target) -> Proposal:
+    name, selector = source.metric.name, _format_selector(source.metric.selector)
     if reading.error:
-        which = f"{target.namespace}/{name}/{selector}"
-        raise Unmeasured(f"unable to get external metric {which}: {reading.error}")
-    found, current = _of_one_number(source.target, reading, target)
+        metric_id = f"{target.namespace}/{name}/{selector}"
+        raise MetricError(f"unable to get external metric {metric_id}: {reading.error}")
+    found, current = _propose_single_value(source.target, reading, target)
     status = ExternalMetricStatus(metric=source.metric, current=current)
-    said = f"external metric {name}({selector})"
-    return Proposal(found, said, MetricStatus(type="External", external=status))
+    description = f"external metric {name}({selector})"
+    return Proposal(found, description, MetricStatus(type="External", external=status))
 
 
-def _of_one_number(
-    wanted: MetricTarget, reading: Reading, target: Target
+def _propose_single_value(
+    metric_target: MetricTarget, reading: Reading, target: Target
 ) -> tuple[int, MetricValueStatus]:
     """Return the replica count and the value for the status. Raises MetricError."""
     total = min(sum(reading.values_milli), replicas.VALUE_MAX)
-    if wanted.average_value is not None and (wanted.type != "Value" or wanted.value is None):
-        each = quantity.milli(wanted.average_value)
-        found = replicas.for_share(target.running, total, each, target.tolerance)
-        mean = -(-total // (target.running or 1))
-        return found, MetricValueStatus(average_value=_amount("", mean))
-    ratio = total / quantity.milli(wanted.value or "0")
-    found = replicas.for_value(target.wanted, target.pods, ratio, target.tolerance)
-    return found, MetricValueStatus(value=_amount("", total))
+    if metric_target.average_value is not None and (
+        metric_target.type != "Value" or metric_target.value is None
+    ):
+        each = quantity.milli(metric_target.average_value)
+        found = replicas.for_average_value(target.status_replicas, total, each, target.tolerance)
+        mean = -(-total // (target.status_replicas or 1))
+        return found, MetricValueStatus(average_value=_format_quantity("", mean))
+    ratio = total / quantity.milli(metric_target.value or "0")
+    found = replicas.for_value(target.spec_replicas, target.pods, ratio, target.tolerance)
+    return found, MetricValueStatus(value=_format_quantity("", total))
 
 
 def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> dict[str, Sample]:
@@ -239,12 +249,12 @@ def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> 
     return found
 
 
-def _amount(resource: str, milli: int) -> str:
+def _format_quantity(resource: str, milli: int) -> str:
     """Format milli-units as a Kubernetes quantity, with binary suffixes for memory."""
     return quantity.spelled_like(Decimal(milli) / 1000, "1Ki" if resource == "memory" else "1")
 
 
-def _shown(selector: LabelSelector | None) -> str:
+def _format_selector(selector: LabelSelector | None) -> str:
     """Format a selector as Go prints it."""
     if selector is None:
         return "nil"
@@ -254,10 +264,10 @@ def _shown(selector: LabelSelector | None) -> str:
         for each in selector.match_expressions
     )
     return (
-        f"&LabelSelector{{MatchLabels:{_shown_map(selector.match_labels)},"
+        f"&LabelSelector{{MatchLabels:{_format_map(selector.match_labels)},"
         f"MatchExpressions:[]LabelSelectorRequirement{{{''.join(parts)}}},}}"
     )
 
 
-def _shown_map(labels: Mapping[str, str]) -> str:
+def _format_map(labels: Mapping[str, str]) -> str:
     return f"map[string]string{{{''.join(f'{key}: {labels[key]},' for key in sorted(labels))}}}"

@@ -14,84 +14,90 @@ from .recommender import Peak, Usage, needed_after_oom, with_memory
 
 T = TypeVar("T")
 
-Place = tuple[str, str]
+ContainerKey = tuple[str, str]
 """The uid of a pod, and the name of a container."""
 
 
 @dataclass(frozen=True, slots=True)
-class Memory:
+class UsageHistory:
     """Usage by container name, plus the per-container state needed to update it."""
 
     usage: Mapping[str, Usage] = field(default_factory=dict)
-    peaks: Mapping[Place, Peak] = field(default_factory=dict)
-    measured: Mapping[Place, datetime] = field(default_factory=dict)
+    peaks: Mapping[ContainerKey, Peak] = field(default_factory=dict)
+    measured: Mapping[ContainerKey, datetime] = field(default_factory=dict)
     """The time of each container's last sample, so that no sample counts twice."""
-    killed: Mapping[Place, datetime] = field(default_factory=dict)
+    killed: Mapping[ContainerKey, datetime] = field(default_factory=dict)
     """The time of each container's last OOM kill."""
 
 
-def learn(memory: Memory, pods: Iterable[Pod], metrics: Iterable[PodMetrics]) -> Memory:
+def update_history(
+    history: UsageHistory, pods: Iterable[Pod], metrics: Iterable[PodMetrics]
+) -> UsageHistory:
     """Return the history updated with new metrics samples and OOM kills."""
-    living = {pod.metadata.name: pod for pod in pods}
-    notes = _Notes(memory, {pod.metadata.uid for pod in living.values()})
-    for measured in metrics:
-        pod = living.get(measured.metadata.name)
-        if pod is None or measured.timestamp is None:
+    pods_by_name = {pod.metadata.name: pod for pod in pods}
+    builder = _HistoryBuilder(history, {pod.metadata.uid for pod in pods_by_name.values()})
+    for pod_metrics in metrics:
+        pod = pods_by_name.get(pod_metrics.metadata.name)
+        if pod is None or pod_metrics.timestamp is None:
             continue
-        for container in measured.containers:
-            place = (pod.metadata.uid, container.name)
+        for container in pod_metrics.containers:
+            key = (pod.metadata.uid, container.name)
             if {"cpu", "memory"} <= container.usage.keys():
                 cores = float(quantity.parse(container.usage["cpu"]))
                 used = quantity.value(container.usage["memory"])
-                notes.measure(place, cores, used, measured.timestamp)
-    for pod in living.values():
+                builder.add_sample(key, cores, used, pod_metrics.timestamp)
+    for pod in pods_by_name.values():
         requests = {each.name: each.resources.requests for each in pod.spec.containers}
         for status in pod.status.container_statuses:
-            killed_at = killed_for_memory(status.last_state.terminated)
+            killed_at = oom_killed_at(status.last_state.terminated)
             if killed_at is not None:
                 requested = quantity.value(requests.get(status.name, {}).get("memory", "0"))
-                notes.kill((pod.metadata.uid, status.name), requested, killed_at)
-    return notes.memory()
+                builder.add_oom_kill((pod.metadata.uid, status.name), requested, killed_at)
+    return builder.memory()
 
 
-def killed_for_memory(ended: ContainerStateTerminated | None) -> datetime | None:
+def oom_killed_at(terminated: ContainerStateTerminated | None) -> datetime | None:
     """Return when a container was OOM-killed; None if it was not."""
-    return ended.finished_at if ended is not None and ended.reason == "OOMKilled" else None
+    return (
+        terminated.finished_at
+        if terminated is not None and terminated.reason == "OOMKilled"
+        else None
+    )
 
 
-class _Notes:
+class _HistoryBuilder:
     """Builds an updated history, dropping the state of deleted pods."""
 
-    def __init__(self, memory: Memory, uids: set[str]) -> None:
-        self._usage = dict(memory.usage)
-        self._peaks = _of(uids, memory.peaks)
-        self._measured = _of(uids, memory.measured)
-        self._killed = _of(uids, memory.killed)
+    def __init__(self, history: UsageHistory, uids: set[str]) -> None:
+        self._usage = dict(history.usage)
+        self._peaks = _for_pods(uids, history.peaks)
+        self._measured = _for_pods(uids, history.measured)
+        self._killed = _for_pods(uids, history.killed)
 
-    def measure(self, place: Place, cores: float, used: int, at: datetime) -> None:
+    def add_sample(self, key: ContainerKey, cores: float, used: int, at: datetime) -> None:
         """Add a sample, unless it was already counted."""
-        if place in self._measured and at <= self._measured[place]:
+        if key in self._measured and at <= self._measured[key]:
             return
-        self._measured[place] = at
-        usage = self._usage.get(place[1], Usage()).with_cpu(cores, at)
-        self._remember(place, *with_memory(usage, self._peaks.get(place), used, at))
+        self._measured[key] = at
+        usage = self._usage.get(key[1], Usage()).with_cpu(cores, at)
+        self._store(key, *with_memory(usage, self._peaks.get(key), used, at))
 
-    def kill(self, place: Place, requested: int, at: datetime) -> None:
+    def add_oom_kill(self, key: ContainerKey, requested: int, at: datetime) -> None:
         """Add an OOM kill, unless it was already counted."""
-        if place in self._killed and at <= self._killed[place]:
+        if key in self._killed and at <= self._killed[key]:
             return
-        self._killed[place] = at
-        usage, peak = self._usage.get(place[1], Usage()), self._peaks.get(place)
+        self._killed[key] = at
+        usage, peak = self._usage.get(key[1], Usage()), self._peaks.get(key)
         needed = needed_after_oom(requested, peak)
-        self._remember(place, *with_memory(usage, peak, needed, at, is_oom=True))
+        self._store(key, *with_memory(usage, peak, needed, at, is_oom=True))
 
-    def _remember(self, place: Place, usage: Usage, peak: Peak) -> None:
-        self._usage[place[1]] = usage
-        self._peaks[place] = peak
+    def _store(self, key: ContainerKey, usage: Usage, peak: Peak) -> None:
+        self._usage[key[1]] = usage
+        self._peaks[key] = peak
 
-    def memory(self) -> Memory:
-        return Memory(self._usage, self._peaks, self._measured, self._killed)
+    def memory(self) -> UsageHistory:
+        return UsageHistory(self._usage, self._peaks, self._measured, self._killed)
 
 
-def _of(uids: set[str], found: Mapping[Place, T]) -> dict[Place, T]:
-    return {place: value for place, value in found.items() if place[0] in uids}
+def _for_pods(uids: set[str], found: Mapping[ContainerKey, T]) -> dict[ContainerKey, T]:
+    return {key: value for key, value in found.items() if key[0] in uids}

@@ -14,8 +14,8 @@ from pybernetes.machinery.dataclass import dataclass
 
 from .histogram import Buckets, Histogram
 
-CPU_CORES = Buckets(first=0.001, most=1_000)
-MEMORY_BYTES = Buckets(first=1e7, most=1e12)
+CPU_CORES = Buckets(first=0.001, max_value=1_000)
+MEMORY_BYTES = Buckets(first=1e7, max_value=1e12)
 
 TARGET, LOWER, UPPER = 0.9, 0.5, 0.95
 """Percentiles."""
@@ -94,8 +94,8 @@ def with_memory(
 
 def needed_after_oom(requested: int, peak: Peak | None) -> int:
     """Estimate how much memory an OOM-killed container needed."""
-    had = max(requested, peak.used if peak else 0)
-    return max(had + OOM_BYTES_MIN, int(had * OOM_RATIO))
+    baseline = max(requested, peak.used if peak else 0)
+    return max(baseline + OOM_BYTES_MIN, int(baseline * OOM_RATIO))
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,8 @@ def _resources(usage: Usage, share: float, factor: float, containers: int) -> Re
         (usage.memory.percentile(share), POD_MEMORY_BYTES_MIN),
     )
     cpu, memory = (
-        max(_scaled(amount * (1 + MARGIN), factor), least // containers) for amount, least in found
+        max(_scaled(amount * (1 + MARGIN), factor), minimum // containers)
+        for amount, minimum in found
     )
     return {"cpu": quantity.canonical(f"{cpu}m"), "memory": quantity.canonical(memory)}
 

@@ -21,7 +21,7 @@ REPLICAS_MAX = 2**31 - 1
 VALUE_MAX = 2**63 - 1
 
 
-class Unmeasured(Exception):
+class MetricError(Exception):
     """The replica count cannot be computed; the message matches Kubernetes'."""
 
 
@@ -46,7 +46,7 @@ class Tolerance:
     down: float
     up: float
 
-    def holds(self, ratio: float) -> bool:
+    def contains(self, ratio: float) -> bool:
         """Whether the usage ratio is within the tolerance."""
         return 1.0 - self.down <= ratio <= 1.0 + self.up
 
@@ -60,7 +60,7 @@ class ReadinessDelays:
 
 
 @dataclass(frozen=True, slots=True)
-class Counted:
+class PodGroups:
     """The target's pods, grouped by readiness and availability of metrics."""
 
     samples: Samples
@@ -71,14 +71,14 @@ class Counted:
     """Running pods without metrics."""
 
 
-class Gauge(Protocol):
+class UsageTarget(Protocol):
     """Compares usage with a metric's target."""
 
     def ratio(self, milli: Mapping[str, int]) -> float:
         """Return current / target. Raises MetricError."""
         ...
 
-    def full(self, pod: str) -> int:
+    def fallback_usage(self, pod: str) -> int:
         """Return the usage assumed for a pod without metrics on scale-down."""
         ...
 
@@ -92,7 +92,7 @@ class Average:
     def ratio(self, milli: Mapping[str, int]) -> float:
         return self.average(milli) / self.target_milli
 
-    def full(self, pod: str) -> int:
+    def fallback_usage(self, pod: str) -> int:
         return self.target_milli
 
     @staticmethod
@@ -110,28 +110,28 @@ class Utilization:
     def ratio(self, milli: Mapping[str, int]) -> float:
         return self.percent(milli) / self.target_percent
 
-    def full(self, pod: str) -> int:
+    def fallback_usage(self, pod: str) -> int:
         """Return the pod's request, scaled up if the target is above 100 %."""
         return self.requests_milli[pod] * max(100, self.target_percent) // 100
 
     def percent(self, milli: Mapping[str, int]) -> int:
         """Return usage as a percentage of requests. Raises MetricError."""
-        known = [pod for pod in milli if pod in self.requests_milli]
-        requested = sum(self.requests_milli[pod] for pod in known)
+        matched = [pod for pod in milli if pod in self.requests_milli]
+        requested = sum(self.requests_milli[pod] for pod in matched)
         if not requested:
-            raise Unmeasured("no metrics returned matched known pods")
-        return sum(milli[pod] for pod in known) * 100 // requested
+            raise MetricError("no metrics returned matched known pods")
+        return sum(milli[pod] for pod in matched) * 100 // requested
 
 
-def count(
-    found: Sequence[Pod], samples: Samples, resource: str, patience: ReadinessDelays, now: datetime
-) -> Counted:
+def group_pods(
+    selected: Sequence[Pod], samples: Samples, resource: str, delays: ReadinessDelays, now: datetime
+) -> PodGroups:
     """Group pods into ready, unready and missing. Raises MetricError if no sample is usable."""
-    if not found:
-        raise Unmeasured("no pods returned by selector while calculating replica count")
+    if not selected:
+        raise MetricError("no pods returned by selector while calculating replica count")
     ready = 0
     unready, missing, ignored = set[str](), set[str](), set[str]()
-    for pod in found:
+    for pod in selected:
         name = pod.metadata.name
         sample = samples.get(name)
         if pod.metadata.deletion_timestamp is not None or pod.status.phase == "Failed":
@@ -140,90 +140,94 @@ def count(
             unready.add(name)
         elif sample is None:
             missing.add(name)
-        elif resource == "cpu" and _is_starting(pod, sample, patience, now):
+        elif resource == "cpu" and _is_starting(pod, sample, delays, now):
             unready.add(name)
         else:
             ready += 1
-    kept = {pod: sample for pod, sample in samples.items() if pod not in unready | ignored}
-    if not kept:
-        raise Unmeasured("did not receive metrics for targeted pods (pods might be unready)")
-    return Counted(kept, ready, frozenset(unready), frozenset(missing))
+    usable = {pod: sample for pod, sample in samples.items() if pod not in unready | ignored}
+    if not usable:
+        raise MetricError("did not receive metrics for targeted pods (pods might be unready)")
+    return PodGroups(usable, ready, frozenset(unready), frozenset(missing))
 
 
-def _is_starting(pod: Pod, sample: Sample, patience: ReadinessDelays, now: datetime) -> bool:
+def _is_starting(pod: Pod, sample: Sample, delays: ReadinessDelays, now: datetime) -> bool:
     """Whether the pod's CPU sample may still reflect its startup."""
     ready, started = pods.condition(pod, "Ready"), pod.status.start_time
     if ready is None or started is None:
         return True
     is_unready = ready.status == "False"
     since = ready.last_transition_time or started
-    if started + timedelta(seconds=patience.cpu_initialization_s) > now:
+    if started + timedelta(seconds=delays.cpu_initialization_s) > now:
         return is_unready or sample.at < since + timedelta(seconds=sample.window_s)
-    return is_unready and started + timedelta(seconds=patience.initial_readiness_delay_s) > since
+    return is_unready and started + timedelta(seconds=delays.initial_readiness_delay_s) > since
 
 
-def for_pods(current: int, counted: Counted, gauge: Gauge, tolerance: Tolerance) -> int:
+def for_pods(current: int, groups: PodGroups, target: UsageTarget, tolerance: Tolerance) -> int:
     """Return the replica count that brings per-pod usage to the target. Raises MetricError."""
-    milli = {pod: sample.milli for pod, sample in counted.samples.items()}
-    ratio = gauge.ratio(milli)
-    waits_for_unready = bool(counted.unready) and ratio > 1.0
-    if not waits_for_unready and not counted.missing:
-        return current if tolerance.holds(ratio) else _ceil(ratio * counted.ready)
+    milli = {pod: sample.milli for pod, sample in groups.samples.items()}
+    ratio = target.ratio(milli)
+    waits_for_unready = bool(groups.unready) and ratio > 1.0
+    if not waits_for_unready and not groups.missing:
+        return current if tolerance.contains(ratio) else _ceil(ratio * groups.ready)
     if ratio < 1.0:
-        milli |= {pod: gauge.full(pod) for pod in counted.missing}
+        milli |= {pod: target.fallback_usage(pod) for pod in groups.missing}
     elif ratio > 1.0:
-        milli |= dict.fromkeys(counted.missing, 0)
+        milli |= dict.fromkeys(groups.missing, 0)
     if waits_for_unready:
-        milli |= dict.fromkeys(counted.unready, 0)
-    careful = gauge.ratio(milli)
-    if tolerance.holds(careful) or (ratio - 1.0) * (careful - 1.0) < 0:
+        milli |= dict.fromkeys(groups.unready, 0)
+    adjusted_ratio = target.ratio(milli)
+    if tolerance.contains(adjusted_ratio) or (ratio - 1.0) * (adjusted_ratio - 1.0) < 0:
         return current
-    wanted = _ceil(careful * len(milli))
-    turns_around = (careful < 1.0 and wanted > current) or (careful > 1.0 and wanted < current)
-    return current if turns_around else wanted
+    desired = _ceil(adjusted_ratio * len(milli))
+    is_reversed = (adjusted_ratio < 1.0 and desired > current) or (
+        adjusted_ratio > 1.0 and desired < current
+    )
+    return current if is_reversed else desired
 
 
-def for_value(current: int, found: Sequence[Pod], ratio: float, tolerance: Tolerance) -> int:
+def for_value(current: int, selected: Sequence[Pod], ratio: float, tolerance: Tolerance) -> int:
     """Return the replica count for a Value target. Raises MetricError."""
     if current == 0:
         return _ceil(ratio)
-    if tolerance.holds(ratio):
+    if tolerance.contains(ratio):
         return current
-    if not found:
+    if not selected:
         text = "no pods returned by selector while calculating replica count"
-        raise Unmeasured(f"unable to calculate ready pods: {text}")
-    ready = sum(pod.status.phase == "Running" and pods.is_ready(pod) for pod in found)
+        raise MetricError(f"unable to calculate ready pods: {text}")
+    ready = sum(pod.status.phase == "Running" and pods.is_ready(pod) for pod in selected)
     return _ceil(ratio * ready)
 
 
-def for_share(running: int, total_milli: int, target_milli: int, tolerance: Tolerance) -> int:
+def for_average_value(
+    running: int, total_milli: int, target_milli: int, tolerance: Tolerance
+) -> int:
     """Return the replica count for an AverageValue target of an Object or External metric."""
-    if running and tolerance.holds(total_milli / (target_milli * running)):
+    if running and tolerance.contains(total_milli / (target_milli * running)):
         return running
     return _ceil(total_milli / target_milli)
 
 
-def requests(found: Iterable[Pod], resource: str, container: str) -> dict[str, int]:
+def requests(selected: Iterable[Pod], resource: str, container: str) -> dict[str, int]:
     """Return each pod's request, or one container's. Raises MetricError if one is missing."""
-    return {pod.metadata.name: _request(pod, resource, container) for pod in found}
+    return {pod.metadata.name: _request(pod, resource, container) for pod in selected}
 
 
 def _request(pod: Pod, resource: str, container: str) -> int:
     name = pod.metadata.name
-    whole = pod.spec.resources.requests if pod.spec.resources else {}
-    if resource in whole and not container:
-        return quantity.milli(whole[resource])
-    chosen = [each for each in _running(pod) if container in ("", each.name)]
+    pod_requests = pod.spec.resources.requests if pod.spec.resources else {}
+    if resource in pod_requests and not container:
+        return quantity.milli(pod_requests[resource])
+    chosen = [each for each in _long_running_containers(pod) if container in ("", each.name)]
     if container and not chosen:
-        raise Unmeasured(f"container {container} not found in Pod {name}")
+        raise MetricError(f"container {container} not found in Pod {name}")
     for each in chosen:
         if resource not in each.resources.requests:
             text = f"missing request for {resource} in container {each.name} of Pod {name}"
-            raise Unmeasured(text)
+            raise MetricError(text)
     return sum(quantity.milli(each.resources.requests[resource]) for each in chosen)
 
 
-def _running(pod: Pod) -> list[Container]:
+def _long_running_containers(pod: Pod) -> list[Container]:
     """Return the regular containers and the sidecars (restartable init containers)."""
     sidecars = [each for each in pod.spec.init_containers if each.restart_policy == "Always"]
     return [*pod.spec.containers, *sidecars]

@@ -28,17 +28,22 @@ class Target(Protocol):
         ...
 
 
-class Scaled(Scale, frozen=True, kw_only=True):
+class TargetScale(Scale, frozen=True, kw_only=True):
     """A Scale that carries its parent object's resource, so that it can be patched."""
 
     resource: ClassVar[Resource]
 
 
 @cache
-def scaled(resource: Resource) -> type[Scaled]:
+def scale_type(resource: Resource) -> type[TargetScale]:
     """Return the Scale subclass for a resource."""
-    made: Any = msgspec.defstruct(
-        "Scaled", [], bases=(Scaled,), namespace={"resource": resource}, frozen=True, kw_only=True
+    struct: Any = msgspec.defstruct(
+        "Scaled",
+        [],
+        bases=(TargetScale,),
+        namespace={"resource": resource},
+        frozen=True,
+        kw_only=True,
     )
-    kind: type[Scaled] = made
+    kind: type[TargetScale] = struct
     return kind

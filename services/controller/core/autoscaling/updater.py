@@ -16,14 +16,14 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Announce, tree_of
+from ..actions import Action, RecordEvent, tree_of
 from ..ownership import controller_of
 from .attempts import Outcome, TryEvict, TryPatch
-from .observations import killed_for_memory
+from .observations import oom_killed_at
 
 DIFFERENCE_MIN = 0.1
 """Smaller relative differences do not trigger an update."""
-SETTLED_AFTER = timedelta(hours=12)
+IN_BOUNDS_AGE_MIN = timedelta(hours=12)
 """A pod whose requests are within the bounds is evicted only after this age."""
 QUICK_OOM = timedelta(minutes=10)
 """A container that is OOM-killed this soon after its start triggers an immediate update."""
@@ -35,7 +35,7 @@ TOLERANCE = 0.5
 
 
 @dataclass(frozen=True, slots=True)
-class Need:
+class UpdatePriority:
     """How urgently a pod's resources need an update."""
 
     is_outside: bool
@@ -46,7 +46,7 @@ class Need:
 
 
 @dataclass(frozen=True, slots=True)
-class Advice:
+class UpdateContext:
     """A VPA's latest recommendation, and the LimitRanges of its namespace."""
 
     vpa: VerticalPodAutoscaler
@@ -64,57 +64,59 @@ class Advice:
 
 
 def update(
-    advice: Advice, found: Sequence[Pod], configured: int, now: datetime
+    context: UpdateContext, found: Sequence[Pod], configured: int, now: datetime
 ) -> Iterator[Action]:
     """Resize or evict pods according to updateMode; `configured` is the desired replica count."""
-    mode = vertical_scaling.mode_of(advice.tree)
+    mode = vertical_scaling.mode_of(context.tree)
     if mode not in ("Recreate", "InPlaceOrRecreate"):
         return
     live = [pod for pod in found if pods.is_active(pod) and controller_of(pod.metadata)]
-    evictions = _Evictions(advice, live, configured)
-    needs = [(need_of(pod, advice), pod) for pod in live]
-    needs.sort(key=lambda each: (each[0].grows, each[0].difference), reverse=True)
-    for need, pod in needs:
+    evictions = _Evictions(context, live, configured)
+    priorities = [(update_priority(pod, context), pod) for pod in live]
+    priorities.sort(key=lambda each: (each[0].grows, each[0].difference), reverse=True)
+    for priority, pod in priorities:
         if mode == "InPlaceOrRecreate":
             if is_stuck(pod, now):
                 yield from evictions.evict(pod)
-            elif need.difference >= DIFFERENCE_MIN and not _is_resizing(pod):
-                yield from _resize(pod, advice, evictions)
-        elif is_due(need, pod, now):
+            elif priority.difference >= DIFFERENCE_MIN and not _is_resizing(pod):
+                yield from _resize(pod, context, evictions)
+        elif should_evict(priority, pod, now):
             yield from evictions.evict(pod)
 
 
-def need_of(pod: Pod, advice: Advice) -> Need:
+def update_priority(pod: Pod, context: UpdateContext) -> UpdatePriority:
     """Compare a pod's requests with the recommendation."""
     is_outside = grows = False
-    wanted: dict[str, int] = {}
-    asked: dict[str, int] = {}
-    for container, resources in advice.resources_of(pod):
-        bounds = _bounds(advice.tree, container["name"])
+    recommended: dict[str, int] = {}
+    requested: dict[str, int] = {}
+    for container, resources in context.resources_of(pod):
+        bounds = _bounds(context.tree, container["name"])
         requests = (container.get("resources") or {}).get("requests") or {}
         for name in bounds["target"]:
             target = quantity.milli(resources["requests"][name])
             request = quantity.milli(requests.get(name, "0"))
-            wanted[name] = wanted.get(name, 0) + target
-            asked[name] = asked.get(name, 0) + request
+            recommended[name] = recommended.get(name, 0) + target
+            requested[name] = requested.get(name, 0) + request
             grows |= target > request
-            least, most = (bounds.get(key, {}).get(name) for key in ("lowerBound", "upperBound"))
+            lower, upper = (bounds.get(key, {}).get(name) for key in ("lowerBound", "upperBound"))
             is_outside |= name not in requests
-            is_outside |= least is not None and request < quantity.milli(least)
-            is_outside |= most is not None and request > quantity.milli(most)
-    difference = sum(abs(wanted[name] - asked[name]) / max(asked[name], 1) for name in wanted)
-    return Need(is_outside, grows, difference)
+            is_outside |= lower is not None and request < quantity.milli(lower)
+            is_outside |= upper is not None and request > quantity.milli(upper)
+    difference = sum(
+        abs(recommended[name] - requested[name]) / max(requested[name], 1) for name in recommended
+    )
+    return UpdatePriority(is_outside, grows, difference)
 
 
-def is_due(need: Need, pod: Pod, now: datetime) -> bool:
+def should_evict(priority: UpdatePriority, pod: Pod, now: datetime) -> bool:
     """Whether the pod should be evicted to apply the recommendation."""
-    if _was_killed_soon(pod):
-        return need.difference > 0
-    if need.is_outside:
+    if _had_quick_oom(pod):
+        return priority.difference > 0
+    if priority.is_outside:
         return True
     started = pod.status.start_time
-    is_old = started is not None and now >= started + SETTLED_AFTER
-    return is_old and need.difference >= DIFFERENCE_MIN
+    is_old = started is not None and now >= started + IN_BOUNDS_AGE_MIN
+    return is_old and priority.difference >= DIFFERENCE_MIN
 
 
 def is_stuck(pod: Pod, now: datetime) -> bool:
@@ -123,10 +125,13 @@ def is_stuck(pod: Pod, now: datetime) -> bool:
     if pending is not None and pending.status == "True":
         since = pending.last_transition_time or now
         return pending.reason != "Deferred" or now > since + RESIZE_DEFERRED_MAX
-    going = pods.condition(pod, "PodResizeInProgress")
-    if going is None or going.status != "True":
+    in_progress = pods.condition(pod, "PodResizeInProgress")
+    if in_progress is None or in_progress.status != "True":
         return False
-    return going.reason == "Error" or now > (going.last_transition_time or now) + RESIZE_MAX
+    return (
+        in_progress.reason == "Error"
+        or now > (in_progress.last_transition_time or now) + RESIZE_MAX
+    )
 
 
 def _is_resizing(pod: Pod) -> bool:
@@ -134,11 +139,16 @@ def _is_resizing(pod: Pod) -> bool:
     return any(each is not None and each.status == "True" for each in found)
 
 
-def _was_killed_soon(pod: Pod) -> bool:
+def _had_quick_oom(pod: Pod) -> bool:
     for status in pod.status.container_statuses:
-        ended = status.last_state.terminated
-        killed_at = killed_for_memory(ended)
-        if ended and killed_at and ended.started_at and killed_at - ended.started_at < QUICK_OOM:
+        terminated = status.last_state.terminated
+        killed_at = oom_killed_at(terminated)
+        if (
+            terminated
+            and killed_at
+            and terminated.started_at
+            and killed_at - terminated.started_at < QUICK_OOM
+        ):
             return True
     return False
 
@@ -148,11 +158,13 @@ def _bounds(tree: Json, container: str) -> Mapping[str, Mapping[str, str]]:
     return next(one for one in recommended if one["containerName"] == container)
 
 
-def _resize(pod: Pod, advice: Advice, evictions: "_Evictions") -> Iterator[Action]:
+def _resize(pod: Pod, context: UpdateContext, evictions: "_Evictions") -> Iterator[Action]:
     """Resize a pod in place; evict it if the API server rejects the resize."""
-    wanted = {container["name"]: resources for container, resources in advice.resources_of(pod)}
+    recommended = {
+        container["name"]: resources for container, resources in context.resources_of(pod)
+    }
     containers = [
-        {**each, "resources": wanted.get(each["name"], each.get("resources") or {})}
+        {**each, "resources": recommended.get(each["name"], each.get("resources") or {})}
         for each in tree_of(pod.spec)["containers"]
     ]
     outcome = Outcome()
@@ -162,24 +174,30 @@ def _resize(pod: Pod, advice: Advice, evictions: "_Evictions") -> Iterator[Actio
         yield from evictions.evict(pod)
     else:
         text = "Pod was resized in place by VPA Updater."
-        yield Announce(pod, "Normal", "InPlaceResizedByVPA", text)
+        yield RecordEvent(pod, "Normal", "InPlaceResizedByVPA", text)
 
 
 class _Evictions:
     """Limits the evictions of one reconcile so that enough pods keep running."""
 
-    def __init__(self, advice: Advice, live: Sequence[Pod], configured: int) -> None:
-        policy = advice.vpa.spec.update_policy
-        least = policy.min_replicas if policy else None
-        self._advice = advice
+    def __init__(self, context: UpdateContext, live: Sequence[Pod], configured: int) -> None:
+        policy = context.vpa.spec.update_policy
+        min_replicas = policy.min_replicas if policy else None
+        self._advice = context
         self._running = sum(pod.status.phase != "Pending" for pod in live)
         self._configured = configured
-        self._are_enough = len(live) >= (MIN_REPLICAS if least is None else least)
+        self._has_min_replicas = len(live) >= (
+            MIN_REPLICAS if min_replicas is None else min_replicas
+        )
         self._evicted = 0
 
     def evict(self, pod: Pod) -> Iterator[Action]:
         """Evict a pod, if that is allowed now."""
-        if not self._are_enough or not self._is_spared(pod) or not _meets(self._advice, pod):
+        if (
+            not self._has_min_replicas
+            or not self._is_within_tolerance(pod)
+            or not _meets_eviction_requirements(self._advice, pod)
+        ):
             return
         outcome = Outcome()
         yield TryEvict(pod, outcome=outcome)
@@ -188,32 +206,32 @@ class _Evictions:
         if pod.status.phase != "Pending":
             self._evicted += 1
         text = "Pod was evicted by VPA Updater to apply resource recommendation."
-        yield Announce(pod, "Normal", "EvictedByVPA", text)
+        yield RecordEvent(pod, "Normal", "EvictedByVPA", text)
         text = f"VPA Updater evicted Pod {pod.metadata.name} to apply resource recommendation."
-        yield Announce(self._advice.vpa, "Normal", "EvictedPod", text)
+        yield RecordEvent(self._advice.vpa, "Normal", "EvictedPod", text)
 
-    def _is_spared(self, pod: Pod) -> bool:
+    def _is_within_tolerance(self, pod: Pod) -> bool:
         """Whether enough other pods are running to evict this one."""
         if pod.status.phase == "Pending":
             return True
-        may_miss = int(self._configured * TOLERANCE)
-        if self._running - self._evicted > self._configured - may_miss:
+        tolerated = int(self._configured * TOLERANCE)
+        if self._running - self._evicted > self._configured - tolerated:
             return True
-        return not may_miss and not self._evicted and self._running == self._configured
+        return not tolerated and not self._evicted and self._running == self._configured
 
 
-def _meets(advice: Advice, pod: Pod) -> bool:
+def _meets_eviction_requirements(context: UpdateContext, pod: Pod) -> bool:
     """Whether the change meets the VPA's evictionRequirements."""
-    policy = advice.vpa.spec.update_policy
-    ups, downs = set[str](), set[str]()
-    for container, resources in advice.resources_of(pod):
+    policy = context.vpa.spec.update_policy
+    increased, decreased = set[str](), set[str]()
+    for container, resources in context.resources_of(pod):
         requests = (container.get("resources") or {}).get("requests") or {}
         for name, target in resources["requests"].items():
             change = quantity.parse(target) - quantity.parse(requests.get(name, "0"))
             if change:
-                (ups if change > 0 else downs).add(name)
+                (increased if change > 0 else decreased).add(name)
     return all(
-        (ups if each.change_requirement == "TargetHigherThanRequests" else downs)
+        (increased if each.change_requirement == "TargetHigherThanRequests" else decreased)
         & set(each.resources)
         for each in (policy.eviction_requirements if policy else ())
     )

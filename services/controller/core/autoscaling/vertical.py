@@ -20,9 +20,9 @@ from pybernetes.machinery import vertical_scaling
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from ..actions import Action, Patch, RecheckAt, tree_of, whole
+from ..actions import Action, Patch, RecheckAt, replacement_patch, tree_of
 from . import updater
-from .checkpoints import StoredCheckpoints, keep
+from .checkpoints import StoredCheckpoints, save_checkpoints
 from .recommender import Usage, recommend
 
 
@@ -38,44 +38,48 @@ class Observed:
     """The target's desired replica count."""
     usage: Mapping[str, Usage]
     """By container name."""
-    kept: StoredCheckpoints
+    checkpoints: StoredCheckpoints
     ranges: Sequence[LimitRange]
     """The LimitRanges of the namespace."""
     period_s: float
     now: datetime
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Publish the recommendation in the status, then apply it to the pods."""
-    vpa = seen.vpa
+    vpa = observed.vpa
     tree = tree_of(vpa)
-    status = _status(seen, tree)
+    status = _status(observed, tree)
     if status != vpa.status:
-        yield Patch(vpa, {"status": whole(status)}, subresource="status", is_versioned=False)
-    yield from keep(vpa, seen.usage, seen.kept, seen.now)
-    if status.recommendation is not None and not seen.error:
-        ranges = [tree_of(found) for found in seen.ranges]
-        advice = updater.Advice(vpa, {**tree, "status": tree_of(status)}, ranges)
-        yield from updater.update(advice, seen.pods, seen.replicas, seen.now)
-    yield RecheckAt(seen.now + timedelta(seconds=seen.period_s))
+        yield Patch(
+            vpa, {"status": replacement_patch(status)}, subresource="status", is_versioned=False
+        )
+    yield from save_checkpoints(vpa, observed.usage, observed.checkpoints, observed.now)
+    if status.recommendation is not None and not observed.error:
+        ranges = [tree_of(found) for found in observed.ranges]
+        context = updater.UpdateContext(vpa, {**tree, "status": tree_of(status)}, ranges)
+        yield from updater.update(context, observed.pods, observed.replicas, observed.now)
+    yield RecheckAt(observed.now + timedelta(seconds=observed.period_s))
 
 
-def _status(seen: Observed, tree: Json) -> VerticalPodAutoscalerStatus:
-    old = {found.type: found for found in seen.vpa.status.conditions}
-    recommendation = _recommendation(seen, tree) or seen.vpa.status.recommendation
+def _status(observed: Observed, tree: Json) -> VerticalPodAutoscalerStatus:
+    old = {found.type: found for found in observed.vpa.status.conditions}
+    recommendation = _recommendation(observed, tree) or observed.vpa.status.recommendation
     reason, message = "", ""
-    said = []
-    if seen.error:
-        said.append(("ConfigUnsupported", True, "", seen.error))
-    elif not seen.pods:
+    conditions = []
+    if observed.error:
+        conditions.append(("ConfigUnsupported", True, "", observed.error))
+    elif not observed.pods:
         reason, message = "NoPodsMatched", "No pods match this VPA object"
-        said.append(("NoPodsMatched", True, reason, message))
+        conditions.append(("NoPodsMatched", True, reason, message))
     if recommendation is not None:
         reason, message = "", ""
-    said.append(("RecommendationProvided", recommendation is not None, reason, message))
+    conditions.append(("RecommendationProvided", recommendation is not None, reason, message))
     return VerticalPodAutoscalerStatus(
         recommendation=recommendation,
-        conditions=tuple(_condition(old.get(each[0]), *each, seen.now) for each in sorted(said)),
+        conditions=tuple(
+            _condition(old.get(each[0]), *each, observed.now) for each in sorted(conditions)
+        ),
     )
 
 
@@ -95,17 +99,17 @@ def _condition(
     return msgspec.structs.replace(new, last_transition_time=since)
 
 
-def _recommendation(seen: Observed, tree: Json) -> RecommendedPodResources | None:
+def _recommendation(observed: Observed, tree: Json) -> RecommendedPodResources | None:
     """Return the recommendation for each scaled container; None if there is no usage yet."""
     found = []
-    for name in sorted(seen.usage):
+    for name in sorted(observed.usage):
         policy = vertical_scaling.policy_of(tree, name)
         if not vertical_scaling.is_scaled(policy):
             continue
-        best = recommend(seen.usage[name], len(seen.usage))
+        recommended = recommend(observed.usage[name], len(observed.usage))
         target, lower, upper = (
             vertical_scaling.within(amounts, policy)
-            for amounts in (best.target, best.lower, best.upper)
+            for amounts in (recommended.target, recommended.lower, recommended.upper)
         )
         found.append(
             RecommendedContainerResources(
@@ -113,7 +117,7 @@ def _recommendation(seen: Observed, tree: Json) -> RecommendedPodResources | Non
                 target=target,
                 lower_bound=lower,
                 upper_bound=upper,
-                uncapped_target={key: best.target[key] for key in target},
+                uncapped_target={key: recommended.target[key] for key in target},
             )
         )
     return RecommendedPodResources(container_recommendations=tuple(found)) if found else None

@@ -31,29 +31,29 @@ class Failures:
     """(finish time, pod uid) of the most recent failures, oldest first."""
     succeeded_at: datetime = _NEVER
 
-    def including(self, spec: JobSpec, pod: Pod) -> "Failures":
+    def with_pod(self, spec: JobSpec, pod: Pod) -> "Failures":
         """Return the failures updated with a pod's result, if the pod has finished."""
         if pod.status.phase == "Succeeded":
-            return Failures(self.ended, max(self.succeeded_at, ended_at(pod)))
+            return Failures(self.ended, max(self.succeeded_at, finish_time(pod)))
         if not has_failed(spec, pod) or was_removed(pod):
             return self
         uid = pod.metadata.uid
         others = [found for found in self.ended if found[1] != uid]
-        ended = sorted([*others, (ended_at(pod), uid)])
-        return Failures(tuple(ended[-COUNTED_MAX:]), self.succeeded_at)
+        failures = sorted([*others, (finish_time(pod), uid)])
+        return Failures(tuple(failures[-COUNTED_MAX:]), self.succeeded_at)
 
     def until(self) -> datetime | None:
         """Return when the backoff expires; None if the last pod succeeded."""
-        row = [moment for moment, _ in self.ended if moment > self.succeeded_at]
-        return row[-1] + wait(len(row)) if row else None
+        consecutive = [moment for moment, _ in self.ended if moment > self.succeeded_at]
+        return consecutive[-1] + delay(len(consecutive)) if consecutive else None
 
 
-def wait(failures: int) -> timedelta:
+def delay(failures: int) -> timedelta:
     """Return the backoff after this number of consecutive failures."""
     return min(INITIAL * (1 << min(failures, COUNTED_MAX) - 1), LONGEST)
 
 
-def ended_at(pod: Pod) -> datetime:
+def finish_time(pod: Pod) -> datetime:
     """Return a pod's finish time, from the most precise field available."""
     sidecars = {each.name for each in pod.spec.init_containers if each.restart_policy == "Always"}
     statuses = (
@@ -61,9 +61,9 @@ def ended_at(pod: Pod) -> datetime:
         *(each for each in pod.status.init_container_statuses if each.name in sidecars),
     )
     moments = [_finished_at(each) for each in statuses]
-    known = [moment for moment in moments if moment is not None]
-    if known and len(known) == len(moments):
-        return max(known)
+    finished = [moment for moment in moments if moment is not None]
+    if finished and len(finished) == len(moments):
+        return max(finished)
     ready = pods.condition(pod, "Ready")
     if ready is not None and ready.status == "False" and ready.last_transition_time:
         return ready.last_transition_time
@@ -74,5 +74,5 @@ def ended_at(pod: Pod) -> datetime:
 
 
 def _finished_at(status: ContainerStatus) -> datetime | None:
-    ended = status.state.terminated
-    return None if ended is None else ended.finished_at
+    terminated = status.state.terminated
+    return None if terminated is None else terminated.finished_at

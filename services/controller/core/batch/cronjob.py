@@ -19,14 +19,14 @@ from pybernetes.machinery.resource import Json
 
 from ..actions import (
     Action,
-    Announce,
     Create,
     Delete,
     Patch,
     RecheckAt,
+    RecordEvent,
     WriteEvents,
+    replacement_patch,
     tree_of,
-    whole,
 )
 from ..ownership import controller_of, controller_reference
 from . import job_conditions, schedules
@@ -38,10 +38,10 @@ SKEW = timedelta(milliseconds=100)
 Source: nextScheduleDelta.
 """
 
-LOOK_AFTER = timedelta(minutes=10)
+REQUEUE_MAX = timedelta(minutes=10)
 """The maximum requeue delay: timers pause while a machine is suspended, and clocks can be reset."""
 
-_ALWAYS = datetime.min.replace(tzinfo=UTC)
+_MIN_TIME = datetime.min.replace(tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,28 +51,28 @@ class Observed:
     cronjob: CronJob
     jobs: tuple[Job, ...]
     """The Jobs that the CronJob controls."""
-    occupant: Job | None
+    existing_job: Job | None
     """An existing Job with the name of the due Job, regardless of its owner."""
     now: datetime
-    set_at: datetime | None = None
+    schedule_changed_at: datetime | None = None
     """When the schedule was last changed, if the change was observed."""
 
 
-def reconcile(seen: Observed) -> Iterator[Action]:
+def reconcile(observed: Observed) -> Iterator[Action]:
     """Delete old Jobs, update the status, then create the Job that is due."""
-    owner = seen.cronjob
-    yield from _thin_out(owner, seen.jobs)
-    status, events = _followed(seen)
+    owner = observed.cronjob
+    yield from _prune_history(owner, observed.jobs)
+    status, events = _updated_status(observed)
     yield from events
     if owner.metadata.deletion_timestamp is not None or owner.spec.suspend:
-        yield from _report(owner, status)
+        yield from _write_status(owner, status)
         return
     try:
-        due = schedules.due(owner, seen.now, seen.set_at)
-        next_start = schedules.next_start(owner, seen.now)
+        due = schedules.due(owner, observed.now, observed.schedule_changed_at)
+        next_start = schedules.next_start(owner, observed.now)
     except ValueError as error:
-        yield from _report(owner, status)
-        yield _refused(owner, error)
+        yield from _write_status(owner, status)
+        yield _invalid_schedule_event(owner, error)
         return
     if "TZ" in owner.spec.schedule:
         text = (
@@ -80,13 +80,13 @@ def reconcile(seen: Observed) -> Iterator[Action]:
             "see https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more "
             "details"
         )
-        yield Announce(owner, "Warning", "UnsupportedSchedule", text)
-    if due is None or due.at <= (status.last_schedule_time or _ALWAYS):
-        yield from _report(owner, status)
+        yield RecordEvent(owner, "Warning", "UnsupportedSchedule", text)
+    if due is None or due.at <= (status.last_schedule_time or _MIN_TIME):
+        yield from _write_status(owner, status)
     else:
-        yield from _start(seen, due, status)
+        yield from _start(observed, due, status)
     if next_start is not None:
-        yield RecheckAt(min(next_start + SKEW, seen.now + LOOK_AFTER))
+        yield RecheckAt(min(next_start + SKEW, observed.now + REQUEUE_MAX))
 
 
 def name_at(owner: CronJob, moment: datetime) -> str:
@@ -103,85 +103,87 @@ def due_name(owner: CronJob, now: datetime, set_at: datetime | None = None) -> s
     return "" if due is None else name_at(owner, due.at)
 
 
-def _followed(seen: Observed) -> tuple[CronJobStatus, list[Announce]]:
+def _updated_status(observed: Observed) -> tuple[CronJobStatus, list[RecordEvent]]:
     """Return the status updated from the current Jobs, and the Events to record."""
-    owner, status = seen.cronjob, seen.cronjob.status
-    known, present = {ref.uid for ref in status.active}, set[str]()
-    begun: list[ObjectReference] = []
-    over: set[str] = set()
-    events: list[Announce] = []
-    for job in seen.jobs:
-        uid, name, ended = job.metadata.uid, job.metadata.name, job_conditions.finished(job)
+    owner, status = observed.cronjob, observed.cronjob.status
+    active_uids, present = {ref.uid for ref in status.active}, set[str]()
+    started: list[ObjectReference] = []
+    finished_uids: set[str] = set()
+    job_events: list[RecordEvent] = []
+    for job in observed.jobs:
+        uid, name, finished = job.metadata.uid, job.metadata.name, job_conditions.finished(job)
         present.add(uid)
-        is_ours = uid in known or _is_news(owner, job)
-        if ended is not None:
-            over.add(uid)
-            if is_ours:
-                text = f"Saw completed job: {name}, condition: {ended.type}"
-                events.append(Announce(owner, "Normal", "SawCompletedJob", text))
-        elif not is_ours:
+        is_expected = uid in active_uids or _is_unrecorded(owner, job)
+        if finished is not None:
+            finished_uids.add(uid)
+            if is_expected:
+                text = f"Saw completed job: {name}, condition: {finished.type}"
+                job_events.append(RecordEvent(owner, "Normal", "SawCompletedJob", text))
+        elif not is_expected:
             text = f"Saw a job that the controller did not create or forgot: {name}"
-            events.append(Announce(owner, "Warning", "UnexpectedJob", text))
-        elif uid not in known:
-            begun.append(_reference(job))
+            job_events.append(RecordEvent(owner, "Warning", "UnexpectedJob", text))
+        elif uid not in active_uids:
+            started.append(_reference(job))
     for ref in status.active:
         if ref.uid not in present:
             text = f"Active job went missing: {ref.name}"
-            events.append(Announce(owner, "Normal", "MissingJob", text))
-    successes = [job.status.completion_time for job in seen.jobs]
+            job_events.append(RecordEvent(owner, "Normal", "MissingJob", text))
+    successes = [job.status.completion_time for job in observed.jobs]
     new = msgspec.structs.replace(
         status,
-        active=(*(ref for ref in status.active if ref.uid in present - over), *begun),
-        last_schedule_time=_latest(status.last_schedule_time, *_starts(owner, seen.jobs)),
+        active=(*(ref for ref in status.active if ref.uid in present - finished_uids), *started),
+        last_schedule_time=_latest(
+            status.last_schedule_time, *_unrecorded_starts(owner, observed.jobs)
+        ),
         last_successful_time=_latest(status.last_successful_time, *successes),
     )
-    return new, events
+    return new, job_events
 
 
-def _starts(owner: CronJob, jobs: Iterable[Job]) -> Iterator[datetime]:
+def _unrecorded_starts(owner: CronJob, jobs: Iterable[Job]) -> Iterator[datetime]:
     """Yield the scheduled times of created Jobs that the status does not record yet."""
-    return (_made_for(owner, job) for job in jobs if _is_news(owner, job))
+    return (_scheduled_time(owner, job) for job in jobs if _is_unrecorded(owner, job))
 
 
 def _latest(*moments: datetime | None) -> datetime | None:
     return max((moment for moment in moments if moment is not None), default=None)
 
 
-def _start(seen: Observed, due: schedules.Due, status: CronJobStatus) -> Iterator[Action]:
+def _start(observed: Observed, due: schedules.Due, status: CronJobStatus) -> Iterator[Action]:
     """Create the Job that is due, subject to concurrencyPolicy."""
-    owner = seen.cronjob
+    owner = observed.cronjob
     if due.missed > schedules.MISSED_MAX:
         text = (
             "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check "
             "clock skew"
         )
-        yield Announce(owner, "Warning", "TooManyMissedTimes", text)
-    if seen.occupant is not None:
-        ref = controller_of(seen.occupant.metadata)
+        yield RecordEvent(owner, "Warning", "TooManyMissedTimes", text)
+    if observed.existing_job is not None:
+        ref = controller_of(observed.existing_job.metadata)
         if ref is not None and ref.uid == owner.metadata.uid:  # two starts within a minute
             status = msgspec.structs.replace(status, last_schedule_time=due.at)
-        yield from _report(owner, status)
+        yield from _write_status(owner, status)
         return
     if status.active and owner.spec.concurrency_policy == "Forbid":
-        yield from _report(owner, status)
+        yield from _write_status(owner, status)
         text = (
             "Not starting job because prior execution is running and concurrency policy is Forbid"
         )
-        yield Announce(owner, "Normal", "JobAlreadyActive", text)
+        yield RecordEvent(owner, "Normal", "JobAlreadyActive", text)
         return
     if owner.spec.concurrency_policy == "Replace":
         replaced = {ref.uid for ref in status.active}
-        yield from _delete(owner, (job for job in seen.jobs if job.metadata.uid in replaced))
+        yield from _delete(owner, (job for job in observed.jobs if job.metadata.uid in replaced))
         status = msgspec.structs.replace(status, active=())
-    yield from _report(owner, status)
-    said = WriteEvents(
+    yield from _write_status(owner, status)
+    events = WriteEvents(
         owner,
         "SuccessfulCreate",
         "Created job {name}",
         "FailedCreate",
         "Error creating job: {error}",
     )
-    yield Create(Job, new_job(owner, due.at), said)
+    yield Create(Job, new_job(owner, due.at), events)
 
 
 def new_job(owner: CronJob, moment: datetime) -> Json:
@@ -202,18 +204,18 @@ def new_job(owner: CronJob, moment: datetime) -> Json:
     }
 
 
-def _is_news(owner: CronJob, job: Job) -> bool:
+def _is_unrecorded(owner: CronJob, job: Job) -> bool:
     """Whether the controller created this Job but has not recorded it in the status yet."""
-    return _made_for(owner, job) > (owner.status.last_schedule_time or _ALWAYS)
+    return _scheduled_time(owner, job) > (owner.status.last_schedule_time or _MIN_TIME)
 
 
-def _made_for(owner: CronJob, job: Job) -> datetime:
+def _scheduled_time(owner: CronJob, job: Job) -> datetime:
     """Return a Job's scheduled time; datetime.min if this controller did not create it."""
     try:
         moment = timestamps.parse(job.metadata.annotations.get(SCHEDULED, ""))
     except ValueError:
-        return _ALWAYS
-    return moment if job.metadata.name == name_at(owner, moment) else _ALWAYS
+        return _MIN_TIME
+    return moment if job.metadata.name == name_at(owner, moment) else _MIN_TIME
 
 
 def _reference(job: Job) -> ObjectReference:
@@ -228,19 +230,19 @@ def _reference(job: Job) -> ObjectReference:
     )
 
 
-def _thin_out(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Action]:
+def _prune_history(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Action]:
     """Delete finished Jobs beyond the history limits, once the status records their start."""
-    ended: dict[str, list[Job]] = {"Complete": [], "Failed": []}
+    finished: dict[str, list[Job]] = {"Complete": [], "Failed": []}
     for job in jobs:
         final = job_conditions.finished(job)
-        is_going = job.metadata.deletion_timestamp is not None
-        if final is not None and not is_going and not _is_news(owner, job):
-            ended[final.type].append(job)
+        is_terminating = job.metadata.deletion_timestamp is not None
+        if final is not None and not is_terminating and not _is_unrecorded(owner, job):
+            finished[final.type].append(job)
     limits = {
         "Complete": owner.spec.successful_jobs_history_limit,
         "Failed": owner.spec.failed_jobs_history_limit,
     }
-    for type_, found in ended.items():
+    for type_, found in finished.items():
         limit = limits[type_]
         if limit is not None and len(found) > limit:
             oldest = sorted(found, key=_age)[: len(found) - limit]
@@ -249,34 +251,36 @@ def _thin_out(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Action]:
 
 def _age(job: Job) -> tuple[bool, datetime, str]:
     start = job.status.start_time
-    return start is None, start or _ALWAYS, job.metadata.name
+    return start is None, start or _MIN_TIME, job.metadata.name
 
 
 def _delete(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Action]:
-    said = WriteEvents(
+    events = WriteEvents(
         owner, "SuccessfulDelete", "Deleted job {name}", "FailedDelete", "Deleted job: {error}"
     )
     for job in jobs:
-        yield Delete(job, propagation="Background", said=said)
+        yield Delete(job, propagation="Background", events=events)
 
 
-def _report(owner: CronJob, status: CronJobStatus) -> Iterator[Action]:
+def _write_status(owner: CronJob, status: CronJobStatus) -> Iterator[Action]:
     if status != owner.status:
-        yield Patch(owner, {"status": whole(status)}, subresource="status")
+        yield Patch(owner, {"status": replacement_patch(status)}, subresource="status")
 
 
-def _refused(owner: CronJob, error: ValueError) -> Announce:
+def _invalid_schedule_event(owner: CronJob, error: ValueError) -> RecordEvent:
     """Return the warning Event for an invalid schedule or time zone."""
     schedule, zone = owner.spec.schedule, owner.spec.time_zone
     try:
         schedules.zone_of(zone)
     except ValueError as unknown:
-        return Announce(
+        return RecordEvent(
             owner, "Warning", "UnknownTimeZone", f'invalid timeZone: "{zone}": {unknown}'
         )
     try:
         schedules.schedule_of(owner)
     except ValueError:
         text = f'unparseable schedule: "{schedule}" : {error}'
-        return Announce(owner, "Warning", "UnparseableSchedule", text)
-    return Announce(owner, "Warning", "InvalidSchedule", f"invalid schedule: {schedule} : {error}")
+        return RecordEvent(owner, "Warning", "UnparseableSchedule", text)
+    return RecordEvent(
+        owner, "Warning", "InvalidSchedule", f"invalid schedule: {schedule} : {error}"
+    )

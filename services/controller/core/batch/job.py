@@ -16,10 +16,10 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
 
 from .. import pods
-from ..actions import Action, Announce, Batch, Create, Delete, Patch, RecheckAt, WriteEvents
+from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, RecordEvent, WriteEvents
 from ..ownership import claim, controller_of, without_finalizer
 from . import indexes, job_conditions, tracking
-from .backoff import Failures, ended_at, wait
+from .backoff import Failures, delay, finish_time
 from .job_pods import (
     TRACKING,
     all_failures_before,
@@ -62,7 +62,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         return
     if job.spec.completion_mode not in (None, "NonIndexed", "Indexed"):
         text = "Skipped Job sync because completion mode is unknown"
-        yield Announce(job, "Warning", "UnknownCompletionMode", text)
+        yield RecordEvent(job, "Warning", "UnknownCompletionMode", text)
         return
     mine = yield from claim(job, job.spec.selector, seen.pods, TRACKING)
     if any(controller_of(pod.metadata) is None for pod in mine):
@@ -143,7 +143,9 @@ def _pending(job: Job, busy: Iterable[Pod], counts: Counts, missing: int) -> Ite
 def _index_until(replaced: Pod | None) -> datetime | None:
     """Return until when the index of a failed pod must wait for the next one."""
     return (
-        None if replaced is None else ended_at(replaced) + wait(all_failures_before(replaced) + 1)
+        None
+        if replaced is None
+        else finish_time(replaced) + delay(all_failures_before(replaced) + 1)
     )
 
 
@@ -161,7 +163,7 @@ def _delete(job: Job, found: Iterable[Pod]) -> Iterator[Action]:
     said = WriteEvents(
         job, "SuccessfulDelete", "Deleted pod: {name}", "FailedDelete", "Error deleting: {error}"
     )
-    if deletes := tuple(Delete(pod, said=said) for pod in found):
+    if deletes := tuple(Delete(pod, events=said) for pod in found):
         yield Batch(deletes)
 
 

@@ -13,7 +13,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Announce, Patch, whole
+from ..actions import Action, Patch, RecordEvent, replacement_patch
 from . import indexes, job_conditions
 from .job_pods import is_indexed, is_terminating
 from .tracking import Counts, Step, uncounted
@@ -46,7 +46,7 @@ def report(
     if status.start_time is None and not job.spec.suspend:
         status = msgspec.structs.replace(status, start_time=now)
     reached = job_conditions.interim(job)
-    events: list[Announce] = []
+    events: list[RecordEvent] = []
     if new is not None:
         status = _with(status, new)
     elif reached is not None:
@@ -92,19 +92,19 @@ def _counted(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStatus:
 
 def _ended(
     job: Job, status: JobStatus, reached: JobCondition, now: datetime
-) -> tuple[JobStatus, list[Announce]]:
+) -> tuple[JobStatus, list[RecordEvent]]:
     type_ = job_conditions.FINAL[reached.type]
     status = _with(status, job_conditions.condition(type_, reached.reason, reached.message, now))
     if type_ == "Failed":
-        return status, [Announce(job, "Warning", reached.reason, reached.message)]
-    events = [Announce(job, "Normal", "Completed", "Job completed")]
+        return status, [RecordEvent(job, "Warning", reached.reason, reached.message)]
+    events = [RecordEvent(job, "Normal", "Completed", "Job completed")]
     if job.spec.completions is not None and status.succeeded > job.spec.completions:
         text = "Too many succeeded pods running after completion count reached"
-        events.insert(0, Announce(job, "Warning", "TooManySucceededPods", text))
+        events.insert(0, RecordEvent(job, "Warning", "TooManySucceededPods", text))
     return msgspec.structs.replace(status, completion_time=now), events
 
 
-def _suspended(job: Job, status: JobStatus, now: datetime) -> tuple[JobStatus, list[Announce]]:
+def _suspended(job: Job, status: JobStatus, now: datetime) -> tuple[JobStatus, list[RecordEvent]]:
     """Say whether the Job rests; its time begins anew when it goes on."""
     before = next((found for found in status.conditions if found.type == "Suspended"), None)
     is_halted = before is not None and before.status == "True"
@@ -115,7 +115,7 @@ def _suspended(job: Job, status: JobStatus, now: datetime) -> tuple[JobStatus, l
     found = job_conditions.condition("Suspended", f"Job{word}", text, now, status=said)
     start = None if job.spec.suspend else now
     status = msgspec.structs.replace(_with(status, found), start_time=start)
-    return status, [Announce(job, "Normal", word, text)]
+    return status, [RecordEvent(job, "Normal", word, text)]
 
 
 def _with(status: JobStatus, new: JobCondition) -> JobStatus:
@@ -129,4 +129,4 @@ def _with(status: JobStatus, new: JobCondition) -> JobStatus:
 def _tree(status: JobStatus) -> Json:
     """Return a merge patch; what is absent in the lists of pods is taken out there, too."""
     recorded = status.uncounted_terminated_pods or UncountedTerminatedPods()
-    return whole(status) | {"uncountedTerminatedPods": whole(recorded)}
+    return replacement_patch(status) | {"uncountedTerminatedPods": replacement_patch(recorded)}

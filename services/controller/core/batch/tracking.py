@@ -16,7 +16,7 @@ from pybernetes.machinery.dataclass import dataclass
 
 from .. import pods
 from . import indexes, policies
-from .backoff import ended_at
+from .backoff import finish_time
 from .indexes import Ranges
 from .job_pods import (
     all_failures_before,
@@ -128,7 +128,7 @@ def _replaced(job: Job, mine: Iterable[Pod], over: Ranges) -> dict[int, Pod]:
     active = {_index(pod) for pod in mine if pods.is_active(pod)}
     found: dict[int, Pod] = {}
     failed = (pod for pod in mine if is_tracked(pod) and has_failed(job.spec, pod))
-    for pod in sorted(failed, key=lambda pod: (all_failures_before(pod), ended_at(pod))):
+    for pod in sorted(failed, key=lambda pod: (all_failures_before(pod), finish_time(pod))):
         if _index(pod) not in active and not indexes.has(over, _index(pod)):
             found[_index(pod)] = pod
     return found

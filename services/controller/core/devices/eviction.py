@@ -20,7 +20,7 @@ from pybernetes.machinery import device_claims
 from pybernetes.machinery.dataclass import dataclass
 
 from .. import pods
-from ..actions import Action, Announce, Delete, Patch, RecheckAt, tree_of
+from ..actions import Action, Delete, Patch, RecheckAt, RecordEvent, tree_of
 
 REASON = "DeviceTaintManagerEviction"
 
@@ -48,11 +48,11 @@ def reconcile(seen: Observed) -> Iterator[Action]:
     pod, end = seen.pod, deadline(seen)
     if end is None:
         if seen.is_awaited and not _is_over(pod):
-            yield Announce(pod, "Normal", REASON, "Cancelling deletion")
+            yield RecordEvent(pod, "Normal", REASON, "Cancelling deletion")
     elif end > seen.now:
         yield RecheckAt(end)
     else:
-        yield Announce(pod, "Normal", REASON, "Marking for deletion")
+        yield RecordEvent(pod, "Normal", REASON, "Marking for deletion")
         yield from _explain(pod, seen.now)
         yield Delete(pod)
 

@@ -13,7 +13,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Announce, Create, Patch, WriteEvents, tree_of
+from ..actions import Action, Create, Patch, RecordEvent, WriteEvents, tree_of
 
 MADE_FOR = "resource.kubernetes.io/pod-claim-name"
 """On claims made from a template: the pod's name for them."""
@@ -71,12 +71,14 @@ def _made_for(seen: Observed, entry: PodResourceClaim) -> ResourceClaim | None:
     return None
 
 
-def _create(seen: Observed, entry: PodResourceClaim, name: str) -> Create | Announce:
+def _create(seen: Observed, entry: PodResourceClaim, name: str) -> Create | RecordEvent:
     pod, template = seen.pod, seen.templates.get(name)
     text = f"PodResourceClaim {entry.name}"
     if template is None:
         why = f'resourceclaimtemplate.resource.k8s.io "{name}" not found'
-        return Announce(pod, "Warning", FAILED, f'{text}: resource claim template "{name}": {why}')
+        return RecordEvent(
+            pod, "Warning", FAILED, f'{text}: resource claim template "{name}": {why}'
+        )
     of_pod = owners.reference(Pod.resource, pod.metadata.name, pod.metadata.uid, controller=False)
     meta: Json = {
         "generateName": _base(pod.metadata.name, entry.name),

@@ -14,7 +14,7 @@ from pybernetes.api.networking_v1 import IPAddress
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from ..actions import Action, Announce, Create, Delete, Patch, WriteEvents
+from ..actions import Action, Create, Delete, Patch, RecordEvent, WriteEvents
 
 MANAGED_BY = "ipaddress.kubernetes.io/managed-by"
 MANAGER = "load-balancer.pybernetes.io"
@@ -54,7 +54,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
             try:
                 address = _choose(seen, service, owned)
             except _NoAddress as error:
-                yield Announce(service, "Warning", FAILED, str(error))
+                yield RecordEvent(service, "Warning", FAILED, str(error))
         if address and address not in reserved:
             yield _reserve(service, address)
         # Other load balancers use the same finalizer, so we leave it on what was never ours.
@@ -149,4 +149,4 @@ def _show(service: Service, address: str, *, is_foreign: bool) -> Iterator[Patch
         tree["status"] = {"loadBalancer": {"ingress": None}}
         event = WriteEvents(service, "DeletedLoadBalancer", "Released the address")
     if tree:
-        yield Patch(service, tree, "status", said=event)
+        yield Patch(service, tree, "status", events=event)

@@ -13,7 +13,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.endpoint_annotations import TRIGGERED
 from pybernetes.machinery.resource import Json
 
-from ..actions import Action, Announce, Create, Delete, Patch, labels_patch, tree_of
+from ..actions import Action, Create, Delete, Patch, RecordEvent, labels_patch, tree_of
 from ..ownership import controller_reference
 from .endpoints import LEADER
 from .endpointslice import MANAGED_BY, SERVICE_NAME, Group, group_of, port_tree
@@ -60,7 +60,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
             f"subset. {left_out} addresses were skipped"
         )
         assert found is not None
-        yield Announce(found, "Warning", "TooManyAddressesToMirror", text)
+        yield RecordEvent(found, "Warning", "TooManyAddressesToMirror", text)
     yield from changes
     for slices in present.values():
         yield from map(Delete, slices)

@@ -15,7 +15,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Announce, Patch, RecheckAt, tree_of
+from ..actions import Action, Patch, RecheckAt, RecordEvent, tree_of
 
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
@@ -57,14 +57,14 @@ def reconcile(seen: Observed) -> Iterator[Action]:
     if seen.is_new:
         name = node.metadata.name
         message = f"Node {name} event: Registered Node {name} in Controller"
-        yield Announce(node, "Normal", "RegisteredNode", message)
+        yield RecordEvent(node, "Normal", "RegisteredNode", message)
     silent = is_silent(seen)
     conditions = _silenced(node, seen.now) if silent else node.status.conditions
     if conditions != node.status.conditions:
         trees = [tree_of(condition) for condition in conditions]
         yield Patch(node, {"status": {"conditions": trees}}, subresource="status")
         message = f"Node {node.metadata.name} status is now: NodeNotReady"
-        yield Announce(node, "Normal", "NodeNotReady", message)
+        yield RecordEvent(node, "Normal", "NodeNotReady", message)
         return  # the write brings us back, with the node as it is then
     if silent:
         yield from _mark_not_ready(seen)
@@ -179,7 +179,7 @@ def _mark_not_ready(seen: Observed) -> Iterator[Action]:
         ]
         status: Json = {"conditions": conditions}
         yield Patch(pod, {"status": status}, subresource="status")
-        yield Announce(pod, "Warning", "NodeNotReady", "Node is not ready")
+        yield RecordEvent(pod, "Warning", "NodeNotReady", "Node is not ready")
 
 
 def _status(node: Node, type_: str) -> str:

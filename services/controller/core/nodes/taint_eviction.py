@@ -13,7 +13,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.taints import covers
 
 from .. import pods
-from ..actions import Action, Announce, Delete, RecheckAt
+from ..actions import Action, Delete, RecheckAt, RecordEvent
 from .disruption import explained
 from .node_lifecycle import NOT_READY, UNREACHABLE, is_ready
 
@@ -52,13 +52,13 @@ def reconcile(seen: Observed) -> Iterator[Action]:
             continue
         if uid in ends and ends[uid] <= seen.now:
             text = f"Marking for deletion Pod {name}"
-            yield Announce(pod, "Normal", "TaintManagerEviction", text)
+            yield RecordEvent(pod, "Normal", "TaintManagerEviction", text)
             message = "Taint manager: deleting due to NoExecute taint"
             yield from explained(pod, "DeletionByTaintManager", message, seen.now)
             yield Delete(pod)
         elif uid in seen.awaited and uid not in ends:
             text = f"Cancelling deletion of Pod {name}"
-            yield Announce(pod, "Normal", "TaintManagerEviction", text)
+            yield RecordEvent(pod, "Normal", "TaintManagerEviction", text)
     if later := [when for when in ends.values() if when > seen.now]:
         yield RecheckAt(min(later))
 

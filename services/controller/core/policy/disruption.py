@@ -16,7 +16,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Announce, Patch, RecheckAt, tree_of
+from ..actions import Action, Patch, RecheckAt, RecordEvent, tree_of
 from ..ownership import controller_of
 
 DELETION_TIMEOUT = timedelta(minutes=2)
@@ -170,7 +170,7 @@ def _fail(seen: Observed, failure: str) -> Iterator[Action]:
     said = _conditions(seen, 0, old.observed_generation, failure)
     if old.disruptions_allowed or said != old.conditions:
         text = f"Failed to calculate the number of expected pods: {failure}"
-        yield Announce(seen.budget, "Warning", "CalculateExpectedPodCountFailed", text)
+        yield RecordEvent(seen.budget, "Warning", "CalculateExpectedPodCountFailed", text)
         conditions = [_tree(found) for found in said]
         change = {"disruptionsAllowed": 0, "conditions": conditions}
         yield Patch(seen.budget, {"status": change}, subresource="status")
@@ -180,18 +180,18 @@ def _explain(seen: Observed, overdue: list[Pod]) -> Iterator[Action]:
     """Tell humans what makes a budget other than they may think."""
     budget = seen.budget
     if not seen.pods:
-        yield Announce(budget, "Normal", "NoPods", "No matching pods found")
+        yield RecordEvent(budget, "Normal", "NoPods", "No matching pods found")
     alone = [pod.metadata.name for pod in seen.pods if controller_of(pod.metadata) is None]
     if alone and needs_scales(budget):
         text = (
             f"{len(alone)} of the selected pods have no controller and are not counted as expected"
             ' pods; to count them, set ".spec.minAvailable" to an integer'
         )
-        yield Announce(budget, "Warning", "UnmanagedPods", text)
+        yield RecordEvent(budget, "Warning", "UnmanagedPods", text)
     for pod in overdue:
         name = f"{budget.metadata.namespace}/{budget.metadata.name}"
         text = f"Pod was expected by PDB {name} to be deleted but it wasn't"
-        yield Announce(pod, "Warning", "NotDeleted", text)
+        yield RecordEvent(pod, "Warning", "NotDeleted", text)
 
 
 def _report(budget: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -> Patch:

@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import PersistentVolume
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
 from pybernetes.machinery.dataclass import dataclass
 
-from ..actions import Action, Announce, Create, Delete, Object
+from ..actions import Action, Create, Delete, Object, RecordEvent
 
 _OF_MANY = frozenset({"ReadOnlyMany", "ReadWriteMany"})
 
@@ -51,7 +51,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
                 f'Multi-Attach error for volume "{name}" Volume is already exclusively attached to'
                 " one node and can't be attached to another"
             )
-            yield Announce(pod, "Warning", "FailedAttachVolume", text)
+            yield RecordEvent(pod, "Warning", "FailedAttachVolume", text)
             return
         spec = {
             "attacher": source.driver,

@@ -10,7 +10,7 @@ from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.machinery import volumes
 from pybernetes.machinery.dataclass import dataclass
 
-from ..actions import Action, Announce, Patch
+from ..actions import Action, Patch, RecordEvent
 from .binding import bind
 from .provisioning import provision
 
@@ -70,10 +70,10 @@ def _take_named(seen: Observed) -> Iterator[Action]:
         yield from bind(volume, claim)
     elif volume.spec.claim_ref is not None:
         text = f'volume "{name}" already bound to a different claim.'
-        yield Announce(claim, "Warning", "FailedBinding", text)
+        yield RecordEvent(claim, "Warning", "FailedBinding", text)
     elif why := volumes.objection(volume, claim):
         text = f'Cannot bind to requested volume "{name}": {why}'
-        yield Announce(claim, "Warning", "VolumeMismatch", text)
+        yield RecordEvent(claim, "Warning", "VolumeMismatch", text)
     else:
         yield from bind(volume, claim)
 
@@ -94,21 +94,21 @@ def _find(seen: Observed) -> Iterator[Action]:
         yield from provision(claim, seen.storage_class, seen.nodes)
     else:
         text = "no persistent volumes available for this claim and no storage class is set"
-        yield Announce(claim, "Normal", "FailedBinding", text)
+        yield RecordEvent(claim, "Normal", "FailedBinding", text)
 
 
 def _lose(claim: PersistentVolumeClaim, reason: str, message: str) -> Iterator[Action]:
     if claim.status.phase != "Lost":
         status = {"phase": "Lost", "accessModes": None, "capacity": None}
         yield Patch(claim, {"status": status}, subresource="status", is_versioned=False)
-        yield Announce(claim, "Warning", reason, message)
+        yield RecordEvent(claim, "Warning", reason, message)
 
 
-def _wait_for_consumer(seen: Observed) -> Announce:
+def _wait_for_consumer(seen: Observed) -> RecordEvent:
     reason = "WaitForFirstConsumer"
     text = "waiting for first consumer to be created before binding"
     if seen.waiting:
         names = ",".join(seen.waiting)
         plural = "s" if len(seen.waiting) > 1 else ""
         reason, text = "WaitForPodScheduled", f"waiting for pod{plural} {names} to be scheduled"
-    return Announce(seen.claim, "Normal", reason, text)
+    return RecordEvent(seen.claim, "Normal", reason, text)

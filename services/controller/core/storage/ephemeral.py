@@ -10,7 +10,7 @@ from pybernetes.machinery import volumes
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from ..actions import Action, Announce, Create, WriteEvents, tree_of
+from ..actions import Action, Create, RecordEvent, WriteEvents, tree_of
 from ..ownership import controller_of, controller_reference
 
 
@@ -44,7 +44,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
             namespace = pod.metadata.namespace
             why = f"PVC {namespace}/{name} was not created for pod {namespace}/{pod.metadata.name}"
             text = f"{text}: {why} (pod is not owner)"
-            yield Announce(pod, "Warning", "FailedBinding", text)
+            yield RecordEvent(pod, "Warning", "FailedBinding", text)
 
 
 def _claim(pod: Pod, volume: Volume, name: str) -> Json:

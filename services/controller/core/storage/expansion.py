@@ -9,7 +9,7 @@ from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
 from pybernetes.machinery import local_volumes, quantity, volumes
 from pybernetes.machinery.dataclass import dataclass
 
-from ..actions import Action, Announce, Patch
+from ..actions import Action, Patch, RecordEvent
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         return
     if volume.metadata.annotations.get(volumes.PROVISIONED_BY) != local_volumes.PROVISIONER:
         text = "waiting for an external controller to expand this PVC"
-        yield Announce(claim, "Normal", "ExternalExpanding", text)
+        yield RecordEvent(claim, "Normal", "ExternalExpanding", text)
         return
     size = claim.spec.resources.requests["storage"]
     if volumes.capacity(volume) < volumes.requested(claim):
@@ -42,4 +42,4 @@ def reconcile(seen: Observed) -> Iterator[Action]:
     yield Patch(claim, {"status": status}, subresource="status")
     key = f"{claim.metadata.namespace}/{claim.metadata.name}"
     text = f"ExpandVolume succeeded for volume {key}"
-    yield Announce(claim, "Normal", "VolumeResizeSuccessful", text)
+    yield RecordEvent(claim, "Normal", "VolumeResizeSuccessful", text)

@@ -14,7 +14,7 @@ from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.machinery import local_volumes, volumes
 from pybernetes.machinery.resource import Json
 
-from ..actions import Action, Announce, Create, Patch, WriteEvents
+from ..actions import Action, Create, Patch, RecordEvent, WriteEvents
 from .binding import reference
 
 _PROVISIONER = (
@@ -33,12 +33,12 @@ def provision(
     if storage_class is None:
         name = volumes.class_of(claim)
         text = f'storageclass.storage.k8s.io "{name}" not found'
-        yield Announce(claim, "Warning", _FAILED, text)
+        yield RecordEvent(claim, "Warning", _FAILED, text)
         return
     provisioner = storage_class.provisioner
     if provisioner.startswith("kubernetes.io/"):
         text = f"no volume plugin matched name: {provisioner}"
-        yield Announce(claim, "Warning", _FAILED, text)
+        yield RecordEvent(claim, "Warning", _FAILED, text)
         return
     if any(claim.metadata.annotations.get(key) != provisioner for key in _PROVISIONER):
         yield Patch(claim, {"metadata": {"annotations": dict.fromkeys(_PROVISIONER, provisioner)}})
@@ -46,7 +46,7 @@ def provision(
         yield _wait_for_others(claim, provisioner)
     elif why := _objection(claim, storage_class):
         text = f'failed to provision volume with StorageClass "{storage_class.metadata.name}"'
-        yield Announce(claim, "Warning", _FAILED, f"{text}: {why}")
+        yield RecordEvent(claim, "Warning", _FAILED, f"{text}: {why}")
     else:
         yield from _make(claim, storage_class, nodes)
 
@@ -68,7 +68,7 @@ def _make(
             if selected
             else "no node provides local volumes"
         )
-        yield Announce(claim, "Warning", _FAILED, f"failed to provision volume: {text}")
+        yield RecordEvent(claim, "Warning", _FAILED, f"failed to provision volume: {text}")
         if selected:
             yield Patch(claim, {"metadata": {"annotations": {volumes.SELECTED_NODE: None}}})
         return
@@ -123,13 +123,13 @@ def _objection(claim: PersistentVolumeClaim, storage_class: StorageClass) -> str
     return ""
 
 
-def _wait_for_others(claim: PersistentVolumeClaim, provisioner: str) -> Announce:
+def _wait_for_others(claim: PersistentVolumeClaim, provisioner: str) -> RecordEvent:
     text = (
         f"Waiting for a volume to be created either by the external provisioner '{provisioner}' or"
         " manually by the system administrator. If volume creation is delayed, please verify that"
         " the provisioner is running and correctly registered."
     )
-    return Announce(claim, "Normal", "ExternalProvisioning", text)
+    return RecordEvent(claim, "Normal", "ExternalProvisioning", text)
 
 
 def _spread(claim: PersistentVolumeClaim, node: Node) -> bytes:

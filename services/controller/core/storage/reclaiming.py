@@ -13,7 +13,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Announce, Create, Delete, Patch, tree_of
+from ..actions import Action, Create, Delete, Patch, RecordEvent, tree_of
 from .binding import set_phase, unbind
 
 RECYCLER_NAMESPACE = "default"
@@ -119,7 +119,7 @@ def _empty(seen: Observed) -> Iterator[Action]:
     reason = _UNDELETED if is_over else "VolumeFailedRecycle"
     if seen.users and seen.claim is None:
         text = f"Volume is used by pods: {','.join(seen.users)}"
-        yield Announce(volume, "Normal", reason, text)
+        yield RecordEvent(volume, "Normal", reason, text)
     elif pod is None:
         yield Create(Pod, _recycler(volume))
     elif pod.metadata.deletion_timestamp is not None:
@@ -131,7 +131,7 @@ def _empty(seen: Observed) -> Iterator[Action]:
         if is_over:
             yield Delete(volume, is_versioned=True)
         else:
-            yield Announce(volume, "Normal", "VolumeRecycled", "Volume recycled")
+            yield RecordEvent(volume, "Normal", "VolumeRecycled", "Volume recycled")
             yield from unbind(volume)
     elif pods.is_terminal(pod):
         why = pod.status.message or "pod failed, pod.Status.Message unknown."
@@ -174,7 +174,7 @@ def _recycler(volume: PersistentVolume) -> Json:
 def _fail(volume: PersistentVolume, reason: str, message: str) -> Iterator[Action]:
     if volume.status.phase != "Failed":
         yield from set_phase(volume, "Failed", message)
-        yield Announce(volume, "Warning", reason, message)
+        yield RecordEvent(volume, "Warning", reason, message)
 
 
 def _mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Action]:
@@ -182,9 +182,9 @@ def _mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterato
     text = (
         f'Cannot bind PersistentVolume to requested PersistentVolumeClaim "{claim.metadata.name}"'
     )
-    yield Announce(volume, "Warning", "VolumeMismatch", f"{text} {why}")
+    yield RecordEvent(volume, "Warning", "VolumeMismatch", f"{text} {why}")
     text = f'Cannot bind PersistentVolume "{volume.metadata.name}" to requested'
-    yield Announce(claim, "Warning", "VolumeMismatch", f"{text} PersistentVolumeClaim {why}")
+    yield RecordEvent(claim, "Warning", "VolumeMismatch", f"{text} PersistentVolumeClaim {why}")
 
 
 def _forget_directory(volume: PersistentVolume) -> Iterator[Action]:

@@ -14,7 +14,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Announce, Batch, Create, Delete, Patch, RecheckAt, WriteEvents
+from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, RecordEvent, WriteEvents
 from ..ownership import claim
 from . import daemonset_rollout, history
 from .daemonset_nodes import Demands, Fit, PodFactory, generation_of, target
@@ -52,7 +52,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
     selector = owner.spec.selector
     if selector is None or not (selector.match_labels or selector.match_expressions):
         text = "This daemon set is selecting all pods. A non-empty selector is required."
-        yield Announce(owner, "Warning", "SelectingAll", text)
+        yield RecordEvent(owner, "Warning", "SelectingAll", text)
         return
     kept = yield from claim(owner, selector, seen.revisions)
     mine = yield from claim(owner, selector, seen.pods)
@@ -190,13 +190,13 @@ def _ended(
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         if pod.status.phase == "Succeeded":
             text = f"Found succeeded daemon pod {name} on node {node}, will try to delete it"
-            yield Announce(seen.owner, "Normal", "SucceededDaemonPod", text)
+            yield RecordEvent(seen.owner, "Normal", "SucceededDaemonPod", text)
         elif (when := seen.replaceable.get(pod.metadata.uid, seen.now)) > seen.now:
             yield RecheckAt(when)
             continue
         else:
             text = f"Found failed daemon pod {name} on node {node}, will try to kill it"
-            yield Announce(seen.owner, "Warning", "FailedDaemonPod", text)
+            yield RecordEvent(seen.owner, "Warning", "FailedDaemonPod", text)
         deleted.append(pod)
     return deleted
 
@@ -222,7 +222,7 @@ def _take(daemons: Daemons, step: Step) -> Iterator[Action]:
             "FailedDelete",
             "Error deleting: {error}",
         )
-        yield Batch(tuple(Delete(pod, said=told) for pod in step.deleted[:BURST]))
+        yield Batch(tuple(Delete(pod, events=told) for pod in step.deleted[:BURST]))
     if step.created:
         told = WriteEvents(
             owner,

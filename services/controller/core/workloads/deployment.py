@@ -256,7 +256,7 @@ def _set_size(deployment: Deployment, rs: ReplicaSet, size: int) -> Iterator[Act
     if before != size:
         way = "up" if size > before else "down"
         said = _scaled(deployment, way, rs.metadata.name, before, size)
-    yield Patch(rs, patch, said=said)
+    yield Patch(rs, patch, events=said)
 
 
 def _conclude(seen: Observed, sets: Sets, news: progress.ProgressUpdate | None) -> Iterator[Action]:

@@ -18,7 +18,7 @@ from pybernetes.api.apps_v1 import (
 )
 from pybernetes.machinery.dataclass import dataclass
 
-from ..actions import Patch, whole
+from ..actions import Patch, replacement_patch
 from . import rollout
 from .replicaset import FAILURE
 
@@ -85,7 +85,9 @@ def status(
 
 def written(deployment: Deployment, status: DeploymentStatus) -> Patch:
     """Return the write of a status."""
-    return Patch(deployment, {"status": whole(status)}, subresource="status", is_versioned=False)
+    return Patch(
+        deployment, {"status": replacement_patch(status)}, subresource="status", is_versioned=False
+    )
 
 
 def collided(deployment: Deployment) -> Patch:

@@ -23,7 +23,17 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Batch, Create, Delete, Patch, RecheckAt, WriteEvents, tree_of, whole
+from ..actions import (
+    Action,
+    Batch,
+    Create,
+    Delete,
+    Patch,
+    RecheckAt,
+    WriteEvents,
+    replacement_patch,
+    tree_of,
+)
 from ..ownership import claim, controller_reference
 
 BURST_REPLICAS = 500
@@ -72,7 +82,7 @@ def scale(owner: Owner, active: list[Pod], related: tuple[Pod, ...]) -> Iterator
         standing = pods.neighbours(related or tuple(active))
         ranked = sorted(active, key=lambda pod: pods.deletion_rank(pod, standing))
         surplus = ranked[: min(-missing, BURST_REPLICAS)]
-        yield Batch(tuple(Delete(pod, said=_deleted(owner)) for pod in surplus))
+        yield Batch(tuple(Delete(pod, events=_deleted(owner)) for pod in surplus))
 
 
 def wanted(owner: Owner) -> int:
@@ -156,7 +166,7 @@ def _conditions(
 
 def _tree(status: ReplicaSetStatus | ReplicationControllerStatus) -> Json:
     """Return what we decide of the status; zero is a value here, not an absence."""
-    return whole(status) | {"replicas": status.replicas}
+    return replacement_patch(status) | {"replicas": status.replicas}
 
 
 def _is_going(pod: Pod) -> bool:

@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.machinery.resource import Json
 
-from ..actions import Announce, Create, Object, Patch, WriteEvents, tree_of
+from ..actions import Create, Object, Patch, RecordEvent, WriteEvents, tree_of
 from ..ownership import controller_reference
 from .statefulset_identity import claim_name, pod_name, wanted
 
@@ -44,7 +44,9 @@ def are_leaving(owner: StatefulSet, ordinal: int, there: Claims) -> bool:
     )
 
 
-def owned(owner: StatefulSet, ordinal: int, pod: Pod, there: Claims) -> Iterator[Patch | Announce]:
+def owned(
+    owner: StatefulSet, ordinal: int, pod: Pod, there: Claims
+) -> Iterator[Patch | RecordEvent]:
     """Make the claims of a pod end with the set, with the pod, or with neither.
 
     One that somebody else controls, or that belonged to a former set or pod, is left alone.
@@ -91,8 +93,8 @@ def _is_kept_by(keeper: Object | None, ours: Sequence[OwnerReference]) -> bool:
     return [(ref.uid, bool(ref.controller)) for ref in ours] == expected
 
 
-def _conflict(owner: StatefulSet, claim: str) -> Announce:
-    return Announce(
+def _conflict(owner: StatefulSet, claim: str) -> RecordEvent:
+    return RecordEvent(
         owner,
         "Warning",
         "ConflictingController",

@@ -202,7 +202,7 @@ def _tend(replicas: Replicas, ordinal: int) -> Iterator[Action]:
     own = labels(owner, ordinal)
     if not own.items() <= pod.metadata.labels.items():
         said = _said(owner, "Update", pod.metadata.name)
-        yield Patch(pod, {"metadata": {"labels": own}}, is_versioned=False, said=said)
+        yield Patch(pod, {"metadata": {"labels": own}}, is_versioned=False, events=said)
 
 
 def _bequeath(replicas: Replicas, surplus: Iterable[int]) -> Iterator[Action]:
@@ -231,7 +231,7 @@ def _end(replicas: Replicas, ordinals: Iterable[int]) -> Iterator[Action]:
     """Delete pods that are not going yet."""
     condemned = [replicas.pods[ordinal] for ordinal in ordinals]
     deletes = tuple(
-        Delete(pod, said=_said(replicas.owner, "Delete", pod.metadata.name))
+        Delete(pod, events=_said(replicas.owner, "Delete", pod.metadata.name))
         for pod in condemned
         if not is_going(pod)
     )

@@ -9,7 +9,7 @@ import msgspec
 
 from pybernetes.api.apps_v1 import StatefulSet, StatefulSetStatus
 
-from ..actions import Patch, RecheckAt, whole
+from ..actions import Patch, RecheckAt, replacement_patch
 from .statefulset_identity import available_at, is_going, version_of, wanted
 from .statefulset_order import Replicas
 
@@ -59,6 +59,6 @@ def _is_complete(owner: StatefulSet, status: StatefulSetStatus) -> bool:
 def _said(status: StatefulSetStatus) -> dict[str, object]:
     """Return what we decide of the status; zero is a value here, not an absence."""
     counts = {"replicas": status.replicas, "availableReplicas": status.available_replicas}
-    said = whole(status) | counts
+    said = replacement_patch(status) | counts
     del said["conditions"]
     return said

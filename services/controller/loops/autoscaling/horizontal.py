@@ -17,7 +17,7 @@ from ...core.autoscaling import horizontal
 from ...core.autoscaling.behavior import History
 from ...core.autoscaling.measures import Reading
 from ...core.autoscaling.replicas import ReadinessDelays
-from ...core.autoscaling.targets import Scaled
+from ...core.autoscaling.targets import TargetScale
 from ...perform import Performer
 from ...shell import Controller
 from ..parts import Loop, Parts, on_spec_change
@@ -51,7 +51,7 @@ class Autoscalers:
             self._histories.pop(key, None)
             self._selections.remove(key)
             return None
-        scale: Scaled | None = None
+        scale: TargetScale | None = None
         error = ""
         pods: Sequence[Pod] = ()
         readings: Sequence[Reading] = ()
@@ -61,7 +61,7 @@ class Autoscalers:
             raise
         except errors.ApiError as refusal:
             error = refusal.message
-        if scale is not None and horizontal.is_measured(hpa, scale.spec.replicas):
+        if scale is not None and horizontal.uses_metrics(hpa, scale.spec.replicas):
             pods = self._selected(key, scale.status.selector)
             readings = await self._metrics.read(hpa, scale.status.selector)
         return horizontal.Observed(
@@ -72,7 +72,7 @@ class Autoscalers:
             rivals=self._selections.of(pods),
             readings=readings,
             history=self._histories.get(key, History()),
-            rules=self._rules,
+            settings=self._rules,
             now=self._clock.now(),
         )
 
@@ -117,7 +117,7 @@ def horizontal_pod_autoscalers(parts: Parts, config: Config) -> Loop:
         replicas = 1 if new.spec.replicas is None else new.spec.replicas
         place = _target_key(meta.namespace, new.resource.group, new.resource.kind, meta.name)
         for hpa in hpas.by_index("target", place):
-            if old is None or (replicas and not horizontal.is_measured(hpa, replicas)):
+            if old is None or (replicas and not horizontal.uses_metrics(hpa, replicas)):
                 loop.queue.add(key_of(hpa))
 
     hpas.add_handler(on_spec_change(loop.queue.add))
@@ -126,8 +126,8 @@ def horizontal_pod_autoscalers(parts: Parts, config: Config) -> Loop:
     return loop
 
 
-def _rules(config: Config) -> horizontal.Rules:
-    return horizontal.Rules(
+def _rules(config: Config) -> horizontal.Settings:
+    return horizontal.Settings(
         period_s=config.horizontal_pod_autoscaler_sync_period_s,
         down_window_s=config.horizontal_pod_autoscaler_downscale_stabilization_s,
         tolerance=config.horizontal_pod_autoscaler_tolerance,

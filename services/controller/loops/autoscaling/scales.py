@@ -6,7 +6,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors, labels
 from pybernetes.machinery.resource import Json, Resource
 
-from ...core.autoscaling.targets import Scaled, Target, scaled
+from ...core.autoscaling.targets import Target, TargetScale, scale_type
 from ...discovery import DiscoveredResources
 
 UNSCALED = frozenset({("apps", "DaemonSet"), ("batch", "Job"), ("batch", "CronJob")})
@@ -20,11 +20,11 @@ class Scales:
         self._client = client
         self._offered = offered
 
-    async def get(self, namespace: str, target: Target) -> Scaled:
+    async def get(self, namespace: str, target: Target) -> TargetScale:
         """Return the target's Scale. Raises the server's ApiError."""
         resource = await self.resource(target)
         tree = await self._client.get_raw(resource, target.name, namespace, subresource="scale")
-        return msgspec.convert(tree, scaled(resource))
+        return msgspec.convert(tree, scale_type(resource))
 
     async def pods(self, namespace: str, target: Target) -> tuple[str, int | None]:
         """Return what selects the target's pods, and how many there should be, if it says.

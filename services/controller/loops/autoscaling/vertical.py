@@ -21,7 +21,7 @@ from ...config import Config
 from ...core import pods
 from ...core.autoscaling import vertical
 from ...core.autoscaling.checkpoints import StoredCheckpoints, usage_of
-from ...core.autoscaling.observations import Memory, learn
+from ...core.autoscaling.observations import UsageHistory, update_history
 from ...perform import Performer
 from ...shell import Controller
 from ..parts import Loop, Parts, on_spec_change
@@ -49,7 +49,7 @@ class Autoscalers:
         self.pods = parts.caches.pods
         self._client = parts.client
         self._scales = Scales(parts.client, parts.offered)
-        self._memories: dict[Key, Memory] = {}
+        self._memories: dict[Key, UsageHistory] = {}
         self._period_s = config.vertical_pod_autoscaler_sync_period_s
         self._clock = parts.clock
 
@@ -76,15 +76,15 @@ class Autoscalers:
         }
         memory = self._memories.get(key)
         if memory is None:
-            memory = Memory({name: usage_of(each) for name, each in kept.items()})
-        memory = self._memories[key] = learn(memory, found, metrics)
+            memory = UsageHistory({name: usage_of(each) for name, each in kept.items()})
+        memory = self._memories[key] = update_history(memory, found, metrics)
         return vertical.Observed(
             vpa=vpa,
             error=error,
             pods=found,
             replicas=len(found) if replicas is None else replicas,
             usage=memory.usage,
-            kept=StoredCheckpoints(kept, KEPT_FOR),
+            checkpoints=StoredCheckpoints(kept, KEPT_FOR),
             ranges=self.ranges.list(key[0]),
             period_s=self._period_s,
             now=self._clock.now(),

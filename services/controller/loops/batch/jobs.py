@@ -96,7 +96,7 @@ class JobLoop:
 
     def _include(self, owner: Job, pod: Pod) -> None:
         uid = owner.metadata.uid
-        self._failures[uid] = self._failures.get(uid, Failures()).including(owner.spec, pod)
+        self._failures[uid] = self._failures.get(uid, Failures()).with_pod(owner.spec, pod)
 
 
 def jobs(parts: Parts, _: Config) -> Loop:

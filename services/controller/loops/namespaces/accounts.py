@@ -13,7 +13,7 @@ PUBLISHER = "root-ca-certificate-publisher"
 def service_accounts(parts: Parts, config: Config) -> Loop:
     """Give every namespace its ServiceAccount, if possible once its pods find whom to trust."""
     caches = parts.caches
-    is_published = config.cluster_ca is not None and config.runs(PUBLISHER)
+    is_published = config.cluster_ca is not None and config.is_enabled(PUBLISHER)
 
     async def observe(name: str) -> serviceaccount.Observed | None:
         found = caches.namespaces.get("", name)

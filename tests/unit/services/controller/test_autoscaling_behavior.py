@@ -8,7 +8,7 @@ from pybernetes.api.autoscaling_v2 import HPAScalingPolicy, HPAScalingRules
 from pybernetes.services.controller.core.autoscaling.behavior import (
     Bounds,
     History,
-    Marks,
+    TimedCounts,
     limit,
     stabilize,
 )
@@ -33,7 +33,7 @@ UP = rules("4 Pods/15 100 Percent/15")
 DOWN = rules("100 Percent/15")
 
 
-def marks(*given: tuple[float, int]) -> Marks:
+def marks(*given: tuple[float, int]) -> TimedCounts:
     """Minutes ago, and how many."""
     return tuple((NOW - timedelta(minutes=minutes), count) for minutes, count in given)
 
@@ -137,8 +137,13 @@ def test_without_rules_the_most_of_the_usual_window_counts() -> None:
 
 def test_what_no_window_reaches_is_forgotten() -> None:
     later = NOW + timedelta(minutes=5)
-    history = History().wished(3, NOW, 60).scaled(2, NOW, 60).scaled(-1, NOW, 60)
+    history = (
+        History()
+        .with_recommendation(3, NOW, 60)
+        .with_scale_event(2, NOW, 60)
+        .with_scale_event(-1, NOW, 60)
+    )
     assert history == History(((NOW, 3),), ((NOW, 2),), ((NOW, 1),))
-    assert history.wished(4, later, 60).scaled(1, later, 60) == History(
+    assert history.with_recommendation(4, later, 60).with_scale_event(1, later, 60) == History(
         ((later, 4),), ((later, 1),), ()
     )

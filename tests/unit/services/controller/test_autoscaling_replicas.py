@@ -13,10 +13,10 @@ from pybernetes.services.controller.core.autoscaling import replicas
 from pybernetes.services.controller.core.autoscaling.replicas import (
     REPLICAS_MAX,
     Average,
+    MetricError,
     ReadinessDelays,
     Sample,
     Tolerance,
-    Unmeasured,
     Utilization,
 )
 from pybernetes.testing.builders import pod_tree
@@ -83,7 +83,7 @@ def test_utilization_asks_for_replicas(
     current: int, states: str, milli: tuple[int | None, ...], target: int, wanted: int
 ) -> None:
     found = pods(states, len(milli))
-    counted = replicas.count(found, samples(*milli), "cpu", PATIENCE, NOW)
+    counted = replicas.group_pods(found, samples(*milli), "cpu", PATIENCE, NOW)
     share = Utilization(target, replicas.requests(found, "cpu", ""))
     assert replicas.for_pods(current, counted, share, TENTH) == wanted
 
@@ -100,7 +100,7 @@ def test_utilization_asks_for_replicas(
 def test_averages_ask_for_replicas(
     current: int, milli: tuple[int | None, ...], target: int, wanted: int
 ) -> None:
-    counted = replicas.count(pods("", len(milli)), samples(*milli), "", PATIENCE, NOW)
+    counted = replicas.group_pods(pods("", len(milli)), samples(*milli), "", PATIENCE, NOW)
     assert replicas.for_pods(current, counted, Average(target), TENTH) == wanted
 
 
@@ -126,20 +126,20 @@ def test_one_number_asks_for_replicas_by_those_that_are_ready(
     [(3, 20_000, 5_000, 4), (3, 8_600, 3_000, 3), (0, 3, 2, 2)],
 )
 def test_a_number_is_shared_by_replicas(running: int, total: int, each: int, wanted: int) -> None:
-    assert replicas.for_share(running, total, each, TENTH) == wanted
+    assert replicas.for_average_value(running, total, each, TENTH) == wanted
 
 
 @pytest.mark.parametrize(("milli", "wanted"), [(900, 9), (995, 10), (1_500, 10), (1_600, 16)])
 def test_tolerances_differ_by_direction(milli: int, wanted: int) -> None:
     found = pods("", 10)
-    counted = replicas.count(found, samples(*[milli] * 10), "cpu", PATIENCE, NOW)
+    counted = replicas.group_pods(found, samples(*[milli] * 10), "cpu", PATIENCE, NOW)
     share = Utilization(100, replicas.requests(found, "cpu", ""))
     assert replicas.for_pods(10, counted, share, Tolerance(down=0.01, up=0.5)) == wanted
 
 
 def message(*given: Any) -> str:
-    with pytest.raises(Unmeasured) as caught:
-        replicas.count(*given, "cpu", PATIENCE, NOW)
+    with pytest.raises(MetricError) as caught:
+        replicas.group_pods(*given, "cpu", PATIENCE, NOW)
     return str(caught.value)
 
 
@@ -148,11 +148,11 @@ def test_it_says_why_nothing_can_be_computed() -> None:
     unready = "did not receive metrics for targeted pods (pods might be unready)"
     assert message(pods("unready", 1), samples(500)) == unready
     plain = msgspec.convert(pod_tree("plain"), Pod)
-    with pytest.raises(Unmeasured, match="missing request for cpu in container main of Pod plain"):
+    with pytest.raises(MetricError, match="missing request for cpu in container main of Pod plain"):
         replicas.requests([plain], "cpu", "")
-    with pytest.raises(Unmeasured, match="container other not found in Pod p0"):
+    with pytest.raises(MetricError, match="container other not found in Pod p0"):
         replicas.requests(pods("", 1), "cpu", "other")
-    with pytest.raises(Unmeasured, match="no metrics returned matched known pods"):
+    with pytest.raises(MetricError, match="no metrics returned matched known pods"):
         Utilization(50, {"p9": 1_000}).ratio({"p0": 100})
 
 

@@ -8,7 +8,7 @@ from pybernetes.services.controller.loops.catalogue import LOOPS
 
 def chosen(text: str) -> list[str]:
     config = parse(Config, "pybernetes-controller", [f"--controllers={text}"], {})
-    return [name for name in LOOPS if config.runs(name)]
+    return [name for name in LOOPS if config.is_enabled(name)]
 
 
 def test_control_loops_are_chosen_as_in_kubernetes() -> None:

@@ -8,11 +8,11 @@ import pytest
 
 from pybernetes.api.batch_v1 import CronJob, Job
 from pybernetes.services.controller.core.actions import (
-    Announce,
     Create,
     Delete,
     Patch,
     RecheckAt,
+    RecordEvent,
 )
 from pybernetes.services.controller.core.batch import schedules
 from pybernetes.services.controller.core.batch.cronjob import (
@@ -76,7 +76,7 @@ def created(found: list[Any]) -> list[str]:
 
 
 def reasons(found: list[Any]) -> list[str]:
-    return [act.reason for act in found if isinstance(act, Announce)]
+    return [act.reason for act in found if isinstance(act, RecordEvent)]
 
 
 def status(found: list[Any]) -> dict[str, Any]:
@@ -139,7 +139,7 @@ def test_a_start_that_is_too_late_is_passed_over() -> None:
 
 def test_a_new_schedule_does_not_start_what_it_names_in_the_past() -> None:
     owner = cronjob("15 * * * *", last="13:00:00")
-    seen = Observed(owner, (), None, at("13:30:00"), set_at=at("13:29:00"))
+    seen = Observed(owner, (), None, at("13:30:00"), schedule_changed_at=at("13:29:00"))
     assert created(list(reconcile(seen))) == []
     assert created(actions(owner, "13:30:00")) == ["13:15:00"]
 

@@ -10,12 +10,12 @@ import pytest
 from pybernetes.api.apps_v1 import ControllerRevision, DaemonSet
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.services.controller.core.actions import (
-    Announce,
     Batch,
     Create,
     Delete,
     Patch,
     RecheckAt,
+    RecordEvent,
 )
 from pybernetes.services.controller.core.workloads import daemonset, history
 from pybernetes.services.controller.core.workloads.daemonset_failures import Failures
@@ -173,7 +173,7 @@ def test_a_pod_that_has_ended_goes_before_the_next_one_comes(phase: str, reason:
     ended = pod("a", "n0", phase=phase, ready_s=None)
     found = actions(agent(), nodes(1), ended)
     assert changes(found) == (["a"], [])
-    assert [act.reason for act in found if isinstance(act, Announce)] == [reason]
+    assert [act.reason for act in found if isinstance(act, RecordEvent)] == [reason]
 
 
 def test_a_failed_pod_waits_for_its_turn() -> None:

@@ -105,8 +105,8 @@ def test_a_new_deployment_gets_a_replicaset_of_full_size() -> None:
         "app": "web",
         "pod-template-hash": hashed,
     }
-    assert create.said is not None
-    assert create.said.message == "Scaled up replica set {name} from 0 to 3"
+    assert create.events is not None
+    assert create.events.message == "Scaled up replica set {name} from 0 to 3"
     assert conditions(found) == {
         "Available": "MinimumReplicasUnavailable",
         "Progressing": "NewReplicaSetCreated",

@@ -8,7 +8,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceSlice
-from pybernetes.services.controller.core.actions import Announce, Delete, Patch, RecheckAt
+from pybernetes.services.controller.core.actions import Delete, Patch, RecheckAt, RecordEvent
 from pybernetes.services.controller.core.devices.eviction import Observed, expelling, reconcile
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -47,7 +47,7 @@ def after(
 def test_a_pod_leaves_and_says_why() -> None:
     found = pod()
     announced, explained, deleted = after(found, claim())
-    assert announced == Announce(found, *EVENT, "Marking for deletion")
+    assert announced == RecordEvent(found, *EVENT, "Marking for deletion")
     assert isinstance(explained, Patch)
     assert explained.tree["status"]["conditions"] == [
         {"type": "Ready", "status": "True"},
@@ -115,5 +115,5 @@ def test_the_first_claim_to_end_counts() -> None:
 
 def test_a_deletion_that_was_awaited_is_called_off() -> None:
     found = pod()
-    called_off = Announce(found, *EVENT, "Cancelling deletion")
+    called_off = RecordEvent(found, *EVENT, "Cancelling deletion")
     assert after(found, claim(device="gpu-1"), is_awaited=True) == [called_off]

@@ -11,21 +11,21 @@ from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.resource import Resource
-from pybernetes.services.controller.core.actions import Announce, Patch, RecheckAt
+from pybernetes.services.controller.core.actions import Patch, RecheckAt, RecordEvent
 from pybernetes.services.controller.core.autoscaling.attempts import TryPatch
 from pybernetes.services.controller.core.autoscaling.behavior import History
 from pybernetes.services.controller.core.autoscaling.horizontal import (
     Observed,
-    Rules,
+    Settings,
     reconcile,
 )
 from pybernetes.services.controller.core.autoscaling.measures import Reading
 from pybernetes.services.controller.core.autoscaling.replicas import ReadinessDelays, Sample
-from pybernetes.services.controller.core.autoscaling.targets import Scaled, scaled
+from pybernetes.services.controller.core.autoscaling.targets import TargetScale, scale_type
 from pybernetes.testing.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
-RULES = Rules(15, 300, 0.1, ReadinessDelays(300, 30))
+RULES = Settings(15, 300, 0.1, ReadinessDelays(300, 30))
 DEPLOYMENTS = Resource("apps", "v1", "Deployment", "deployments", True)
 CPU = {
     "type": "Resource",
@@ -63,13 +63,13 @@ def hpa(*metrics: Any, status: Any = None, **spec: Any) -> HorizontalPodAutoscal
     return msgspec.convert(tree, HorizontalPodAutoscaler)
 
 
-def scale(replicas: int, selector: str = "app=web") -> Scaled:
+def scale(replicas: int, selector: str = "app=web") -> TargetScale:
     tree = {
         "metadata": {"name": "web", "namespace": "ns", "uid": "d"},
         "spec": {"replicas": replicas},
         "status": {"replicas": replicas, "selector": selector},
     }
-    return msgspec.convert(tree, scaled(DEPLOYMENTS))
+    return msgspec.convert(tree, scale_type(DEPLOYMENTS))
 
 
 def pods(count: int) -> list[Pod]:
@@ -85,7 +85,7 @@ def used(*milli: int) -> Reading:
 
 
 def observed(
-    of: HorizontalPodAutoscaler, target: Scaled | None, *readings: Reading, **more: Any
+    of: HorizontalPodAutoscaler, target: TargetScale | None, *readings: Reading, **more: Any
 ) -> Observed:
     found = {"error": "", "pods": pods(target.spec.replicas if target else 0), "rivals": ["ns/web"]}
     rest: dict[str, Any] = {"history": History(), "rules": RULES, "now": NOW}
@@ -118,7 +118,7 @@ def conditions(found: list[Any]) -> dict[str, str]:
 
 
 def events(found: list[Any]) -> list[str]:
-    return [f"{act.reason}: {act.message}" for act in found if isinstance(act, Announce)]
+    return [f"{act.reason}: {act.message}" for act in found if isinstance(act, RecordEvent)]
 
 
 def test_a_busy_target_grows() -> None:

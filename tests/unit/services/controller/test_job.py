@@ -10,12 +10,12 @@ from pybernetes.api.batch_v1 import Job
 from pybernetes.api.core_v1 import Pod
 from pybernetes.services.controller.core.actions import (
     Adopt,
-    Announce,
     Batch,
     Create,
     Delete,
     Patch,
     RecheckAt,
+    RecordEvent,
 )
 from pybernetes.services.controller.core.batch import indexes, orphan, ttl
 from pybernetes.services.controller.core.batch.backoff import Failures
@@ -59,7 +59,7 @@ def pod(name: str, phase: str = "Running", **more: Any) -> Pod:
 def actions(owner: Job, *pods: Pod) -> list[Any]:
     failures = Failures()
     for each in pods:
-        failures = failures.including(owner.spec, each)
+        failures = failures.with_pod(owner.spec, each)
     return list(reconcile(Observed(owner, pods, failures, NOW)))
 
 
@@ -243,7 +243,7 @@ def test_a_failure_means_what_the_policy_says(
         assert reached(found)[1] == reason
     else:
         assert released(found) == ["a"]
-        assert each(found, Announce) == []
+        assert each(found, RecordEvent) == []
 
 
 def test_a_deleted_pod_is_replaced_at_once_or_once_it_has_ended() -> None:
@@ -279,7 +279,7 @@ def test_a_suspended_job_removes_its_pods_and_forgets_when_it_began() -> None:
     assert reached(found) == ("Suspended", "JobSuspended")
     assert "startTime" not in status(found)
     assert released(found) == ["a"]
-    assert [act.reason for act in each(found, Announce)] == ["Suspended"]
+    assert [act.reason for act in each(found, RecordEvent)] == ["Suspended"]
 
 
 def test_orphans_are_adopted_with_the_finalizer() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from pybernetes.api.core_v1 import Node, Pod
-from pybernetes.services.controller.core.actions import Announce, Patch, RecheckAt
+from pybernetes.services.controller.core.actions import Patch, RecheckAt, RecordEvent
 from pybernetes.services.controller.core.nodes.node_lifecycle import Observed, reconcile
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -55,7 +55,7 @@ def test_a_node_that_reports_is_looked_at_again_when_it_may_be_silent() -> None:
 
 def test_a_new_node_is_welcomed() -> None:
     told, _ = reconcile(Observed(node(), NOW, (), 40, NOW, is_new=True))
-    assert isinstance(told, Announce)
+    assert isinstance(told, RecordEvent)
     assert told.message == "Node n event: Registered Node n in Controller"
 
 
@@ -70,7 +70,7 @@ def test_a_silent_node_becomes_unknown() -> None:
 def test_an_unknown_node_is_tainted_and_its_pods_not_ready() -> None:
     found = actions(node("Unknown"), pod(ready=True), silent_s=41)
     assert found[0].tree["status"]["conditions"][0]["status"] == "False"
-    assert isinstance(found[1], Announce)
+    assert isinstance(found[1], RecordEvent)
     assert taints(found[2]) == [("unreachable", "NoSchedule"), ("unreachable", "NoExecute")]
     assert len(found) == 3
 

@@ -8,7 +8,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceClaimTemplate
-from pybernetes.services.controller.core.actions import Announce, Create, Delete, Patch
+from pybernetes.services.controller.core.actions import Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.devices import claims, pod_claims
 
 GOING = {"deletionTimestamp": datetime(2026, 1, 1, tzinfo=UTC)}
@@ -99,7 +99,7 @@ def test_long_names_are_cut_in_proportion() -> None:
 def test_a_missing_template_is_said() -> None:
     found = pod(FROM_TEMPLATE)
     assert of_pod(found) == [
-        Announce(
+        RecordEvent(
             found,
             "Warning",
             "FailedResourceClaimCreation",

@@ -274,8 +274,8 @@ def test_a_pod_has_a_name_a_host_name_and_its_claims() -> None:
             ],
         },
     }
-    assert create.said is not None
-    assert create.said.message == "Create Pod db-0 in StatefulSet db successful"
+    assert create.events is not None
+    assert create.events.message == "Create Pod db-0 in StatefulSet db successful"
 
 
 def test_pods_are_adopted_released_and_given_their_labels() -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
-from pybernetes.services.controller.core.actions import Announce, Patch
+from pybernetes.services.controller.core.actions import Patch, RecordEvent
 from pybernetes.services.controller.core.workloads import statefulset_claims as claims
 
 SET = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": "set"}
@@ -80,7 +80,7 @@ def test_a_claim_that_somebody_else_controls_is_not_ours_to_end() -> None:
     assert owners(owner, [other, SET | CONTROLS]) == [other]
     pod = msgspec.convert({"metadata": {"name": "db-1", "uid": "pod"}}, Pod)
     (said,) = claims.owned(owner, 1, pod, claim([other]))
-    assert isinstance(said, Announce)
+    assert isinstance(said, RecordEvent)
     assert said.reason == "ConflictingController"
 
 
@@ -112,5 +112,5 @@ def test_a_missing_claim_is_made_from_its_template() -> None:
         },
         "spec": {"accessModes": ["ReadWriteOnce"]},
     }
-    assert create.said is not None
-    assert create.said.message == "Create Claim data-db-1 Pod db-1 in StatefulSet db success"
+    assert create.events is not None
+    assert create.events.message == "Create Claim data-db-1 Pod db-1 in StatefulSet db success"

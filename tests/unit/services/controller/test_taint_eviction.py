@@ -7,7 +7,7 @@ import msgspec
 
 from pybernetes.api.core_v1 import Node, NodeStatus, Pod
 from pybernetes.api.meta_v1 import OwnerReference
-from pybernetes.services.controller.core.actions import Announce, Delete, Patch, RecheckAt
+from pybernetes.services.controller.core.actions import Delete, Patch, RecheckAt, RecordEvent
 from pybernetes.services.controller.core.nodes.taint_eviction import Observed, deadlines, reconcile
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -50,7 +50,7 @@ def actions(found: Node, *pods: Pod, seen_s: float = 0, awaited: str = "") -> li
 def test_a_pod_that_does_not_tolerate_a_taint_goes_and_says_why() -> None:
     stays, goes = pod("stays", ill=None), pod("goes", other=None)
     told, explained, deleted = actions(node("ill"), stays, goes)
-    assert told == Announce(
+    assert told == RecordEvent(
         goes, "Normal", "TaintManagerEviction", "Marking for deletion Pod ns/goes"
     )
     assert isinstance(explained, Patch)
@@ -70,7 +70,7 @@ def test_what_is_explained_already_is_only_deleted() -> None:
     patch = actions(node("ill"), goes)[1]
     told = msgspec.convert({**msgspec.to_builtins(goes), **patch.tree}, Pod)
     told = msgspec.structs.replace(goes, status=told.status)
-    assert [type(act) for act in actions(node("ill"), told)] == [Announce, Delete]
+    assert [type(act) for act in actions(node("ill"), told)] == [RecordEvent, Delete]
 
 
 def test_a_toleration_ends_after_its_seconds_since_the_taint() -> None:
@@ -104,7 +104,7 @@ def test_the_first_toleration_that_covers_a_taint_counts() -> None:
 def test_a_taint_that_is_lifted_in_time_cancels() -> None:
     kept = pod("kept", ill=10)
     text = "Cancelling deletion of Pod ns/kept"
-    told = Announce(kept, "Normal", "TaintManagerEviction", text)
+    told = RecordEvent(kept, "Normal", "TaintManagerEviction", text)
     assert actions(node(), kept, awaited="kept gone") == [told]
     assert actions(node(), kept) == []
 

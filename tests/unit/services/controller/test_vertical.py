@@ -15,14 +15,17 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.metrics_v1beta1 import PodMetrics
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.patch import merge
-from pybernetes.services.controller.core.actions import Announce, Create, Patch, RecheckAt
+from pybernetes.services.controller.core.actions import Create, Patch, RecheckAt, RecordEvent
 from pybernetes.services.controller.core.autoscaling.attempts import TryEvict, TryPatch
 from pybernetes.services.controller.core.autoscaling.checkpoints import (
     StoredCheckpoints,
-    keep,
+    save_checkpoints,
     usage_of,
 )
-from pybernetes.services.controller.core.autoscaling.observations import Memory, learn
+from pybernetes.services.controller.core.autoscaling.observations import (
+    UsageHistory,
+    update_history,
+)
 from pybernetes.services.controller.core.autoscaling.recommender import (
     Usage,
     recommend,
@@ -170,7 +173,7 @@ def test_within_the_bounds_only_old_pods_are_made_anew() -> None:
 
 def test_people_are_told_of_evictions() -> None:
     found = actions(vpa("Recreate"), pod("a"), pod("b"))
-    reasons = [(act.about.metadata.name, act.reason) for act in found if type(act) is Announce]
+    reasons = [(act.about.metadata.name, act.reason) for act in found if type(act) is RecordEvent]
     assert reasons == [("a", "EvictedByVPA"), ("web", "EvictedPod")]
 
 
@@ -185,33 +188,35 @@ def test_a_measurement_and_a_kill_count_once() -> None:
     killed = {"reason": "OOMKilled", "finishedAt": timestamps.format(NOW), "exitCode": 137}
     state = [{"name": "main", "lastState": {"terminated": killed}}]
     victim = pod("a", containerStatuses=state)
-    once = learn(Memory(), [victim], [measured(NOW)])
+    once = update_history(UsageHistory(), [victim], [measured(NOW)])
     assert once.usage["main"].samples == 1
     assert once.peaks["a", "main"].oom > 250 << 20
-    assert learn(once, [victim], [measured(NOW)]) == once
-    more = learn(once, [victim], [measured(NOW + timedelta(minutes=1))])
+    assert update_history(once, [victim], [measured(NOW)]) == once
+    more = update_history(once, [victim], [measured(NOW + timedelta(minutes=1))])
     assert more.usage["main"].samples == 2
 
 
 def test_pods_that_are_gone_leave_what_they_taught() -> None:
-    memory = learn(Memory(), [pod("a")], [measured(NOW)])
-    later = learn(memory, [], [])
-    assert later == Memory(usage=memory.usage)
+    memory = update_history(UsageHistory(), [pod("a")], [measured(NOW)])
+    later = update_history(memory, [], [])
+    assert later == UsageHistory(usage=memory.usage)
 
 
 def test_what_was_learnt_is_kept_and_read_again() -> None:
     known = usage(cores=1.5)["main"]
     known, _ = with_memory(known, None, 700 << 20, NOW)
-    (create,) = keep(vpa("Off"), {"main": known}, KEPT, NOW)
+    (create,) = save_checkpoints(vpa("Off"), {"main": known}, KEPT, NOW)
     assert isinstance(create, Create)
     assert create.tree["metadata"]["name"] == "web-main"
     written = msgspec.convert(create.tree, VerticalPodAutoscalerCheckpoint)
     again = usage_of(written)
     assert recommend(again, 1) == recommend(known, 1)
     kept = StoredCheckpoints({"main": written}, timedelta(minutes=1))
-    assert list(keep(vpa("Off"), {"main": again}, kept, NOW + timedelta(seconds=59))) == []
+    assert (
+        list(save_checkpoints(vpa("Off"), {"main": again}, kept, NOW + timedelta(seconds=59))) == []
+    )
     changed = {"main": Usage().with_cpu(3.0, NOW)}
-    (patch,) = keep(vpa("Off"), changed, kept, NOW + timedelta(minutes=1))
+    (patch,) = save_checkpoints(vpa("Off"), changed, kept, NOW + timedelta(minutes=1))
     assert isinstance(patch, Patch)
     merged = merge(create.tree, patch.tree)
     assert usage_of(msgspec.convert(merged, VerticalPodAutoscalerCheckpoint)) == changed["main"]

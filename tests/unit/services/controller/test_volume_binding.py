@@ -8,7 +8,7 @@ import pytest
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.machinery import local_volumes, volumes
-from pybernetes.services.controller.core.actions import Announce, Create, Delete, Patch
+from pybernetes.services.controller.core.actions import Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.storage import claims, reclaiming
 
 DONE = {volumes.BIND_COMPLETED: "yes"}
@@ -53,7 +53,7 @@ def passes(seen: claims.Observed) -> list[Any]:
 
 
 def said(actions: list[Any]) -> list[tuple[str, str]]:
-    return [(each.reason, each.message) for each in actions if isinstance(each, Announce)]
+    return [(each.reason, each.message) for each in actions if isinstance(each, RecordEvent)]
 
 
 def test_a_binding_is_written_on_the_volume_first() -> None:

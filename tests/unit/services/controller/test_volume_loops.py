@@ -8,7 +8,7 @@ import pytest
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import CSIDriver, VolumeAttachment
 from pybernetes.machinery import local_volumes, volumes
-from pybernetes.services.controller.core.actions import Announce, Create, Delete, Patch
+from pybernetes.services.controller.core.actions import Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.storage import (
     attachment,
     ephemeral,
@@ -82,7 +82,7 @@ def test_a_pod_gets_a_claim_of_its_own_for_each_ephemeral_volume() -> None:
 
 def test_a_claim_of_somebody_else_is_not_taken() -> None:
     (said,) = makes(pod("web", volumes=EPHEMERAL), claim("web-scratch"))
-    assert isinstance(said, Announce)
+    assert isinstance(said, RecordEvent)
     assert said.reason == "FailedBinding"
     assert said.message.endswith("was not created for pod default/web (pod is not owner)")
 
@@ -94,9 +94,9 @@ def test_directories_grow_at_once_and_other_volumes_by_their_drivers() -> None:
     assert more == Patch(has, {"spec": {"capacity": {"storage": "3Gi"}}})
     assert isinstance(status, Patch)
     assert status.tree == {"status": {"capacity": {"storage": "3Gi"}}}
-    assert isinstance(said, Announce)
+    assert isinstance(said, RecordEvent)
     (waits,) = expansion.reconcile(expansion.Observed(wants, volume(by="disk.example.com")))
-    assert isinstance(waits, Announce)
+    assert isinstance(waits, RecordEvent)
     assert waits.reason == "ExternalExpanding"
     assert list(expansion.reconcile(expansion.Observed(claim(), has))) == []
 

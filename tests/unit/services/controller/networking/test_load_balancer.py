@@ -8,7 +8,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import IPAddress
-from pybernetes.services.controller.core.actions import Action, Announce, Create, Delete, Patch
+from pybernetes.services.controller.core.actions import Action, Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.networking.load_balancer import (
     FINALIZER,
     Observed,
@@ -53,7 +53,7 @@ class World:
                         self.ingress = tree["status"]["loadBalancer"]["ingress"] or []
                 case Delete(obj=obj):
                     del self.reserved[obj.metadata.name]
-                case Announce(message=message):
+                case RecordEvent(message=message):
                     self.warnings.append(message)
         return [each.get("ip", "") for each in self.ingress], list(self.reserved)
 

@@ -7,7 +7,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Endpoints, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
-from pybernetes.services.controller.core.actions import Action, Announce, Create, Delete, Patch
+from pybernetes.services.controller.core.actions import Action, Create, Delete, Patch, RecordEvent
 from pybernetes.services.controller.core.networking import endpoints, mirroring
 from pybernetes.services.controller.core.networking.mirroring import Observed, reconcile
 
@@ -95,7 +95,7 @@ def test_nobody_mirrors_without_a_service() -> None:
 def test_more_than_a_thousand_addresses_are_too_many() -> None:
     ips = [f"10.0.{number // 250}.{number % 250 + 1}" for number in range(1_002)]
     event, create = mirror(written(subset(80, *ips)))
-    assert isinstance(event, Announce)
+    assert isinstance(event, RecordEvent)
     assert event.message.endswith("2 addresses were skipped")
     assert isinstance(create, Create)
     assert len(create.tree["endpoints"]) == mirroring.ADDRESSES_MAX

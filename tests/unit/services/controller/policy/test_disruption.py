@@ -8,7 +8,7 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.api.policy_v1 import PodDisruptionBudget
-from pybernetes.services.controller.core.actions import Action, Announce, Patch, RecheckAt
+from pybernetes.services.controller.core.actions import Action, Patch, RecheckAt, RecordEvent
 from pybernetes.services.controller.core.policy import disruption
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -48,7 +48,7 @@ def written(actions: list[Action]) -> dict[str, Any]:
 
 
 def said(actions: list[Action]) -> list[str]:
-    return [action.reason for action in actions if isinstance(action, Announce)]
+    return [action.reason for action in actions if isinstance(action, RecordEvent)]
 
 
 @pytest.mark.parametrize(
