@@ -14,7 +14,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.autoscaling import horizontal
 from pybernetes.services.controller.core.autoscaling.behavior import History
-from pybernetes.services.controller.core.autoscaling.measures import Reading
+from pybernetes.services.controller.core.autoscaling.metrics import Reading
 from pybernetes.services.controller.core.autoscaling.replicas import ReadinessDelays, Sample
 from pybernetes.services.controller.core.autoscaling.targets import scale_type
 from pybernetes.services.controller.core.workloads import deployment, replicaset

@@ -22,7 +22,7 @@ from pybernetes.machinery.resource import Json
 from ..actions import Action, Patch, RecheckAt, RecordEvent, replacement_patch, tree_of
 from .attempts import Outcome, TryPatch
 from .behavior import Bounds, History, ScaleDecision, bounds_of, limit, stabilize
-from .measures import Failure, Proposal, Reading, Target, propose
+from .metrics import Failure, Proposal, Reading, Target, propose
 from .replicas import ReadinessDelays, Tolerance
 from .targets import TargetScale
 

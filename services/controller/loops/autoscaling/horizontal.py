@@ -15,7 +15,7 @@ from ...config import Config
 from ...core.actions import Action
 from ...core.autoscaling import horizontal
 from ...core.autoscaling.behavior import History
-from ...core.autoscaling.measures import Reading
+from ...core.autoscaling.metrics import Reading
 from ...core.autoscaling.replicas import ReadinessDelays
 from ...core.autoscaling.targets import TargetScale
 from ...perform import Performer

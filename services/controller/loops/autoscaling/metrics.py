@@ -20,7 +20,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors, labels, quantity, timestamps
 from pybernetes.machinery.resource import Json
 
-from ...core.autoscaling.measures import Reading, samples_of
+from ...core.autoscaling.metrics import Reading, samples_of
 from ...core.autoscaling.replicas import Sample
 from .scales import Scales
 

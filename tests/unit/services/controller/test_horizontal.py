@@ -19,7 +19,7 @@ from pybernetes.services.controller.core.autoscaling.horizontal import (
     Settings,
     reconcile,
 )
-from pybernetes.services.controller.core.autoscaling.measures import Reading
+from pybernetes.services.controller.core.autoscaling.metrics import Reading
 from pybernetes.services.controller.core.autoscaling.replicas import ReadinessDelays, Sample
 from pybernetes.services.controller.core.autoscaling.targets import TargetScale, scale_type
 from pybernetes.testing.builders import pod_tree
