@@ -1,8 +1,8 @@
-"""Exponential backoff: the delay for an attempt, however large its number."""
+"""Exponential backoff that is safe for any number of attempts."""
 
 import random
 
-_DOUBLINGS_MAX = 62  # beyond any delay we use; keeps the power small
+_DOUBLINGS_MAX = 62  # exceeds any delay in use; bounds the exponent
 
 
 def delay_s(attempt: int, *, initial_s: float, max_s: float, rng: random.Random) -> float:
@@ -15,5 +15,5 @@ def delay_s(attempt: int, *, initial_s: float, max_s: float, rng: random.Random)
 
 
 def doubled_s(attempt: int, *, initial_s: float, max_s: float) -> float:
-    """Return the same without jitter, for whoever is alone."""
+    """Return the exponential delay without jitter, in seconds."""
     return min(max_s, initial_s * float(2 ** min(max(attempt, 0), _DOUBLINGS_MAX)))

@@ -1,7 +1,7 @@
 """A backport of Python 3.12's `cached_property`.
 
-That of 3.11 holds one lock for all instances of a class while it computes: two threads whose
-properties need one another's wait for ever. Here both may compute, and what is first there stays.
+Python 3.11 holds one lock for all instances of a class while it computes a value, so two threads
+with interdependent properties deadlock. Here both threads may compute, and the first result wins.
 """
 
 from collections.abc import Callable
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 else:
 
     class cached_property:
-        """A value that is computed when it is first asked for."""
+        """A property that is computed on first access."""
 
         def __init__(self, compute: Callable[[Any], Any]) -> None:
             self._compute = compute

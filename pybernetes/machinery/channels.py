@@ -1,9 +1,9 @@
 """The stream channels of exec and attach, as each WebSocket subprotocol frames them. Pure.
 
-Binary protocols put the channel's number in a message's first byte; the `base64` ones put it there
-as a digit, and the rest in base64. From v4 on the outcome is a Status in JSON, before it is a text
-that comes only if something failed. In v5 channel 255 closes one of the client's channels.
-Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/remotecommand/constants.go and
+Binary protocols put the channel number in a message's first byte; the `base64` ones send it as a
+digit and the payload in base64. From v4 on the outcome is a Status in JSON; older versions send
+plain text, and only on failure. In v5 channel 255 closes one of the client's channels. Source:
+Kubernetes staging/src/k8s.io/apimachinery/pkg/util/remotecommand/constants.go and
 staging/src/k8s.io/apiserver/pkg/util/wsstream.
 """
 
@@ -22,21 +22,21 @@ V5, V4, V4_BASE64 = "v5.channel.k8s.io", "v4.channel.k8s.io", "v4.base64.channel
 V1, V1_BASE64 = "channel.k8s.io", "base64.channel.k8s.io"
 
 WEBSOCKET_PROTOCOLS = (V5, V4, V4_BASE64, V1, V1_BASE64)
-"""What is spoken over websockets, best first. Without any, it is V1."""
+"""Supported subprotocols in order of preference. The default is V1."""
 
 BEARER = "base64url.bearer.authorization.k8s.io."
-"""A browser cannot set headers: its token is the name of a subprotocol that nobody speaks."""
+"""Prefix of the pseudo-subprotocol that carries a bearer token: browsers cannot set headers."""
 
 SIZE_MAX = 1 << 16
-"""No terminal has as many rows or columns."""
+"""Exclusive upper bound on a terminal's rows and columns."""
 
 PAYLOAD_BYTES_MAX = 32 << 10
-"""As the kubelet. httpx-ws, which kr8s and lightkube use, refuses messages above 64 KiB."""
+"""Matches the kubelet. httpx-ws, which kr8s and lightkube use, rejects messages above 64 KiB."""
 
 
 @dataclass(frozen=True, slots=True)
 class Framing:
-    """How one subprotocol writes channels and outcomes."""
+    """The channel framing and exit status format of one subprotocol."""
 
     is_base64: bool = False
     has_status: bool = True
@@ -54,7 +54,7 @@ class Framing:
         return [self.encode(channel, piece) for piece in pieces(data)]
 
     def decode(self, message: bytes) -> tuple[int, bytes] | None:
-        """Return channel and data of a client's message; None if it says nothing."""
+        """Return the channel and data of a client's message; None if empty or invalid."""
         if not message:
             return None
         if not self.is_base64:
@@ -69,7 +69,7 @@ class Framing:
             return None
 
     def outcome(self, status: Json) -> bytes:
-        """Return what the outcome's channel carries; nothing if there is nothing to say."""
+        """Encode a Status for the outcome channel; empty if there is nothing to send."""
         return outcome_bytes(status, has_status=self.has_status)
 
 
@@ -80,7 +80,7 @@ def pieces(data: bytes) -> list[bytes]:
 
 
 def framing(protocol: str) -> Framing:
-    """Return how a subprotocol of websockets works."""
+    """Return the framing of a WebSocket subprotocol."""
     return Framing(
         is_base64="base64" in protocol,
         has_status=protocol in (V5, V4, V4_BASE64),
@@ -89,14 +89,14 @@ def framing(protocol: str) -> Framing:
 
 
 def outcome_bytes(status: Json, *, has_status: bool) -> bytes:
-    """Return an outcome as written: a Status, or (elder protocols) the message of a failure."""
+    """Encode an outcome as a Status or, for older protocols, as the failure message."""
     if has_status:
         return orjson.dumps(status)
     return b"" if status["status"] == "Success" else str(status["message"]).encode()
 
 
 def ended(command: Sequence[str], code: int, error: str) -> Json:
-    """Return the Status of a command that has ended, or could not begin for an `error`."""
+    """Return the Status of a command that exited, or failed to start with `error`."""
     if error:
         return {
             "metadata": {},
@@ -119,7 +119,7 @@ def ended(command: Sequence[str], code: int, error: str) -> Json:
 
 
 def terminal_size(data: bytes) -> tuple[int, int] | None:
-    """Return width and height from {"Width": …, "Height": …}; None for what is no size."""
+    """Parse width and height from {"Width": …, "Height": …}; None if invalid."""
     try:
         size = orjson.loads(data)
         width, height = int(size["Width"]), int(size["Height"])

@@ -14,7 +14,7 @@ def get(conditions: Iterable[Mapping[str, Any]] | None, type_: str) -> Mapping[s
 
 
 def is_true(conditions: Iterable[Mapping[str, Any]] | None, type_: str) -> bool:
-    """Return whether the condition of that type is there and True."""
+    """Return whether the condition of that type exists and is True."""
     found = get(conditions, type_)
     return found is not None and found.get("status") == "True"
 

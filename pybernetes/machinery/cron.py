@@ -46,7 +46,10 @@ _INT_MAX: Final = 1 << 63
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """What may come in each field; with `every_ns` only the time since the last run counts."""
+    """The allowed values of each field.
+
+    With `every_ns`, only the time since the last run counts.
+    """
 
     minutes: frozenset[int] = frozenset()
     hours: frozenset[int] = frozenset()
@@ -54,12 +57,12 @@ class Schedule:
     months: frozenset[int] = frozenset()
     weekdays: frozenset[int] = frozenset()
     is_any_day: bool = False
-    """Whether days or weekdays are `*`: then a day must fit both, else one of them."""
+    """Whether days or weekdays are `*`. If so a date must match both fields, otherwise either."""
     every_ns: int = 0
 
 
 def parse(text: str) -> Schedule:
-    """Return a schedule of five fields, or of a descriptor. Raises ValueError, as Go words it."""
+    """Parse five fields or a descriptor. Raises ValueError with Go's message."""
     if not text:
         raise ValueError("empty spec string")
     if text.startswith("@"):
@@ -96,7 +99,7 @@ def _every(text: str) -> Schedule:
 
 
 def _values(part: str, bounds: _Bounds) -> frozenset[int]:
-    """Return what a field stands for: ranges with steps, between commas."""
+    """Expand a field: a comma-separated list of ranges with optional steps."""
     found: set[int] = set()
     for choice in part.split(","):
         if choice:

@@ -1,8 +1,9 @@
 """Computes the next time of a cron schedule, across daylight saving time changes.
 
-A time that the clock skips does not come that day; one that the clock shows twice comes twice.
-Source: github.com/robfig/cron v3, spec.go and constantdelay.go.
-Differs: a day that begins at one o'clock is a day like others; there it is passed over east of
+A skipped local time does not fire that day; a repeated one fires twice. Source:
+github.com/robfig/cron v3, spec.go and constantdelay.go.
+
+Differs: a day that starts at 01:00 is treated like any other; robfig/cron skips it east of
 Greenwich.
 """
 
@@ -11,11 +12,11 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from .cron import Schedule
 
 YEARS_MAX = 5
-"""What has not come by then never does: 31 February."""
+"""Search limit for schedules that never fire, such as 31 February."""
 
 
 def following(schedule: Schedule, after: datetime, zone: tzinfo = UTC) -> datetime | None:
-    """Return the first time after a moment, in UTC; None if there never is one."""
+    """Return the next scheduled time after `after`, in UTC; None if there is none."""
     after = after.astimezone(UTC).replace(microsecond=0)
     if schedule.every_ns:
         return after + timedelta(seconds=max(1, schedule.every_ns // 10**9))
@@ -42,6 +43,6 @@ def _begin(day: date, zone: tzinfo) -> datetime:
 
 
 def _is_on(schedule: Schedule, day: date) -> bool:
-    """Whether a day fits: in both ways, or in either if both are restricted."""
+    """Whether a date matches both day fields, or either if both are restricted."""
     fits = (day.day in schedule.days, day.isoweekday() % 7 in schedule.weekdays)
     return all(fits) if schedule.is_any_day else any(fits)

@@ -25,7 +25,8 @@ MISSING = dataclasses.MISSING
 def _made(
     cls: type, *, frozen: bool = False, eq: bool = True, slots: bool = False, kw_only: bool = False
 ) -> type:
-    cls.__doc__ = cls.__doc__ or cls.__name__  # else one is made of the signature, slowly
+    # otherwise dataclasses derives one from the signature, which is slow
+    cls.__doc__ = cls.__doc__ or cls.__name__
     define: Any = dataclasses.dataclass(
         init=False, repr=False, eq=False, slots=slots, kw_only=kw_only
     )
@@ -38,13 +39,13 @@ def _made(
         methods |= {"__setattr__": _refuse, "__delattr__": _refuse, "__setstate__": _restore}
     own = vars(made)
     for name, method in methods.items():
-        if own.get(name) is None:  # a class with an __eq__ of its own has a __hash__ of None
+        if own.get(name) is None:  # a class that defines __eq__ has __hash__ set to None
             setattr(made, name, method)
     return made
 
 
 def _init(cls: Any, *, frozen: bool) -> Callable[..., None]:
-    """Compile what one would write by hand."""
+    """Generate and compile `__init__`."""
     known: dict[str, Any] = {"_set": object.__setattr__, "_MISSING": MISSING}
     positional: list[str] = ["self"]
     by_name: list[str] = []
@@ -62,7 +63,7 @@ def _init(cls: Any, *, frozen: bool) -> Callable[..., None]:
             if each.init:
                 value += f" if {name} is _MISSING else {name}"
         elif not each.init:
-            continue  # left to whoever makes the object
+            continue  # set later by the code that creates the object
         if each.init:
             (by_name if each.kw_only else positional).append(parameter)
         body.append(f"_set(self, {name!r}, {value})" if frozen else f"self.{name} = {value}")
@@ -77,7 +78,7 @@ def _init(cls: Any, *, frozen: bool) -> Callable[..., None]:
 
 
 def _by_value(cls: Any) -> tuple[Callable[[Any, object], bool], Callable[[Any], int]]:
-    """Return what compares, and what hashes, by the values of the fields that count."""
+    """Return `__eq__` and `__hash__` based on field values."""
     fields = dataclasses.fields(cls)
     values = _getter([each.name for each in fields if each.compare])
     hashed = _getter(
@@ -109,7 +110,7 @@ def _refuse(self: Any, name: str, *_: object) -> NoReturn:
 
 
 def _restore(self: Any, state: Any) -> None:
-    """Take what pickle and copy keep: values by name, in slots and beside them."""
+    """`__setstate__` for pickle and copy: restore values from both slots and `__dict__`."""
     for values in state if isinstance(state, tuple) else (state,):
         for name, value in (values or {}).items():
             object.__setattr__(self, name, value)

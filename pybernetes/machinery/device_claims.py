@@ -1,7 +1,7 @@
 """The DRA ResourceClaims that a pod uses; shared by controllers and the scheduler.
 
-Pods and claims are the typed views of `pybernetes.api`, which stands above this layer.
-Source: Kubernetes staging/src/k8s.io/dynamic-resource-allocation/resourceclaim/resourceclaim.go.
+Pods and claims are the typed views of `pybernetes.api`, which this layer may not import. Source:
+Kubernetes staging/src/k8s.io/dynamic-resource-allocation/resourceclaim/resourceclaim.go.
 """
 
 from collections.abc import Iterator
@@ -16,9 +16,9 @@ EXTENDED_CLAIM = "resource.kubernetes.io/extended-resource-claim"
 
 
 def claim_name(pod: Any, entry: Any) -> str | None:
-    """Return the claim behind an entry of `spec.resourceClaims`; None if it is still to be made.
+    """Return the ResourceClaim name for an entry of `spec.resourceClaims`.
 
-    Empty: the entry needs none.
+    None if the claim has not been created yet; empty if the entry needs no claim.
     """
     if entry.resource_claim_name is not None:
         return str(entry.resource_claim_name)
@@ -29,7 +29,7 @@ def claim_name(pod: Any, entry: Any) -> str | None:
 
 
 def claim_keys(pod: Any) -> Iterator[str]:
-    """Yield namespace/name of each claim that a pod names, or that is named for it."""
+    """Yield namespace/name of each ResourceClaim in a pod's spec or status."""
     names = [claim_name(pod, entry) for entry in pod.spec.resource_claims]
     if (extended := pod.status.extended_resource_claim_status) is not None:
         names.append(extended.resource_claim_name)
@@ -38,12 +38,12 @@ def claim_keys(pod: Any) -> Iterator[str]:
 
 
 def suits(claim: Any, pod: Any, entry: Any) -> bool:
-    """Whether a pod may use the claim: what is made from a template is for one pod only."""
+    """Whether a pod may use the claim: one created from a template belongs to a single pod."""
     return entry.resource_claim_name is not None or owner_uid(claim) == pod.metadata.uid
 
 
 def owner_uid(claim: Any) -> str:
-    """Return the uid of the pod that a claim was made for; empty if there is none."""
+    """Return the UID of the pod that owns a ResourceClaim; empty if there is none."""
     for ref in claim.metadata.owner_references:
         if ref.controller and (ref.api_version, ref.kind) == ("v1", "Pod"):
             return str(ref.uid)
@@ -51,12 +51,12 @@ def owner_uid(claim: Any) -> str:
 
 
 def is_reserved(claim: Any, pod: Any) -> bool:
-    """Whether a pod is among those that may use what the claim was given."""
+    """Whether a pod is listed in the claim's `status.reservedFor`."""
     return any(consumer.uid == pod.metadata.uid for consumer in claim.status.reserved_for)
 
 
 def reservation(claim: Any, pod: Any) -> Json:
-    """Return the change of a claim's status by which a pod may use it, too."""
+    """Return the status patch that adds a pod to the claim's `reservedFor`."""
     consumer = {"resource": "pods", "name": pod.metadata.name, "uid": pod.metadata.uid}
     held = msgspec.to_builtins(claim.status.reserved_for)
     return {"status": {"reservedFor": [*held, consumer]}}

@@ -30,7 +30,7 @@ _TEXT_LENGTH_MAX: Final = 100
 
 
 def parse(text: str) -> int:
-    """Return the nanoseconds of a duration. Raises ValueError in Go's words."""
+    """Parse a duration into nanoseconds. Raises ValueError with Go's message."""
     sign, rest = (-1, text[1:]) if text[:1] == "-" else (1, text.removeprefix("+"))
     if rest == "0":
         return 0
@@ -50,7 +50,7 @@ def parse(text: str) -> int:
 
 
 def format(nanoseconds: int) -> str:
-    """Return the spelling of a duration: hours, minutes and seconds, or the unit below them."""
+    """Format a duration as hours, minutes and seconds, or in a sub-second unit."""
     if nanoseconds < 0:
         return "-" + format(-nanoseconds)
     if nanoseconds == 0:

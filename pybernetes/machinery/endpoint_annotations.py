@@ -3,4 +3,4 @@
 from typing import Final
 
 TRIGGERED: Final = "endpoints.kubernetes.io/last-change-trigger-time"
-"""Tells proxies since when they are late."""
+"""The time of the change that caused the update; proxies measure their latency from it."""

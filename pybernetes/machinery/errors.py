@@ -33,7 +33,7 @@ STOPPING = "this API server is shutting down; try another one"
 
 
 class ApiError(Exception):
-    """An answer other than success: what is wrong, and machine-readable details."""
+    """An API error with a message and machine-readable details."""
 
     reason: ClassVar[str] = "InternalError"
     http_code: int = 500
@@ -45,13 +45,13 @@ class ApiError(Exception):
         self.message = message
         self.details: Json = dict(details or {})
         self.metadata: Json = {}
-        """The Status' ListMeta: where an answer in pages may go on."""
+        """The Status' ListMeta, which can carry a continue token."""
 
     def __str__(self) -> str:
         return self.message
 
     def to_status(self) -> Json:
-        """Return the meta/v1 Status that says this."""
+        """Return the error as a meta/v1 Status."""
         status: Json = {
             "kind": "Status",
             "apiVersion": "v1",
@@ -74,7 +74,7 @@ class BadRequest(ApiError):
 
 
 class Invalid(ApiError):
-    """The object is well-formed but breaks rules; `causes` says which fields."""
+    """The object failed validation; `causes` lists the invalid fields."""
 
     reason = "Invalid"
     http_code = 422
@@ -97,7 +97,7 @@ class Invalid(ApiError):
 
 
 class Unauthorized(ApiError):
-    """Nobody we know. The caller must log in."""
+    """The request has no valid credentials."""
 
     reason = "Unauthorized"
     http_code = 401
@@ -105,7 +105,7 @@ class Unauthorized(ApiError):
 
 
 class Forbidden(ApiError):
-    """Known, but without the right to do this."""
+    """The user is authenticated but not allowed to make this request."""
 
     reason = "Forbidden"
     http_code = 403
@@ -153,7 +153,7 @@ class Conflict(ApiError):
 
 
 class Gone(ApiError):
-    """The revision asked for has been compacted: list again."""
+    """The requested resourceVersion has been compacted: list again."""
 
     reason = "Expired"
     http_code = 410
@@ -161,7 +161,7 @@ class Gone(ApiError):
 
 
 class RequestEntityTooLarge(ApiError):
-    """The body is bigger than we read."""
+    """The request body exceeds the size limit."""
 
     reason = "RequestEntityTooLarge"
     http_code = 413
@@ -169,7 +169,7 @@ class RequestEntityTooLarge(ApiError):
 
 
 class UnsupportedMediaType(ApiError):
-    """The body is in a media type that we do not read."""
+    """The request body has an unsupported media type."""
 
     reason = "UnsupportedMediaType"
     http_code = 415
@@ -197,7 +197,7 @@ class TooManyRequests(ApiError):
 
 
 class Internal(ApiError):
-    """Our fault."""
+    """An internal server error."""
 
 
 class StorageReadError(Internal):
@@ -207,13 +207,13 @@ class StorageReadError(Internal):
 
 
 class Unexplained(ApiError):
-    """Something that Kubernetes answers without any reason: the message says it all."""
+    """An error that Kubernetes returns with a message but no `reason`."""
 
     reason = ""
 
 
 class Unavailable(ApiError):
-    """Not now; retry with back-off."""
+    """The server is temporarily unavailable; retry with backoff."""
 
     reason = "ServiceUnavailable"
     http_code = 503
@@ -229,7 +229,7 @@ class Timeout(ApiError):
 
 
 class Quoted(ApiError):
-    """What another server has answered: its Status is handed on as it is."""
+    """Another server's error, whose Status is passed on unchanged."""
 
     def __init__(self, status: Mapping[str, Any]) -> None:
         super().__init__(status.get("message") or _MESSAGE_UNKNOWN, details=status.get("details"))
@@ -237,7 +237,6 @@ class Quoted(ApiError):
         self.http_code = int(status.get("code") or 500)
 
     def to_status(self) -> Json:
-        """Return the Status."""
         return self.status
 
 
@@ -289,7 +288,7 @@ def _described(status: Mapping[str, Any]) -> ApiError:
 
 
 def qualified(group: str, name: str) -> str:
-    """Return how messages name a resource or a kind: `pods`, `deployments.apps`."""
+    """Return a resource or kind qualified by its group: `pods`, `deployments.apps`."""
     return f"{name}.{group}" if group else name
 
 
@@ -319,14 +318,14 @@ def conflict(resource: Resource, name: str, why: str) -> Conflict:
 
 
 def forbidden(resource: Resource, name: str, why: str) -> Forbidden:
-    """Return `pods "x" is forbidden: <why>`; without a name, of the collection."""
+    """Return `pods "x" is forbidden: <why>`; without a name, the error is about the collection."""
     kind = qualified(resource.group, resource.plural)
     subject = f'{kind} "{name}"' if name else kind
     return Forbidden(f"{subject} is forbidden: {why}", details=_details(resource, name))
 
 
 def invalid(resource: Resource, name: str, causes: Sequence[Cause]) -> Invalid:
-    """Return `Deployment.apps "web" is invalid: …` with its causes; there must be one at least."""
+    """Return `Deployment.apps "web" is invalid: …`. Requires at least one cause."""
     texts = [f"{cause.field}: {cause.message}" for cause in causes]
     text = texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]"
     details = {"name": name, "group": resource.group, "kind": resource.kind}

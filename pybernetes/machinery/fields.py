@@ -13,7 +13,7 @@ _ESCAPES = {"\\": "\\", ",": ",", "=": "="}
 
 @dataclass(frozen=True, slots=True)
 class Term:
-    """One field must, or must not, have one value."""
+    """An equality or inequality condition on one field."""
 
     field: str
     value: str
@@ -34,7 +34,7 @@ class FieldSelector:
         return all((getter(term.field) == term.value) != term.is_negated for term in self.terms)
 
     def required(self, field: str) -> str | None:
-        """Return the one value that `field` must have; None if the selector does not say."""
+        """Return the value that `field` must equal; None if the selector does not fix it."""
         for term in self.terms:
             if term.field == field and not term.is_negated:
                 return term.value

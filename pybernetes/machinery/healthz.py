@@ -11,7 +11,10 @@ OK, FAILED = 200, 500
 def told(
     endpoint: str, checks: Mapping[str, str], excluded: Sequence[str], *, verbose: bool
 ) -> tuple[int, str]:
-    """Return status and text for all checks; each has the reason why it fails, or ""."""
+    """Return the HTTP status and body for all checks.
+
+    `checks` maps each name to its failure reason, or to "" if the check passes.
+    """
     is_well = all(not why or name in excluded for name, why in checks.items())
     if is_well and not verbose:
         return OK, "ok"
@@ -24,12 +27,12 @@ def told(
 
 
 def told_of_one(why: str) -> tuple[int, str]:
-    """Return status and text for a single check."""
+    """Return the HTTP status and body for a single check."""
     return (FAILED, f"internal server error: {why}\n") if why else (OK, "ok")
 
 
 def _line(name: str, why: str, *, is_excluded: bool) -> str:
     if is_excluded:
         return f"[+]{name} excluded: ok"
-    # Anybody may ask: why it failed is for the log, and for those who ask for the one check.
+    # The endpoint is public: the reason appears only in the log and at the check's own path.
     return f"[-]{name} failed: reason withheld" if why else f"[+]{name} ok"

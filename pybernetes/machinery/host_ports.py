@@ -10,10 +10,10 @@ import msgspec
 
 ANY_IP = "0.0.0.0"
 ANNOTATION: Final = "pybernetes.io/host-ports"
-"""Of a node: which of its ports lead to its pods. The proxy listens for them."""
+"""Node annotation that maps hostPorts to the node's pods. The proxy listens on those ports."""
 
 HostPort: TypeAlias = tuple[str, str, int]
-"""Address of the node, protocol, number."""
+"""Host IP, protocol and port number."""
 
 
 class Port(Protocol):
@@ -28,7 +28,7 @@ class Port(Protocol):
 
 
 def taken(ports: Iterable[Port]) -> frozenset[HostPort]:
-    """Return what containers with these ports take of their node."""
+    """Return the hostPorts that these container ports occupy."""
     return frozenset(
         (port.host_ip or ANY_IP, port.protocol or "TCP", port.host_port)
         for port in ports
@@ -37,7 +37,7 @@ def taken(ports: Iterable[Port]) -> frozenset[HostPort]:
 
 
 def collide(some: Iterable[HostPort], others: Iterable[HostPort]) -> bool:
-    """Whether any two cannot be taken at once: the unspecified address covers every other."""
+    """Whether any two hostPorts conflict; 0.0.0.0 overlaps every address."""
     held = list(others)
     return any(
         one[1:] == other[1:] and (one[0] == other[0] or ANY_IP in (one[0], other[0]))
@@ -47,17 +47,17 @@ def collide(some: Iterable[HostPort], others: Iterable[HostPort]) -> bool:
 
 
 class Claim(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A port of a node that leads to a pod: what node agents tell the proxy."""
+    """A mapping from a hostPort to a pod, published by the node agent for the proxy."""
 
     pod: str
     """namespace/name."""
     uid: str
     port: int
-    """Of the node."""
+    """The hostPort."""
     to: str
-    """Where the pod listens, as `address:port`."""
+    """The pod's `address:port`."""
     address: str = ANY_IP
-    """Of the node."""
+    """The hostIP."""
     protocol: str = "TCP"
 
 
@@ -67,7 +67,7 @@ def encode(claims: Iterable[Claim]) -> str:
 
 
 def decode(text: str) -> tuple[Claim, ...]:
-    """Read the annotation; nothing from one that somebody else has written."""
+    """Parse the annotation; a malformed value yields no claims."""
     try:
         return msgspec.json.decode(text, type=tuple[Claim, ...])
     except msgspec.MsgspecError:

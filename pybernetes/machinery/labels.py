@@ -99,7 +99,7 @@ def parse(text: str) -> Selector:
 
 
 def from_label_selector(selector: Any) -> Selector:
-    """Return the selector that a LabelSelector says: a JSON tree, or its typed view.
+    """Convert a LabelSelector, given as a JSON tree or a typed view.
 
     None selects nothing, an empty one everything. Raises BadRequest for an unknown operator.
     """
@@ -121,7 +121,7 @@ def from_label_selector(selector: Any) -> Selector:
 
 
 def from_map(labels: Mapping[str, str]) -> Selector:
-    """Return the selector of objects that carry all these labels: a Service's."""
+    """Return a selector that requires all these labels, like a Service's `spec.selector`."""
     return Selector(tuple(Requirement(key, "=", (labels[key],)) for key in sorted(labels)))
 
 
@@ -227,7 +227,7 @@ class _Parser:
 
 
 def _tokens(text: str) -> list[str]:
-    """Split; the list ends with an empty token, which means the end."""
+    """Tokenize a selector; an empty token marks the end."""
     tokens, position = [], 0
     while match := _TOKEN.match(text, position):
         tokens.append(match["symbol"] or match["word"])

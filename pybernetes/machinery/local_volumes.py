@@ -1,18 +1,18 @@
 """Local PersistentVolumes (PVs), which are node directories; shared by binder and agents.
 
-The binder makes a volume below the path that its node says; the node's agent makes the directory
-and removes it.
+The binder provisions a PV under the root path in the node's annotation. The node agent creates and
+removes the directory.
 """
 
 from typing import Final
 
 PROVISIONER: Final = "pybernetes.io/local-path"
-"""In storage classes."""
+"""The `provisioner` name in StorageClasses."""
 ROOT: Final = "pybernetes.io/local-volumes"
-"""Annotation of a node: the directory below which its volumes are."""
+"""Node annotation: the root directory of the node's local PVs."""
 NODE: Final = "pybernetes.io/node"
-"""Label of a volume: whose agent has its directory."""
+"""PV label: the node that holds the directory."""
 FINALIZER: Final = "external-provisioner.volume.kubernetes.io/finalizer"
-"""On volumes whose directory may be there."""
+"""Finalizer on PVs whose directory may exist."""
 PROTECTION: Final = "kubernetes.io/pv-protection"
-"""On volumes that a claim may still use."""
+"""Finalizer on PVs that a PVC may still use."""

@@ -1,7 +1,7 @@
 """Name validation, and the random suffixes of generateName.
 
-The validators return what is wrong, in Kubernetes' words; nothing means valid.
-Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/validation/validation.go.
+The validators return Kubernetes' error messages; an empty result means valid. Source: Kubernetes
+staging/src/k8s.io/apimachinery/pkg/util/validation/validation.go.
 """
 
 import re
@@ -12,7 +12,7 @@ DNS1123_SUBDOMAIN_LENGTH_MAX = 253
 GENERATED_SUFFIX_LENGTH = 5
 
 _NAME_LENGTH_MAX = 63
-_CACHE_ENTRIES = 8192  # per rule; a cluster says the same few names again and again
+_CACHE_ENTRIES = 8192  # per rule; a cluster reuses the same few names
 _PORT_NAME_LENGTH_MAX = 15
 
 _LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
@@ -62,11 +62,11 @@ _ENV_RULE = (
 )
 
 Messages = tuple[str, ...]
-"""What is wrong with a name; empty if nothing is."""
+"""Validation errors; empty if the name is valid."""
 
 
 def dns1123_label(value: str) -> Messages:
-    """Check a namespace, a container: one part of a DNS name."""
+    """Check a DNS label, such as a namespace or container name."""
     messages = _check(value, DNS1123_LABEL_LENGTH_MAX, _LABEL, _LABEL_RULE, "my-name", "123-abc")
     if "." in value and re.fullmatch(_SUBDOMAIN, value):
         return (*messages[:-1], "must not contain dots")
@@ -74,12 +74,12 @@ def dns1123_label(value: str) -> Messages:
 
 
 def dns1123_subdomain(value: str) -> Messages:
-    """Check the name of most kinds: parts joined by dots."""
+    """Check a DNS subdomain, the name format of most kinds."""
     return _check(value, DNS1123_SUBDOMAIN_LENGTH_MAX, _SUBDOMAIN, _SUBDOMAIN_RULE, "example.com")
 
 
 def searched_domain(value: str) -> Messages:
-    """Check a domain that short names are completed with: a subdomain that may have underscores."""
+    """Check a DNS search domain: a subdomain that may contain underscores."""
     return _check(value, DNS1123_SUBDOMAIN_LENGTH_MAX, _SEARCHED, _SEARCHED_RULE, "example.com")
 
 
@@ -126,7 +126,6 @@ def qualified_name(value: str) -> Messages:
 
 
 def label_value(value: str) -> Messages:
-    """Check the value of a label."""
     return _check(
         value, _NAME_LENGTH_MAX, _LABEL_VALUE, _LABEL_VALUE_RULE, "MyValue", "my_value", "12345"
     )
@@ -162,7 +161,6 @@ def env_var_name(value: str) -> Messages:
 
 @lru_cache(maxsize=_CACHE_ENTRIES)
 def http_header_name(value: str) -> Messages:
-    """Check the name of an HTTP header."""
     if re.fullmatch(_HTTP_HEADER, value):
         return ()
     rule = "a valid HTTP header must consist of alphanumeric characters or '-'"
@@ -170,7 +168,6 @@ def http_header_name(value: str) -> Messages:
 
 
 def c_identifier(value: str) -> Messages:
-    """Check an identifier of the language C."""
     if re.fullmatch(_C_IDENTIFIER, value):
         return ()
     rule = (
@@ -181,7 +178,7 @@ def c_identifier(value: str) -> Messages:
 
 
 def condition_reason(value: str) -> Messages:
-    """Check the reason of a condition: one word, in CamelCase by custom."""
+    """Check a condition's reason: one word, CamelCase by convention."""
     if re.fullmatch(_REASON, value):
         return ()
     rule = (
@@ -210,12 +207,11 @@ def port_name(value: str) -> Messages:
 
 
 def port_number(value: int) -> Messages:
-    """Check the number of a port."""
     return () if 1 <= value <= 65535 else ("must be between 1 and 65535, inclusive",)
 
 
 def generated(base: str, suffix: str) -> str:
-    """Return the name that `generateName: base` and a random suffix make: at most 63 long."""
+    """Join a `generateName` prefix and a random suffix, truncating to 63 characters."""
     return base[: _NAME_LENGTH_MAX - len(suffix)] + suffix
 
 

@@ -23,13 +23,13 @@ OWN: Final = (
 )
 OWN_DOMAINS: Final = ("kubelet.kubernetes.io", "node.kubernetes.io")
 SIMULATED: Final = "pybernetes.io/simulated"
-"""On nodes without a machine; its value is the name of their group."""
+"""Label of simulated nodes; the value is the name of their group."""
 _KUBERNETES: Final = ("kubernetes.io", "k8s.io")
 _RESTRICTED: Final = "node-restriction.kubernetes.io"
 
 
 def is_own(label: str) -> bool:
-    """Whether a node may give itself a label: any but those that Kubernetes keeps for others."""
+    """Whether a node may set this label on itself: any that Kubernetes does not reserve."""
     domain = label.partition("/")[0] if "/" in label else ""
     if _is_below(domain, _RESTRICTED):
         return False

@@ -28,7 +28,7 @@ class Term(Protocol):
 
 
 def matches(term: Term, name: str, labels: Mapping[str, str]) -> bool:
-    """Whether a node of that name, with these labels, is meant; an empty term means none."""
+    """Whether the term matches a node with this name and labels. An empty term matches none."""
     if not (term.match_expressions or term.match_fields):
         return False
     fields = {"metadata.name": name}

@@ -7,9 +7,9 @@ from .resource import Json, Resource
 
 
 def reference(resource: Resource, name: str, uid: str, *, controller: bool = True) -> Json:
-    """Return the reference by which a dependent names its owner.
+    """Return an ownerReference to the given object.
 
-    A controller's reference also blocks the owner's foreground deletion.
+    A controller reference also sets `blockOwnerDeletion`.
     """
     made: Json = {
         "apiVersion": resource.api_version,
@@ -26,12 +26,12 @@ def references(obj: Mapping[str, Any]) -> list[Json]:
 
 
 def controller_of(obj: Mapping[str, Any]) -> Json | None:
-    """Return the reference of the one owner that manages the object."""
+    """Return the object's controller ownerReference, if any."""
     return next((found for found in references(obj) if found.get("controller")), None)
 
 
 def is_controlled_by(obj: Mapping[str, Any], uid: str) -> bool:
-    """Return whether the owner with that uid manages the object."""
+    """Return whether the object's controller has this UID."""
     found = controller_of(obj)
     return found is not None and found.get("uid") == uid
 

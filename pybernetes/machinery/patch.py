@@ -12,9 +12,9 @@ import orjson
 from .errors import BadRequest, Invalid, RequestEntityTooLarge
 
 COPIED_BYTES_MAX = 3 << 20
-"""As Kubernetes: copies of copies double with each operation."""
+"""As in Kubernetes: repeated `copy` operations can double the size each time."""
 
-OPERATIONS_MAX = 10_000  # as Kubernetes: a patch is no way to load the server
+OPERATIONS_MAX = 10_000  # as in Kubernetes; bounds the work that one patch can cause
 
 _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,18}")
 
@@ -53,9 +53,9 @@ def diff(old: Any, new: Any) -> Any:
 def apply_json_patch(target: Any, operations: Any) -> Any:
     """Return `target` after a JSON patch.
 
-    More is allowed than the RFC has: a missing member may be replaced, a missing value is null, and
+    More lenient than the RFC: a missing member may be replaced, a missing value is null, and
     negative indices count from the end. Raises BadRequest if the patch is malformed,
-    RequestEntityTooLarge if it is too long, Invalid if it does not fit the target.
+    RequestEntityTooLarge if it is too long, Invalid if it does not apply to the target.
     """
     if not isinstance(operations, Sequence) or isinstance(operations, str):
         raise BadRequest("a JSON patch must be a list of operations")
@@ -77,11 +77,11 @@ def apply_json_patch(target: Any, operations: Any) -> Any:
 
 
 class FailedTest(Invalid):
-    """The patch is only for a target that has another value somewhere."""
+    """A `test` operation of a JSON patch failed."""
 
 
 def unfit() -> Invalid:
-    """Return the error for a patch that does not fit what it is for: why, nobody is told."""
+    """Return the generic error for a patch that does not apply; it gives no cause."""
     return Invalid("the server rejected our request due to an error in our request")
 
 
@@ -113,7 +113,7 @@ def _apply(target: Any, operation: Mapping[str, Any]) -> Any:
 
 
 def _pointer(operation: Mapping[str, Any], member: str) -> list[str]:
-    """Return the steps of a path; it is what stands between slashes, whatever it begins with."""
+    """Split a JSON pointer into segments, ignoring any text before the first slash."""
     pointer = operation.get(member) or ""
     if not isinstance(pointer, str):
         raise BadRequest(f"a JSON patch operation needs {member!r}, a JSON pointer")
@@ -124,7 +124,7 @@ def _pointer(operation: Mapping[str, Any], member: str) -> list[str]:
 
 
 def _edit(node: Any, path: Sequence[str], how: str, value: Any) -> Any:
-    """Return a copy of `node`, new along the path only."""
+    """Return an edited copy of `node`; only the nodes on the path are copied."""
     key, rest = path[0], path[1:]
     if isinstance(node, Mapping):
         if key not in node and (rest or how == "remove"):
@@ -153,7 +153,7 @@ def _edit(node: Any, path: Sequence[str], how: str, value: Any) -> Any:
 
 
 def _index(key: str, size: int) -> int:
-    """Return which of so many places is meant."""
+    """Resolve an index into a list of `size` items; negative ones count from the end."""
     at = int(key) if _INTEGER.fullmatch(key) else size
     if not -size <= at < size:
         raise unfit()
@@ -161,7 +161,7 @@ def _index(key: str, size: int) -> int:
 
 
 def _get(node: Any, path: Sequence[str]) -> Any:
-    """Return what is at a path; None if only the last member is missing."""
+    """Return the value at a path; None if only the last member is missing."""
     *above, last = path
     for key in above:
         node = _step(node, key)

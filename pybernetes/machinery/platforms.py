@@ -18,16 +18,16 @@ _ALIASES: Final[Mapping[str, tuple[str, str]]] = {
     "i686": ("386", ""),
 }
 _BASELINES: Final = {"amd64": ("v1",), "arm64": ("v8", "v8.0")}
-"""The variants that mean the same as none."""
+"""The default variants, which are equivalent to no variant."""
 
 
 def normalise(architecture: str, variant: str = "") -> tuple[str, str]:
-    """Return the canonical architecture and variant of an image, or of what `uname -m` prints."""
+    """Return the canonical architecture and variant for an image platform or `uname -m` output."""
     architecture, implied = _ALIASES.get(architecture.lower(), (architecture.lower(), ""))
     variant = f"v{variant}" if variant.isdigit() else variant.lower() or implied
     return architecture, "" if variant in _BASELINES.get(architecture, ()) else variant
 
 
 def go_architecture(machine: str) -> str:
-    """Return what Kubernetes calls a processor architecture."""
+    """Return the GOARCH name, which Kubernetes uses, for a machine type."""
     return normalise(machine)[0]

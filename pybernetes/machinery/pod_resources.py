@@ -10,16 +10,16 @@ from typing import Protocol
 from . import quantity
 
 Amounts = dict[str, int]
-"""Resource name to amount; what is absent is zero."""
+"""Resource name to amount; a missing resource means zero."""
 
 CPU = "cpu"
 MEMORY = "memory"
 PODS = "pods"
 ALWAYS_SCORED = frozenset({CPU, MEMORY, "ephemeral-storage"})
-"""What counts when nodes are compared for a pod, whether it asks for it or not."""
+"""Resources that count in node scoring even if the pod does not request them."""
 
 UNSTATED: Mapping[str, int] = {CPU: 100, MEMORY: 200 << 20}
-"""What a container that states no request counts for in scores: pods without requests spread too.
+"""Default requests for scoring, so that pods without requests are spread too.
 
 Source: kube-scheduler util/pod_resources.go (DefaultMilliCPURequest, DefaultMemoryRequest).
 """
@@ -44,7 +44,7 @@ def plus(one: Mapping[str, int], other: Mapping[str, int]) -> Amounts:
 
 
 def minus(one: Mapping[str, int], other: Mapping[str, int]) -> Amounts:
-    """Return the difference of two amounts; what comes to zero is left out."""
+    """Return the difference of two amounts, omitting zero results."""
     total = dict(one)
     for name, amount in other.items():
         total[name] = total.get(name, 0) - amount
@@ -59,7 +59,7 @@ def most(one: Mapping[str, int], other: Mapping[str, int]) -> Amounts:
 
 
 class Resources(Protocol):
-    """What is asked for, and how much it may become."""
+    """Resource requests and limits."""
 
     @property
     def requests(self) -> Mapping[str, str]: ...  # noqa: D102
@@ -77,7 +77,7 @@ class Container(Protocol):
 
 
 class PodSpec(Protocol):
-    """A pod, as far as its resources go."""
+    """The parts of a PodSpec that determine its resources."""
 
     @property
     def containers(self) -> Sequence[Container]: ...  # noqa: D102
@@ -90,9 +90,9 @@ class PodSpec(Protocol):
 
 
 def requested(spec: PodSpec, unstated: Mapping[str, int] | None = None) -> Amounts:
-    """Return what a pod must be given.
+    """Return a pod's effective requests, including overhead.
 
-    `unstated` is what a container counts for where it requests nothing.
+    `unstated` gives defaults for resources that a container does not request.
     """
     total = _peak(
         [_requests(each, unstated) for each in spec.containers],
@@ -104,9 +104,9 @@ def requested(spec: PodSpec, unstated: Mapping[str, int] | None = None) -> Amoun
 
 
 def limited(spec: PodSpec, *, partly: bool = False) -> Amounts:
-    """Return what a pod may use of each resource: none is limited of which a container is not.
+    """Return a pod's effective limits, omitting resources that any container leaves unlimited.
 
-    With `partly` such a container counts for nothing.
+    With `partly`, an unlimited container counts as zero instead.
     """
     every = (*spec.containers, *spec.init_containers)
     limits = [amounts(each.resources.limits) for each in every]
@@ -122,15 +122,15 @@ def limited(spec: PodSpec, *, partly: bool = False) -> Amounts:
 
 
 def is_sidecar(container: Container) -> bool:
-    """Say whether an init container keeps running beside the others."""
+    """Whether an init container is a sidecar (`restartPolicy: Always`)."""
     return container.restart_policy == "Always"
 
 
 def _peak(together: Iterable[Amounts], before: Iterable[tuple[Amounts, bool]]) -> Amounts:
-    """Return the most that containers ever take at one time.
+    """Return the peak combined resources of a pod's containers.
 
-    Ordinary ones run together. Init containers run one after the other, before them, so the largest
-    counts; those that restart always (sidecars) stay, and count towards everything after them.
+    Regular containers run together. Init containers run one at a time before them, so the largest
+    counts. Sidecars keep running and are added to everything that starts after them.
     """
     sidecars: Amounts = {}
     peak: Amounts = {}

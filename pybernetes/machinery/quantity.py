@@ -19,7 +19,7 @@ _FORMAT_WRONG = (
     "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 )
 _SUFFIX_WRONG = "unable to parse quantity's suffix"
-_EXACT = Context(prec=1200)  # the longest text we accept times the largest exponent stays exact
+_EXACT = Context(prec=1200)  # exact for the longest accepted text with the largest exponent
 _NANO_EXPONENT = -9
 _NANO = Decimal(1).scaleb(_NANO_EXPONENT)
 _BINARY_LIMIT = Decimal(2**63 - 1)
@@ -29,7 +29,7 @@ _CACHE_ENTRIES = 4096  # a cluster uses few distinct quantities
 _FORM_BINARY, _FORM_DECIMAL, _FORM_EXPONENT = range(3)
 
 _PLAIN_MIN, _PLAIN_MAX = 1e-6, 1e21
-"""Between these Go writes a number without an exponent."""
+"""The range in which Go formats a float without an exponent."""
 
 _DIGITS_MAX = 18
 _BINARY_DIGITS_MAX = 14
@@ -41,7 +41,7 @@ def parse(value: str | int | float) -> Decimal:
 
 
 def canonical(value: str | int | float) -> str:
-    """Return the spelling the API server stores: largest suffix without a fraction."""
+    """Return the canonical form that the API server stores: largest suffix without a fraction."""
     return _canonical(_text(value))
 
 
@@ -56,9 +56,9 @@ def value(quantity: str | int | float) -> int:
 
 
 def is_whole(quantity: str) -> bool:
-    """Return whether Kubernetes holds a quantity as a whole number of 64 bits.
+    """Return whether Kubernetes represents a quantity as an int64.
 
-    By the spelling, not the amount: `1.0`, `1000m` and `1Pi` are none.
+    This depends on the notation, not the amount: `1.0`, `1000m` and `1Pi` do not qualify.
     """
     _, whole, fraction, suffix = _split(quantity)
     if suffix in _BINARY:
@@ -69,13 +69,13 @@ def is_whole(quantity: str) -> bool:
 
 
 def spelled_like(amount: Decimal, other: str | int | float) -> str:
-    """Return the canonical spelling of an amount in the form of another: `4Mi` as `1Gi`."""
+    """Format an amount canonically in the notation of `other`: `4Mi` if that is `1Gi`."""
     return _spell(amount, _parse(_text(other))[1])
 
 
 @lru_cache(maxsize=1_000)
 def rounded_up_to_milli(quantity: str) -> str:
-    """Return the canonical spelling, finer parts than thousandths rounded up."""
+    """Return the canonical form, rounded up to thousandths."""
     amount, form = _parse(quantity)
     thousandths = amount * 1000
     if thousandths == thousandths.to_integral_value():
@@ -84,7 +84,7 @@ def rounded_up_to_milli(quantity: str) -> str:
 
 
 def _text(value: str | int | float) -> str:
-    """Return a quantity as it stands in JSON; clients in Go are who sends it as a number."""
+    """Return a quantity's JSON text; numbers are formatted as Go clients send them."""
     if isinstance(value, float) and _PLAIN_MIN <= abs(value) < _PLAIN_MAX:
         return format(Decimal(repr(value)), "f")
     return str(value)
@@ -123,9 +123,9 @@ def _canonical(text: str) -> str:
 
 
 def _is_kept(text: str) -> bool:
-    """Return whether Kubernetes takes a spelling for the canonical one, at a glance.
+    """Return whether Kubernetes' fast path accepts the text as already canonical.
 
-    So `1.500` stays, and `+1`, although nobody else would write them.
+    That preserves unusual forms such as `1.500` and `+1`.
     """
     _, whole, fraction, suffix = _split(text)
     if suffix in _BINARY:

@@ -1,7 +1,7 @@
 """Computes the ResourceQuota usage of objects.
 
-Everything is by JSON trees, so that who charges an object before it is stored, and who counts what
-is there, agree. Source: Kubernetes pkg/quota/v1/evaluator/core.
+It works on JSON trees so that quota admission and the quota controller compute the same usage.
+Source: Kubernetes pkg/quota/v1/evaluator/core.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -12,7 +12,7 @@ from . import quantity, timestamps
 from .resource import Json
 
 Amounts = dict[str, str]
-"""Resource name to quantity in its canonical spelling."""
+"""Resource name to quantity in canonical form."""
 
 Which = tuple[str, str]
 """Group and plural of a resource."""
@@ -35,9 +35,9 @@ _BY_CLASS = ".storageclass.storage.k8s.io/"
 _CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 BY_DEVICE_CLASS = ".deviceclass.resource.k8s.io/devices"
 IMPLICIT = "deviceclass.resource.kubernetes.io/"
-"""With a DeviceClass's name, an extended resource that every class has."""
+"""Prefix of the implicit extended resource that every DeviceClass has."""
 _DEVICES_MAX = 32
-"""As many devices one claim can get: so many count if it asks for all there are."""
+"""The most devices that one ResourceClaim can get; charged for `allocationMode: All`."""
 _HUGE = "hugepages-"
 _POD_LEVEL = ("cpu", "memory")
 _SCOPED_SPEC = (
@@ -48,12 +48,12 @@ _IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
 
 
 def is_counted(which: Which) -> bool:
-    """Return whether quotas may be about a resource at all."""
+    """Return whether a resource is subject to quota."""
     return which not in _IGNORED
 
 
 def tracked_by(name: str) -> Which | None:
-    """Return the resource whose objects consume what `name` stands for in a quota; None: none."""
+    """Return the resource whose objects consume the quota key `name`, or None."""
     if name.startswith(_COUNT):
         plural, _, group = name.removeprefix(_COUNT).partition(".")
         return (group, plural)
@@ -80,7 +80,7 @@ def consumers(name: str) -> tuple[Which, ...]:
 
 
 def usage(which: Which, obj: Json, now: datetime) -> Amounts:
-    """Return what an object takes, by every name under which it may be limited."""
+    """Return an object's usage under every quota key that can limit it."""
     group, plural = which
     taken = {f"{_COUNT}{plural}.{group}" if group else f"{_COUNT}{plural}": "1"}
     if which == PODS:
@@ -95,7 +95,7 @@ def usage(which: Which, obj: Json, now: datetime) -> Amounts:
 
 
 def is_running(pod: Json, now: datetime) -> bool:
-    """Return whether a pod takes resources: it has not ended, nor should it have by now."""
+    """Return whether a pod counts against quota: not terminal, and not past its grace period."""
     if (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed"):
         return False
     until = overdue_at(pod)
@@ -103,7 +103,7 @@ def is_running(pod: Json, now: datetime) -> bool:
 
 
 def overdue_at(pod: Json) -> datetime | None:
-    """Return from when on a pod that is being deleted counts no more, wherever it hangs."""
+    """Return when a terminating pod stops counting against quota, even if it is stuck."""
     meta = pod["metadata"]
     since, grace_s = meta.get("deletionTimestamp"), meta.get("deletionGracePeriodSeconds")
     if since is None or grace_s is None:
@@ -113,12 +113,12 @@ def overdue_at(pod: Json) -> datetime | None:
 
 
 def is_in_scope(spec: Json, which: Which, obj: Json) -> bool:
-    """Return whether an object is among those that a quota's scopes choose."""
+    """Return whether an object matches a quota's scopes."""
     return all(_matches(term, which, obj) for term in _terms(spec))
 
 
 def scope_part(obj: Json) -> Json:
-    """Return the part of an object that scopes are about."""
+    """Return the fields of an object that quota scopes depend on."""
     parts = {"spec": _SCOPED_SPEC, "status": _SCOPED_STATUS}
     return {
         part: {name: obj[part][name] for name in names if name in obj[part]}
@@ -128,7 +128,7 @@ def scope_part(obj: Json) -> Json:
 
 
 def total(amounts: Iterable[str]) -> str:
-    """Return the sum, spelled as the first amount that is not zero."""
+    """Return the sum, in the notation of the first nonzero amount."""
     found = [amount for amount in amounts if quantity.parse(amount)]
     if not found:
         return "0"
@@ -138,7 +138,7 @@ def total(amounts: Iterable[str]) -> str:
 
 
 def is_terminating(pod: Json) -> bool:
-    """Return whether a pod may run for a limited time only."""
+    """Return whether a pod is in the Terminating scope: it has `activeDeadlineSeconds`."""
     deadline_s = (pod.get("spec") or {}).get("activeDeadlineSeconds")
     return deadline_s is not None and int(deadline_s) >= 0
 
@@ -168,7 +168,7 @@ def _matches(term: Json, which: Which, obj: Json) -> bool:
 
 
 def _selects(term: Json, held: set[str]) -> bool:
-    """Return whether any of the values held satisfies a term; no value is a value, too."""
+    """Return whether any value satisfies a scope selector term; an empty set satisfies NotIn."""
     wanted = set(term.get("values") or ())
     match term.get("operator"):
         case "Exists":
@@ -188,7 +188,7 @@ def _is_best_effort(pod: Json) -> bool:
 
 
 def _looks_elsewhere(pod: Json) -> bool:
-    """Return whether a pod's (anti-)affinity is about pods of other namespaces."""
+    """Return whether a pod has (anti-)affinity to pods in other namespaces."""
     affinity = (pod.get("spec") or {}).get("affinity") or {}
     for kind in ("podAffinity", "podAntiAffinity"):
         rules = affinity.get(kind) or {}
@@ -239,7 +239,7 @@ def _of_claim(claim: Json) -> Amounts:
 
 
 def _of_device_claim(claim: Json) -> Amounts:
-    """Of alternatives the one that takes most counts, for each class of devices."""
+    """Count devices per DeviceClass; of `firstAvailable` alternatives, the largest counts."""
     counts: dict[str, int] = {}
     for request in (claim["spec"].get("devices") or {}).get("requests") or ():
         most: dict[str, int] = {}
@@ -267,7 +267,7 @@ def _of_pod(pod: Json) -> Amounts:
 
 
 def compute_usage(requests: Mapping[str, str], limits: Mapping[str, str]) -> Amounts:
-    """Return by what names requests and limits are counted."""
+    """Map a pod's requests and limits to quota keys."""
     taken = {"pods": "1"}
     for name, amount in requests.items():
         if name in _COMPUTE or name.startswith(_HUGE):
@@ -279,9 +279,9 @@ def compute_usage(requests: Mapping[str, str], limits: Mapping[str, str]) -> Amo
 
 
 def pod_total(pod: Json, kind: str) -> Amounts:
-    """Return the requests or limits of a pod as a whole: the most that ever runs at one time.
+    """Return a pod's total requests or limits: the peak over its lifetime.
 
-    While a running container is being resized the larger of both sizes counts.
+    While a running container is being resized, the larger of the two sizes counts.
     """
     spec, status = pod["spec"], pod.get("status") or {}
     is_refused = any(
