@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
-from pybernetes.machinery.healthz import told, told_of_one
+from pybernetes.machinery.healthz import format_check, format_checks
 from pybernetes.transport.http.query import Query
 
 from .logs import get_logger
@@ -35,9 +35,9 @@ class HealthChecks:
         if words:
             if len(words) > 1 or words[0] not in self._checks:
                 return None
-            return told_of_one(self._look()[words[0]])
+            return format_check(self._look()[words[0]])
         excluded = [each for each in query.all("exclude") if each]
-        return told(endpoint, self._look(), excluded, verbose="verbose" in query)
+        return format_checks(endpoint, self._look(), excluded, verbose="verbose" in query)
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield how each check is now, and how it was."""

@@ -95,7 +95,7 @@ def outcome_bytes(status: Json, *, has_status: bool) -> bytes:
     return b"" if status["status"] == "Success" else str(status["message"]).encode()
 
 
-def ended(command: Sequence[str], code: int, error: str) -> Json:
+def exit_status(command: Sequence[str], code: int, error: str) -> Json:
     """Return the Status of a command that exited, or failed to start with `error`."""
     if error:
         return {
@@ -108,11 +108,11 @@ def ended(command: Sequence[str], code: int, error: str) -> Json:
         }
     if code == 0:
         return {"metadata": {}, "status": "Success"}
-    said = f"[{' '.join(command)}], exit code {code}"
+    detail = f"[{' '.join(command)}], exit code {code}"
     return {
         "metadata": {},
         "status": "Failure",
-        "message": f"command terminated with non-zero exit code: error executing command {said}",
+        "message": f"command terminated with non-zero exit code: error executing command {detail}",
         "reason": "NonZeroExitCode",
         "details": {"causes": [{"reason": "ExitCode", "message": str(code)}]},
     }

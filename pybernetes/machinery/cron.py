@@ -140,8 +140,8 @@ def _check_range(text: str, start: int, end: int, step: int, bounds: _Bounds) ->
 
 
 def _number_or_name(text: str, bounds: _Bounds) -> int:
-    known = bounds.names.get(text.lower())
-    return _number(text) if known is None else known
+    named_value = bounds.names.get(text.lower())
+    return _number(text) if named_value is None else named_value
 
 
 def _number(text: str) -> int:

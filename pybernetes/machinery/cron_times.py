@@ -15,34 +15,34 @@ YEARS_MAX = 5
 """Search limit for schedules that never fire, such as 31 February."""
 
 
-def following(schedule: Schedule, after: datetime, zone: tzinfo = UTC) -> datetime | None:
+def next_time(schedule: Schedule, after: datetime, zone: tzinfo = UTC) -> datetime | None:
     """Return the next scheduled time after `after`, in UTC; None if there is none."""
     after = after.astimezone(UTC).replace(microsecond=0)
     if schedule.every_ns:
         return after + timedelta(seconds=max(1, schedule.every_ns // 10**9))
     moment = after.replace(second=0) + timedelta(minutes=1)
     last_year = moment.astimezone(zone).year + YEARS_MAX
-    while (shown := moment.astimezone(zone)).year <= last_year:
-        if shown.month not in schedule.months:
-            months = 12 * shown.year + shown.month
-            moment = _begin(date(months // 12, months % 12 + 1, 1), zone)
-        elif not _is_on(schedule, shown.date()):
-            moment = _begin(shown.date() + timedelta(days=1), zone)
-        elif shown.hour not in schedule.hours:
-            moment += timedelta(minutes=60 - shown.minute)
-        elif shown.minute not in schedule.minutes:
+    while (local := moment.astimezone(zone)).year <= last_year:
+        if local.month not in schedule.months:
+            months = 12 * local.year + local.month
+            moment = _start_of_day(date(months // 12, months % 12 + 1, 1), zone)
+        elif not _matches_day(schedule, local.date()):
+            moment = _start_of_day(local.date() + timedelta(days=1), zone)
+        elif local.hour not in schedule.hours:
+            moment += timedelta(minutes=60 - local.minute)
+        elif local.minute not in schedule.minutes:
             moment += timedelta(minutes=1)
         else:
             return moment
     return None
 
 
-def _begin(day: date, zone: tzinfo) -> datetime:
+def _start_of_day(day: date, zone: tzinfo) -> datetime:
     """Return the first moment of a day, which is not always midnight."""
     return datetime.combine(day, time(), zone).astimezone(UTC)
 
 
-def _is_on(schedule: Schedule, day: date) -> bool:
+def _matches_day(schedule: Schedule, day: date) -> bool:
     """Whether a date matches both day fields, or either if both are restricted."""
-    fits = (day.day in schedule.days, day.isoweekday() % 7 in schedule.weekdays)
-    return all(fits) if schedule.is_any_day else any(fits)
+    matches = (day.day in schedule.days, day.isoweekday() % 7 in schedule.weekdays)
+    return all(matches) if schedule.is_any_day else any(matches)

@@ -16,13 +16,13 @@ else:
 
     def dataclass(cls: type | None = None, /, **options: bool) -> Any:
         """Make a dataclass. Options: `frozen`, `slots`, `kw_only`, `eq`."""
-        return (lambda cls: _made(cls, **options)) if cls is None else _made(cls, **options)
+        return (lambda cls: _build(cls, **options)) if cls is None else _build(cls, **options)
 
 
 MISSING = dataclasses.MISSING
 
 
-def _made(
+def _build(
     cls: type, *, frozen: bool = False, eq: bool = True, slots: bool = False, kw_only: bool = False
 ) -> type:
     # otherwise dataclasses derives one from the signature, which is slow
@@ -30,34 +30,38 @@ def _made(
     define: Any = dataclasses.dataclass(
         init=False, repr=False, eq=False, slots=slots, kw_only=kw_only
     )
-    made: type = define(cls)
-    methods: dict[str, Any] = {"__init__": _init(made, frozen=frozen), "__repr__": _repr}
+    new_cls: type = define(cls)
+    methods: dict[str, Any] = {"__init__": _init(new_cls, frozen=frozen), "__repr__": _repr}
     if eq:
-        methods["__eq__"], by_value = _by_value(made)
+        methods["__eq__"], by_value = _by_value(new_cls)
         methods["__hash__"] = by_value if frozen else None
     if frozen:
-        methods |= {"__setattr__": _refuse, "__delattr__": _refuse, "__setstate__": _restore}
-    own = vars(made)
+        methods |= {
+            "__setattr__": _raise_frozen,
+            "__delattr__": _raise_frozen,
+            "__setstate__": _restore,
+        }
+    own = vars(new_cls)
     for name, method in methods.items():
         if own.get(name) is None:  # a class that defines __eq__ has __hash__ set to None
-            setattr(made, name, method)
-    return made
+            setattr(new_cls, name, method)
+    return new_cls
 
 
 def _init(cls: Any, *, frozen: bool) -> Callable[..., None]:
     """Generate and compile `__init__`."""
-    known: dict[str, Any] = {"_set": object.__setattr__, "_MISSING": MISSING}
+    namespace: dict[str, Any] = {"_set": object.__setattr__, "_MISSING": MISSING}
     positional: list[str] = ["self"]
-    by_name: list[str] = []
+    keyword_only: list[str] = []
     body: list[str] = []
     for each in dataclasses.fields(cls):
         name = parameter = value = each.name
         if each.default is not MISSING:
-            known[f"_default_{name}"] = each.default
+            namespace[f"_default_{name}"] = each.default
             parameter = f"{name}=_default_{name}"
             value = name if each.init else f"_default_{name}"
         elif each.default_factory is not MISSING:
-            known[f"_make_{name}"] = each.default_factory
+            namespace[f"_make_{name}"] = each.default_factory
             parameter = f"{name}=_MISSING"
             value = f"_make_{name}()"
             if each.init:
@@ -65,13 +69,13 @@ def _init(cls: Any, *, frozen: bool) -> Callable[..., None]:
         elif not each.init:
             continue  # set later by the code that creates the object
         if each.init:
-            (by_name if each.kw_only else positional).append(parameter)
+            (keyword_only if each.kw_only else positional).append(parameter)
         body.append(f"_set(self, {name!r}, {value})" if frozen else f"self.{name} = {value}")
     if hasattr(cls, "__post_init__"):
         body.append("self.__post_init__()")
-    parameters = ", ".join([*positional, *(["*", *by_name] if by_name else [])])
-    exec(f"def __init__({parameters}):\n " + "\n ".join(body or ["pass"]), known)
-    init: Callable[..., None] = known["__init__"]
+    parameters = ", ".join([*positional, *(["*", *keyword_only] if keyword_only else [])])
+    exec(f"def __init__({parameters}):\n " + "\n ".join(body or ["pass"]), namespace)
+    init: Callable[..., None] = namespace["__init__"]
     init.__qualname__ = f"{cls.__qualname__}.__init__"
     init.__module__ = cls.__module__
     return init
@@ -100,12 +104,12 @@ def _getter(names: list[str]) -> Callable[[Any], Any]:
 
 @recursive_repr()
 def _repr(self: Any) -> str:
-    shown = (each.name for each in dataclasses.fields(self) if each.repr)
-    values = (f"{name}={getattr(self, name)!r}" for name in shown)
+    names = (each.name for each in dataclasses.fields(self) if each.repr)
+    values = (f"{name}={getattr(self, name)!r}" for name in names)
     return f"{type(self).__qualname__}({', '.join(values)})"
 
 
-def _refuse(self: Any, name: str, *_: object) -> NoReturn:
+def _raise_frozen(self: Any, name: str, *_: object) -> NoReturn:
     raise dataclasses.FrozenInstanceError(f"cannot change {name!r} of a {type(self).__name__}")
 
 

@@ -22,9 +22,9 @@ def claim_name(pod: Any, entry: Any) -> str | None:
     """
     if entry.resource_claim_name is not None:
         return str(entry.resource_claim_name)
-    for told in pod.status.resource_claim_statuses:
-        if told.name == entry.name:
-            return told.resource_claim_name or ""
+    for claim_status in pod.status.resource_claim_statuses:
+        if claim_status.name == entry.name:
+            return claim_status.resource_claim_name or ""
     return None
 
 
@@ -37,7 +37,7 @@ def claim_keys(pod: Any) -> Iterator[str]:
         yield f"{pod.metadata.namespace}/{name}"
 
 
-def suits(claim: Any, pod: Any, entry: Any) -> bool:
+def is_usable_by(claim: Any, pod: Any, entry: Any) -> bool:
     """Whether a pod may use the claim: one created from a template belongs to a single pod."""
     return entry.resource_claim_name is not None or owner_uid(claim) == pod.metadata.uid
 
@@ -58,8 +58,8 @@ def is_reserved(claim: Any, pod: Any) -> bool:
 def reservation(claim: Any, pod: Any) -> Json:
     """Return the status patch that adds a pod to the claim's `reservedFor`."""
     consumer = {"resource": "pods", "name": pod.metadata.name, "uid": pod.metadata.uid}
-    held = msgspec.to_builtins(claim.status.reserved_for)
-    return {"status": {"reservedFor": [*held, consumer]}}
+    reserved = msgspec.to_builtins(claim.status.reserved_for)
+    return {"status": {"reservedFor": [*reserved, consumer]}}
 
 
 def tolerates(toleration: Any, taint: Any) -> bool:

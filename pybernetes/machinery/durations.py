@@ -60,11 +60,11 @@ def format(nanoseconds: int) -> str:
             if nanoseconds >= size:
                 return _decimal(nanoseconds, size) + unit
     minutes, rest = divmod(nanoseconds, _MINUTE)
-    spelled = _decimal(rest, _SECOND) + "s"
+    seconds_text = _decimal(rest, _SECOND) + "s"
     if not minutes:
-        return spelled
+        return seconds_text
     hours, minutes = divmod(minutes, 60)
-    return f"{hours}h{minutes}m{spelled}" if hours else f"{minutes}m{spelled}"
+    return f"{hours}h{minutes}m{seconds_text}" if hours else f"{minutes}m{seconds_text}"
 
 
 def _decimal(amount: int, unit: int) -> str:

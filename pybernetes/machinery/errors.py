@@ -1,7 +1,7 @@
 """API errors that cross process boundaries, and their form in REST and gRPC.
 
 ApiError
-├── BadRequest             malformed: not even an object
+├── BadRequest             malformed request
 ├── Invalid                well-formed but breaks a rule; carries field causes
 ├── Unauthorized, Forbidden
 ├── NotFound
@@ -11,7 +11,7 @@ ApiError
 ├── MethodNotAllowed, NotAcceptable, UnsupportedMediaType, RequestEntityTooLarge
 ├── TooManyRequests        back off; `retry_after_s` says how long
 ├── Unavailable, Timeout, Internal, Unexplained
-└── Quoted                 what another server says, word for word
+└── Quoted                 another server's Status, passed on unchanged
 
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/errors/errors.go.
 """
@@ -265,12 +265,12 @@ _BY_CODE = {cls.http_code: cls for cls in reversed(_CLASSES)} | {409: Conflict}
 
 def from_status(status: Mapping[str, Any]) -> ApiError:
     """Return the error that a meta/v1 Status describes: by reason, else by HTTP code."""
-    error = _described(status)
+    error = _error_for(status)
     error.metadata = dict(status.get("metadata") or {})
     return error
 
 
-def _described(status: Mapping[str, Any]) -> ApiError:
+def _error_for(status: Mapping[str, Any]) -> ApiError:
     code = int(status.get("code") or 500)
     cls = _BY_REASON.get(status.get("reason") or "") or _BY_CODE.get(code, Internal)
     message = status.get("message") or _MESSAGE_UNKNOWN

@@ -8,31 +8,31 @@ from collections.abc import Mapping, Sequence
 OK, FAILED = 200, 500
 
 
-def told(
+def format_checks(
     endpoint: str, checks: Mapping[str, str], excluded: Sequence[str], *, verbose: bool
 ) -> tuple[int, str]:
     """Return the HTTP status and body for all checks.
 
     `checks` maps each name to its failure reason, or to "" if the check passes.
     """
-    is_well = all(not why or name in excluded for name, why in checks.items())
-    if is_well and not verbose:
+    is_healthy = all(not reason or name in excluded for name, reason in checks.items())
+    if is_healthy and not verbose:
         return OK, "ok"
-    lines = [_line(name, why, is_excluded=name in excluded) for name, why in checks.items()]
+    lines = [_line(name, reason, is_excluded=name in excluded) for name, reason in checks.items()]
     if unknown := [name for name in dict.fromkeys(excluded) if name not in checks]:
         quoted = ", ".join(f'"{name}"' for name in unknown)
         lines.append(f"warn: some health checks cannot be excluded: no matches for {quoted}")
-    lines.append(f"{endpoint} check {'passed' if is_well else 'failed'}")
-    return OK if is_well else FAILED, "\n".join([*lines, ""])
+    lines.append(f"{endpoint} check {'passed' if is_healthy else 'failed'}")
+    return OK if is_healthy else FAILED, "\n".join([*lines, ""])
 
 
-def told_of_one(why: str) -> tuple[int, str]:
+def format_check(reason: str) -> tuple[int, str]:
     """Return the HTTP status and body for a single check."""
-    return (FAILED, f"internal server error: {why}\n") if why else (OK, "ok")
+    return (FAILED, f"internal server error: {reason}\n") if reason else (OK, "ok")
 
 
-def _line(name: str, why: str, *, is_excluded: bool) -> str:
+def _line(name: str, reason: str, *, is_excluded: bool) -> str:
     if is_excluded:
         return f"[+]{name} excluded: ok"
     # The endpoint is public: the reason appears only in the log and at the check's own path.
-    return f"[-]{name} failed: reason withheld" if why else f"[+]{name} ok"
+    return f"[-]{name} failed: reason withheld" if reason else f"[+]{name} ok"

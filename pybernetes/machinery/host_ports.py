@@ -38,11 +38,11 @@ def taken(ports: Iterable[Port]) -> frozenset[HostPort]:
 
 def collide(some: Iterable[HostPort], others: Iterable[HostPort]) -> bool:
     """Whether any two hostPorts conflict; 0.0.0.0 overlaps every address."""
-    held = list(others)
+    occupied = list(others)
     return any(
         one[1:] == other[1:] and (one[0] == other[0] or ANY_IP in (one[0], other[0]))
         for one in some
-        for other in held
+        for other in occupied
     )
 
 

@@ -230,5 +230,5 @@ def _too_long(length_max: int) -> str:
 
 
 def _regex_error(rule: str, regex: str, *examples: str) -> str:
-    shown = " or ".join(f"'{example}', " for example in examples)
-    return f"{rule} (e.g. {shown}regex used for validation is '{regex}')"
+    example_text = " or ".join(f"'{example}', " for example in examples)
+    return f"{rule} (e.g. {example_text}regex used for validation is '{regex}')"

@@ -31,12 +31,12 @@ _RESTRICTED: Final = "node-restriction.kubernetes.io"
 def is_own(label: str) -> bool:
     """Whether a node may set this label on itself: any that Kubernetes does not reserve."""
     domain = label.partition("/")[0] if "/" in label else ""
-    if _is_below(domain, _RESTRICTED):
+    if _is_subdomain(domain, _RESTRICTED):
         return False
-    if not any(_is_below(domain, each) for each in _KUBERNETES):
+    if not any(_is_subdomain(domain, each) for each in _KUBERNETES):
         return True
-    return label in OWN or any(_is_below(domain, each) for each in OWN_DOMAINS)
+    return label in OWN or any(_is_subdomain(domain, each) for each in OWN_DOMAINS)
 
 
-def _is_below(domain: str, other: str) -> bool:
+def _is_subdomain(domain: str, other: str) -> bool:
     return domain == other or domain.endswith(f".{other}")

@@ -11,13 +11,17 @@ def reference(resource: Resource, name: str, uid: str, *, controller: bool = Tru
 
     A controller reference also sets `blockOwnerDeletion`.
     """
-    made: Json = {
+    owner_reference: Json = {
         "apiVersion": resource.api_version,
         "kind": resource.kind,
         "name": name,
         "uid": uid,
     }
-    return made | {"controller": True, "blockOwnerDeletion": True} if controller else made
+    return (
+        owner_reference | {"controller": True, "blockOwnerDeletion": True}
+        if controller
+        else owner_reference
+    )
 
 
 def references(obj: Mapping[str, Any]) -> list[Json]:

@@ -69,9 +69,9 @@ def apply_json_patch(target: Any, operations: Any) -> Any:
         if not isinstance(operation, Mapping):
             raise BadRequest("an operation of a JSON patch must be an object")
         if operation.get("op") == "copy":
-            copied_bytes += len(_spelled(_get(target, _pointer(operation, "from"))))
+            copied_bytes += len(_encode(_get(target, _pointer(operation, "from"))))
             if copied_bytes > COPIED_BYTES_MAX:
-                raise unfit()
+                raise not_applicable()
         target = _apply(target, operation)
     return target
 
@@ -80,12 +80,12 @@ class FailedTest(Invalid):
     """A `test` operation of a JSON patch failed."""
 
 
-def unfit() -> Invalid:
+def not_applicable() -> Invalid:
     """Return the generic error for a patch that does not apply; it gives no cause."""
     return Invalid("the server rejected our request due to an error in our request")
 
 
-def _spelled(value: Any) -> bytes:
+def _encode(value: Any) -> bytes:
     try:
         return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
     except orjson.JSONEncodeError:
@@ -96,8 +96,8 @@ def _apply(target: Any, operation: Mapping[str, Any]) -> Any:
     path = _pointer(operation, "path")
     value = operation.get("value")
     match operation.get("op"):
-        case "add" | "replace" | "remove" as how:
-            return _edit(target, path, how, value)
+        case "add" | "replace" | "remove" as op:
+            return _edit(target, path, op, value)
         case "copy":
             return _edit(target, path, "add", _get(target, _pointer(operation, "from")))
         case "move":
@@ -105,11 +105,11 @@ def _apply(target: Any, operation: Mapping[str, Any]) -> Any:
             value = _get(target, source)
             return _edit(_edit(target, source, "remove", None), path, "add", value)
         case "test":
-            if _spelled(_get(target, path)) != _spelled(value):
-                raise FailedTest(unfit().message)
+            if _encode(_get(target, path)) != _encode(value):
+                raise FailedTest(not_applicable().message)
             return target
         case _:
-            raise unfit()
+            raise not_applicable()
 
 
 def _pointer(operation: Mapping[str, Any], member: str) -> list[str]:
@@ -119,33 +119,33 @@ def _pointer(operation: Mapping[str, Any], member: str) -> list[str]:
         raise BadRequest(f"a JSON patch operation needs {member!r}, a JSON pointer")
     parts = pointer.split("/")[1:]
     if not parts:
-        raise unfit()
+        raise not_applicable()
     return [part.replace("~1", "/").replace("~0", "~") for part in parts]
 
 
-def _edit(node: Any, path: Sequence[str], how: str, value: Any) -> Any:
+def _edit(node: Any, path: Sequence[str], op: str, value: Any) -> Any:
     """Return an edited copy of `node`; only the nodes on the path are copied."""
     key, rest = path[0], path[1:]
     if isinstance(node, Mapping):
-        if key not in node and (rest or how == "remove"):
-            raise unfit()
+        if key not in node and (rest or op == "remove"):
+            raise not_applicable()
         members = dict(node)
         if rest:
-            members[key] = _edit(node[key], rest, how, value)
-        elif how == "remove":
+            members[key] = _edit(node[key], rest, op, value)
+        elif op == "remove":
             del members[key]
         else:
             members[key] = value
         return members
     if not isinstance(node, list):
-        raise unfit()
+        raise not_applicable()
     items = list(node)
     if rest:
         at = _index(key, len(node))
-        items[at] = _edit(node[at], rest, how, value)
-    elif how == "add":
+        items[at] = _edit(node[at], rest, op, value)
+    elif op == "add":
         items.insert(len(node) if key == "-" else _index(key, len(node) + 1), value)
-    elif how == "remove":
+    elif op == "remove":
         del items[_index(key, len(node))]
     else:
         items[_index(key, len(node))] = value
@@ -156,17 +156,17 @@ def _index(key: str, size: int) -> int:
     """Resolve an index into a list of `size` items; negative ones count from the end."""
     at = int(key) if _INTEGER.fullmatch(key) else size
     if not -size <= at < size:
-        raise unfit()
+        raise not_applicable()
     return at % size
 
 
 def _get(node: Any, path: Sequence[str]) -> Any:
     """Return the value at a path; None if only the last member is missing."""
-    *above, last = path
-    for key in above:
+    *parents, last = path
+    for key in parents:
         node = _step(node, key)
         if node is None:
-            raise unfit()
+            raise not_applicable()
     return _step(node, last)
 
 
@@ -175,4 +175,4 @@ def _step(node: Any, key: str) -> Any:
         return node.get(key)
     if isinstance(node, list):
         return node[_index(key, len(node))]
-    raise unfit()
+    raise not_applicable()

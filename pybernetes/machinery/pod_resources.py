@@ -108,17 +108,17 @@ def limited(spec: PodSpec, *, partly: bool = False) -> Amounts:
 
     With `partly`, an unlimited container counts as zero instead.
     """
-    every = (*spec.containers, *spec.init_containers)
-    limits = [amounts(each.resources.limits) for each in every]
-    first, later = limits[: len(spec.containers)], limits[len(spec.containers) :]
+    all_containers = (*spec.containers, *spec.init_containers)
+    limits = [amounts(each.resources.limits) for each in all_containers]
+    regular, init = limits[: len(spec.containers)], limits[len(spec.containers) :]
     sidecars = map(is_sidecar, spec.init_containers)
-    total = _peak(first, list(zip(later, sidecars, strict=True)))
+    total = _peak(regular, list(zip(init, sidecars, strict=True)))
     if not partly:
         total = {name: total[name] for name in total if all(each.get(name) for each in limits)}
     if spec.resources is not None:
         total |= _pod_level(spec.resources.limits)
-    more = amounts(spec.overhead)
-    return {name: amount + more.get(name, 0) for name, amount in total.items()}
+    overhead = amounts(spec.overhead)
+    return {name: amount + overhead.get(name, 0) for name, amount in total.items()}
 
 
 def is_sidecar(container: Container) -> bool:
@@ -126,7 +126,9 @@ def is_sidecar(container: Container) -> bool:
     return container.restart_policy == "Always"
 
 
-def _peak(together: Iterable[Amounts], before: Iterable[tuple[Amounts, bool]]) -> Amounts:
+def _peak(
+    containers: Iterable[Amounts], init_containers: Iterable[tuple[Amounts, bool]]
+) -> Amounts:
     """Return the peak combined resources of a pod's containers.
 
     Regular containers run together. Init containers run one at a time before them, so the largest
@@ -134,20 +136,20 @@ def _peak(together: Iterable[Amounts], before: Iterable[tuple[Amounts, bool]]) -
     """
     sidecars: Amounts = {}
     peak: Amounts = {}
-    for amount, stays in before:
-        if stays:
+    for amount, sidecar in init_containers:
+        if sidecar:
             sidecars = plus(sidecars, amount)
             peak = most(peak, sidecars)
         else:
             peak = most(peak, plus(amount, sidecars))
     total = sidecars
-    for amount in together:
+    for amount in containers:
         total = plus(total, amount)
     return most(total, peak)
 
 
-def _pod_level(given: Mapping[str, str]) -> Amounts:
-    found = amounts(given)
+def _pod_level(quantities: Mapping[str, str]) -> Amounts:
+    found = amounts(quantities)
     return {name: found[name] for name in _POD_LEVEL if name in found}
 
 
@@ -155,5 +157,5 @@ def _requests(container: Container, unstated: Mapping[str, int] | None) -> Amoun
     requests = dict(container.resources.requests)
     for name, limit in container.resources.limits.items():
         requests.setdefault(name, limit)
-    stated = amounts(requests)
-    return {**unstated, **stated} if unstated else stated
+    explicit = amounts(requests)
+    return {**unstated, **explicit} if unstated else explicit

@@ -15,10 +15,10 @@ _SYNTAX = re.compile(
     r"(?P<suffix>[eEinumkKMGTP]*[+-]?[0-9]*)"
 )
 _EXPONENT = re.compile(r"[eE][+-]?0*[0-9]{1,3}")
-_FORMAT_WRONG = (
+_FORMAT_ERROR = (
     "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 )
-_SUFFIX_WRONG = "unable to parse quantity's suffix"
+_SUFFIX_ERROR = "unable to parse quantity's suffix"
 _EXACT = Context(prec=1200)  # exact for the longest accepted text with the largest exponent
 _NANO_EXPONENT = -9
 _NANO = Decimal(1).scaleb(_NANO_EXPONENT)
@@ -68,9 +68,9 @@ def is_whole(quantity: str) -> bool:
     return digits <= _DIGITS_MAX and exponent >= len(fraction) and abs(parse(quantity)) < 2**63
 
 
-def spelled_like(amount: Decimal, other: str | int | float) -> str:
+def format_like(amount: Decimal, other: str | int | float) -> str:
     """Format an amount canonically in the notation of `other`: `4Mi` if that is `1Gi`."""
-    return _spell(amount, _parse(_text(other))[1])
+    return _format(amount, _parse(_text(other))[1])
 
 
 @lru_cache(maxsize=1_000)
@@ -80,7 +80,7 @@ def rounded_up_to_milli(quantity: str) -> str:
     thousandths = amount * 1000
     if thousandths == thousandths.to_integral_value():
         return canonical(quantity)
-    return _spell(thousandths.to_integral_value(ROUND_CEILING) / 1000, form)
+    return _format(thousandths.to_integral_value(ROUND_CEILING) / 1000, form)
 
 
 def _text(value: str | int | float) -> str:
@@ -110,27 +110,27 @@ def _split(text: str) -> tuple[str, str, str, str]:
     """Return sign, digits before and after the point, and suffix. Raises ValueError."""
     match = _SYNTAX.fullmatch(text) if 0 < len(text) <= _TEXT_LENGTH_MAX else None
     if match is None:
-        raise ValueError(_FORMAT_WRONG)
+        raise ValueError(_FORMAT_ERROR)
     suffix = match["suffix"]
     if suffix not in _BINARY and suffix not in _DECIMAL and not _EXPONENT.fullmatch(suffix):
-        raise ValueError(_SUFFIX_WRONG)
+        raise ValueError(_SUFFIX_ERROR)
     return match["sign"], match["whole"], match["fraction"] or "", suffix
 
 
 @lru_cache(maxsize=_CACHE_ENTRIES)
 def _canonical(text: str) -> str:
-    return text if _is_kept(text) else _spell(*_parse(text))
+    return text if _passes_as_canonical(text) else _format(*_parse(text))
 
 
-def _is_kept(text: str) -> bool:
+def _passes_as_canonical(text: str) -> bool:
     """Return whether Kubernetes' fast path accepts the text as already canonical.
 
     That preserves unusual forms such as `1.500` and `+1`.
     """
     _, whole, fraction, suffix = _split(text)
     if suffix in _BINARY:
-        room = _BINARY_DIGITS_MAX - _BINARY[suffix] * 3 // 10
-        return not fraction and len(whole) <= room and int(whole or 0) % 8 != 0
+        digits_max = _BINARY_DIGITS_MAX - _BINARY[suffix] * 3 // 10
+        return not fraction and len(whole) <= digits_max and int(whole or 0) % 8 != 0
     exponent = _DECIMAL[suffix] if suffix in _DECIMAL else int(suffix[1:])
     digits, scale = whole + fraction, exponent - len(fraction)
     return (
@@ -142,7 +142,7 @@ def _is_kept(text: str) -> bool:
     )
 
 
-def _spell(amount: Decimal, form: int) -> str:
+def _format(amount: Decimal, form: int) -> str:
     if not amount:
         return "0"
     if form == _FORM_BINARY and abs(amount) >= 1024 and amount == amount.to_integral_value():

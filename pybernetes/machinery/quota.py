@@ -14,23 +14,23 @@ from .resource import Json
 Amounts = dict[str, str]
 """Resource name to quantity in canonical form."""
 
-Which = tuple[str, str]
+GroupResource = tuple[str, str]
 """Group and plural of a resource."""
 
-PODS: Which = ("", "pods")
-CLAIMS: Which = ("", "persistentvolumeclaims")
-SERVICES: Which = ("", "services")
-DEVICE_CLAIMS: Which = ("resource.k8s.io", "resourceclaims")
+PODS: GroupResource = ("", "pods")
+CLAIMS: GroupResource = ("", "persistentvolumeclaims")
+SERVICES: GroupResource = ("", "services")
+DEVICE_CLAIMS: GroupResource = ("resource.k8s.io", "resourceclaims")
 
 _COUNT = "count/"
 _SIMPLE = frozenset({"configmaps", "resourcequotas", "replicationcontrollers", "secrets"})
 """Resources that can be counted by their bare name, too."""
 _COMPUTE = ("cpu", "memory", "ephemeral-storage")
-_OF_PODS = frozenset({"pods", *_COMPUTE}) | {
+_POD_KEYS = frozenset({"pods", *_COMPUTE}) | {
     f"{kind}.{name}" for kind in ("requests", "limits") for name in _COMPUTE
 }
-_OF_SERVICES = frozenset({"services", "services.nodeports", "services.loadbalancers"})
-_OF_CLAIMS = frozenset({"persistentvolumeclaims", "requests.storage"})
+_SERVICE_KEYS = frozenset({"services", "services.nodeports", "services.loadbalancers"})
+_PVC_KEYS = frozenset({"persistentvolumeclaims", "requests.storage"})
 _BY_CLASS = ".storageclass.storage.k8s.io/"
 _CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 BY_DEVICE_CLASS = ".deviceclass.resource.k8s.io/devices"
@@ -47,51 +47,51 @@ _SCOPED_STATUS = ("qosClass", "currentVolumeAttributesClassName", "modifyVolumeS
 _IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
 
 
-def is_counted(which: Which) -> bool:
+def is_counted(group_resource: GroupResource) -> bool:
     """Return whether a resource is subject to quota."""
-    return which not in _IGNORED
+    return group_resource not in _IGNORED
 
 
-def tracked_by(name: str) -> Which | None:
+def tracked_by(name: str) -> GroupResource | None:
     """Return the resource whose objects consume the quota key `name`, or None."""
     if name.startswith(_COUNT):
         plural, _, group = name.removeprefix(_COUNT).partition(".")
         return (group, plural)
     if name in _SIMPLE:
         return ("", name)
-    if name in _OF_SERVICES:
+    if name in _SERVICE_KEYS:
         return SERVICES
     class_name, is_by_class, rest = name.partition(_BY_CLASS)
-    if name in _OF_CLAIMS or (class_name and is_by_class and rest in _OF_CLAIMS):
+    if name in _PVC_KEYS or (class_name and is_by_class and rest in _PVC_KEYS):
         return CLAIMS
     if name.endswith(BY_DEVICE_CLASS):
         return DEVICE_CLAIMS
-    if name in _OF_PODS or name.startswith((_HUGE, f"requests.{_HUGE}")):
+    if name in _POD_KEYS or name.startswith((_HUGE, f"requests.{_HUGE}")):
         return PODS
     return PODS if name.startswith("requests.") and _is_extended(name) else None
 
 
-def consumers(name: str) -> tuple[Which, ...]:
+def consumers(name: str) -> tuple[GroupResource, ...]:
     """Return all resources that consume `name`: ResourceClaims take extended resources, too."""
-    which = tracked_by(name)
-    if which == PODS and name.startswith("requests.") and _is_extended(name):
+    group_resource = tracked_by(name)
+    if group_resource == PODS and name.startswith("requests.") and _is_extended(name):
         return (PODS, DEVICE_CLAIMS)
-    return () if which is None else (which,)
+    return () if group_resource is None else (group_resource,)
 
 
-def usage(which: Which, obj: Json, now: datetime) -> Amounts:
+def usage(group_resource: GroupResource, obj: Json, now: datetime) -> Amounts:
     """Return an object's usage under every quota key that can limit it."""
-    group, plural = which
-    taken = {f"{_COUNT}{plural}.{group}" if group else f"{_COUNT}{plural}": "1"}
-    if which == PODS:
-        return {**taken, **(_of_pod(obj) if is_running(obj, now) else {})}
-    if which == SERVICES:
-        return {**taken, **_of_service(obj.get("spec") or {})}
-    if which == CLAIMS:
-        return {**taken, **_of_claim(obj)}
-    if which == DEVICE_CLAIMS:
-        return {**taken, **_of_device_claim(obj)}
-    return {**taken, plural: "1"} if not group and plural in _SIMPLE else taken
+    group, plural = group_resource
+    used = {f"{_COUNT}{plural}.{group}" if group else f"{_COUNT}{plural}": "1"}
+    if group_resource == PODS:
+        return {**used, **(_pod_usage(obj) if is_running(obj, now) else {})}
+    if group_resource == SERVICES:
+        return {**used, **_service_usage(obj.get("spec") or {})}
+    if group_resource == CLAIMS:
+        return {**used, **_pvc_usage(obj)}
+    if group_resource == DEVICE_CLAIMS:
+        return {**used, **_resource_claim_usage(obj)}
+    return {**used, plural: "1"} if not group and plural in _SIMPLE else used
 
 
 def is_running(pod: Json, now: datetime) -> bool:
@@ -112,9 +112,9 @@ def overdue_at(pod: Json) -> datetime | None:
     return moment + timedelta(seconds=grace_s)
 
 
-def is_in_scope(spec: Json, which: Which, obj: Json) -> bool:
+def is_in_scope(spec: Json, group_resource: GroupResource, obj: Json) -> bool:
     """Return whether an object matches a quota's scopes."""
-    return all(_matches(term, which, obj) for term in _terms(spec))
+    return all(_matches(term, group_resource, obj) for term in _terms(spec))
 
 
 def scope_part(obj: Json) -> Json:
@@ -132,7 +132,7 @@ def total(amounts: Iterable[str]) -> str:
     found = [amount for amount in amounts if quantity.parse(amount)]
     if not found:
         return "0"
-    return quantity.spelled_like(
+    return quantity.format_like(
         sum(map(quantity.parse, found[1:]), quantity.parse(found[0])), found[0]
     )
 
@@ -156,29 +156,29 @@ def _terms(spec: Json) -> Iterator[Json]:
     yield from (spec.get("scopeSelector") or {}).get("matchExpressions") or ()
 
 
-def _matches(term: Json, which: Which, obj: Json) -> bool:
+def _matches(term: Json, group_resource: GroupResource, obj: Json) -> bool:
     scope = term.get("scopeName")
-    if which == PODS and (test := _POD_SCOPES.get(scope or "")):
+    if group_resource == PODS and (test := _POD_SCOPES.get(scope or "")):
         return test(obj)
-    if which == PODS and scope == "PriorityClass":
+    if group_resource == PODS and scope == "PriorityClass":
         return _selects(term, {(obj.get("spec") or {}).get("priorityClassName") or ""} - {""})
-    if which == CLAIMS and scope == "VolumeAttributesClass":
+    if group_resource == CLAIMS and scope == "VolumeAttributesClass":
         return _selects(term, _attribute_classes(obj))
     return False
 
 
-def _selects(term: Json, held: set[str]) -> bool:
+def _selects(term: Json, actual: set[str]) -> bool:
     """Return whether any value satisfies a scope selector term; an empty set satisfies NotIn."""
     wanted = set(term.get("values") or ())
     match term.get("operator"):
         case "Exists":
-            return bool(held)
+            return bool(actual)
         case "DoesNotExist":
-            return not held
+            return not actual
         case "In":
-            return bool(held & wanted)
+            return bool(actual & wanted)
         case "NotIn":
-            return not held or bool(held - wanted)
+            return not actual or bool(actual - wanted)
         case _:
             return False
 
@@ -187,7 +187,7 @@ def _is_best_effort(pod: Json) -> bool:
     return (pod.get("status") or {}).get("qosClass") == "BestEffort"
 
 
-def _looks_elsewhere(pod: Json) -> bool:
+def _has_cross_namespace_affinity(pod: Json) -> bool:
     """Return whether a pod has (anti-)affinity to pods in other namespaces."""
     affinity = (pod.get("spec") or {}).get("affinity") or {}
     for kind in ("podAffinity", "podAntiAffinity"):
@@ -205,47 +205,53 @@ _POD_SCOPES: Mapping[str, Callable[[Json], bool]] = {
     "NotBestEffort": lambda pod: not _is_best_effort(pod),
     "Terminating": is_terminating,
     "NotTerminating": lambda pod: not is_terminating(pod),
-    "CrossNamespacePodAffinity": _looks_elsewhere,
+    "CrossNamespacePodAffinity": _has_cross_namespace_affinity,
 }
 
 
-def _of_service(spec: Json) -> Amounts:
+def _service_usage(spec: Json) -> Amounts:
     ports = spec.get("ports") or ()
     type_ = spec.get("type")
-    on_nodes = len(ports) if type_ in ("NodePort", "LoadBalancer") else 0
+    node_ports = len(ports) if type_ in ("NodePort", "LoadBalancer") else 0
     if type_ == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is False:
-        on_nodes = sum(bool(port.get("nodePort")) for port in ports)
+        node_ports = sum(bool(port.get("nodePort")) for port in ports)
     balancers = int(type_ == "LoadBalancer")
     return {
         "services": "1",
-        "services.nodeports": str(on_nodes),
+        "services.nodeports": str(node_ports),
         "services.loadbalancers": str(balancers),
     }
 
 
-def _of_claim(claim: Json) -> Amounts:
+def _pvc_usage(claim: Json) -> Amounts:
     spec = claim["spec"]
     annotations = claim["metadata"].get("annotations") or {}
     class_name = annotations.get(_CLASS_ANNOTATION, spec.get("storageClassName") or "")
-    taken = {"persistentvolumeclaims": "1"}
-    if stored := ((spec.get("resources") or {}).get("requests") or {}).get("storage"):
-        held = ((claim.get("status") or {}).get("allocatedResources") or {}).get("storage", "0")
-        most = max(stored, held, key=quantity.parse)
+    used = {"persistentvolumeclaims": "1"}
+    if requested := ((spec.get("resources") or {}).get("requests") or {}).get("storage"):
+        allocated = ((claim.get("status") or {}).get("allocatedResources") or {}).get(
+            "storage", "0"
+        )
+        most = max(requested, allocated, key=quantity.parse)
         whole = quantity.parse(str(quantity.value(most)))
-        taken["requests.storage"] = quantity.spelled_like(whole, most)
+        used["requests.storage"] = quantity.format_like(whole, most)
     if class_name:
-        taken |= {f"{class_name}{_BY_CLASS}{name}": amount for name, amount in taken.items()}
-    return taken
+        used |= {f"{class_name}{_BY_CLASS}{name}": amount for name, amount in used.items()}
+    return used
 
 
-def _of_device_claim(claim: Json) -> Amounts:
+def _resource_claim_usage(claim: Json) -> Amounts:
     """Count devices per DeviceClass; of `firstAvailable` alternatives, the largest counts."""
     counts: dict[str, int] = {}
     for request in (claim["spec"].get("devices") or {}).get("requests") or ():
         most: dict[str, int] = {}
-        for way in request.get("firstAvailable") or (request.get("exactly") or {},):
-            name = f"{way.get('deviceClassName', '')}{BY_DEVICE_CLASS}"
-            count = _DEVICES_MAX if way.get("allocationMode") == "All" else way.get("count") or 0
+        for alternative in request.get("firstAvailable") or (request.get("exactly") or {},):
+            name = f"{alternative.get('deviceClassName', '')}{BY_DEVICE_CLASS}"
+            count = (
+                _DEVICES_MAX
+                if alternative.get("allocationMode") == "All"
+                else alternative.get("count") or 0
+            )
             most[name] = max(most.get(name, 0), count)
         for name, count in most.items():
             counts[name] = counts.get(name, 0) + count
@@ -262,20 +268,20 @@ def _attribute_classes(claim: Json) -> set[str]:
     return {name for name in named if name}
 
 
-def _of_pod(pod: Json) -> Amounts:
+def _pod_usage(pod: Json) -> Amounts:
     return compute_usage(pod_total(pod, "requests"), pod_total(pod, "limits"))
 
 
 def compute_usage(requests: Mapping[str, str], limits: Mapping[str, str]) -> Amounts:
     """Map a pod's requests and limits to quota keys."""
-    taken = {"pods": "1"}
+    used = {"pods": "1"}
     for name, amount in requests.items():
         if name in _COMPUTE or name.startswith(_HUGE):
-            taken[name] = taken[f"requests.{name}"] = amount
+            used[name] = used[f"requests.{name}"] = amount
         elif _is_extended(name):
-            taken[f"requests.{name}"] = amount
-    taken |= {f"limits.{name}": limits[name] for name in _COMPUTE if name in limits}
-    return taken
+            used[f"requests.{name}"] = amount
+    used |= {f"limits.{name}": limits[name] for name in _COMPUTE if name in limits}
+    return used
 
 
 def pod_total(pod: Json, kind: str) -> Amounts:
@@ -284,7 +290,7 @@ def pod_total(pod: Json, kind: str) -> Amounts:
     While a running container is being resized, the larger of the two sizes counts.
     """
     spec, status = pod["spec"], pod.get("status") or {}
-    is_refused = any(
+    is_infeasible = any(
         found.get("type") == "PodResizePending" and found.get("reason") == "Infeasible"
         for found in status.get("conditions") or ()
     )
@@ -294,15 +300,15 @@ def pod_total(pod: Json, kind: str) -> Amounts:
         for found in status.get(part) or ()
     }
 
-    def of(container: Json, *, stays: bool = True) -> Amounts:
-        said = (container.get("resources") or {}).get(kind) or {}
-        found = running.get(container["name"]) if stays else None
+    def of(container: Json, *, is_long_running: bool = True) -> Amounts:
+        declared = (container.get("resources") or {}).get(kind) or {}
+        found = running.get(container["name"]) if is_long_running else None
         if found is None or found.get("resources") is None:
-            return dict(said)
-        held = [found["resources"].get(kind) or {}]
+            return dict(declared)
+        actual = [found["resources"].get(kind) or {}]
         if kind == "requests":
-            held.append(found.get("allocatedResources") or {})
-        return _most(*held) if is_refused else _most(said, *held)
+            actual.append(found.get("allocatedResources") or {})
+        return _max_amounts(*actual) if is_infeasible else _max_amounts(declared, *actual)
 
     together = _sum(of(container) for container in spec.get("containers") or ())
     sidecars: Amounts = {}
@@ -310,14 +316,14 @@ def pod_total(pod: Json, kind: str) -> Amounts:
     for container in spec.get("initContainers") or ():
         if container.get("restartPolicy") == "Always":
             sidecars = _sum((sidecars, of(container)))
-            peak = _most(peak, sidecars)
+            peak = _max_amounts(peak, sidecars)
         else:
-            peak = _most(peak, _sum((of(container, stays=False), sidecars)))
-    found = _most(_sum((together, sidecars)), peak)
-    of_pod = (spec.get("resources") or {}).get(kind) or {}
+            peak = _max_amounts(peak, _sum((of(container, is_long_running=False), sidecars)))
+    found = _max_amounts(_sum((together, sidecars)), peak)
+    pod_level = (spec.get("resources") or {}).get(kind) or {}
     found |= {
         name: amount
-        for name, amount in of_pod.items()
+        for name, amount in pod_level.items()
         if name in _POD_LEVEL or name.startswith(_HUGE)
     }
     overhead = spec.get("overhead") or {}
@@ -336,7 +342,7 @@ def _sum(parts: Iterable[Mapping[str, str]]) -> Amounts:
     }
 
 
-def _most(*parts: Mapping[str, Any]) -> Amounts:
+def _max_amounts(*parts: Mapping[str, Any]) -> Amounts:
     found: Amounts = {}
     for part in parts:
         for name, amount in part.items():

@@ -117,4 +117,4 @@ def _in_proportion(limit: str, request: str | None, wanted: str, resource: str) 
         return wanted
     unit = Decimal("0.001") if resource == "cpu" else Decimal(1)
     exact = quantity.parse(limit) * quantity.parse(wanted) / before
-    return quantity.spelled_like(exact.quantize(unit, rounding=ROUND_FLOOR), limit)
+    return quantity.format_like(exact.quantize(unit, rounding=ROUND_FLOOR), limit)

@@ -105,7 +105,7 @@ class Session:
                         await console.send(STDERR, output.stderr)
                 case "exit":
                     end = output.exit
-                    await console.finish(channels.ended(start.command, end.code, end.error))
+                    await console.finish(channels.exit_status(start.command, end.code, end.error))
                     return
 
 

@@ -66,5 +66,5 @@ class LimitRanger:
         return cache.select(paths.collection(RANGES, namespace), Selection(namespace))
 
 
-def _group_resource(attributes: Attributes) -> quota.Which:
+def _group_resource(attributes: Attributes) -> quota.GroupResource:
     return (attributes.resource.group, attributes.resource.plural)

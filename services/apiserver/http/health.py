@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import exposition, labelled
 from pybernetes.machinery.errors import ApiError, Timeout
-from pybernetes.machinery.healthz import told, told_of_one
+from pybernetes.machinery.healthz import format_check, format_checks
 
 from ..storage.cache import Caches
 from .messages import TEXT_TYPE, Request, Response
@@ -73,7 +73,7 @@ class Health:
         if problems:
             log.warning("health check failed", endpoint=name, **problems)
         checks = {one: problems.get(one, "") for one in known}
-        return _text(*told(name, checks, excluded, verbose="verbose" in request.query))
+        return _text(*format_checks(name, checks, excluded, verbose="verbose" in request.query))
 
     async def slis(self) -> bytes:
         """Return `/metrics/slis`. Differs: a scrape runs the checks, and only those are counted."""
@@ -97,7 +97,7 @@ class Health:
 
     async def _single(self, check: str) -> Response:
         problems = await self._problems([check])
-        return _text(*told_of_one(problems.get(check, "")))
+        return _text(*format_check(problems.get(check, "")))
 
     async def _problems(self, checks: list[str]) -> dict[str, str]:
         """Return what is wrong, by check."""

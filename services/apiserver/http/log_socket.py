@@ -41,7 +41,7 @@ async def _tell(socket: Socket, log: AsyncGenerator[bytes, None]) -> None:
             await socket.send(_message(socket.protocol, piece))
     if socket.protocol in channels.WEBSOCKET_PROTOCOLS:
         framing = channels.framing(socket.protocol)
-        if said := framing.outcome(channels.ended((), 0, "")):
+        if said := framing.outcome(channels.exit_status((), 0, "")):
             await socket.send(framing.encode(OUTCOME, said))
 
 

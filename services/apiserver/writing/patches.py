@@ -91,7 +91,7 @@ class Patch:
                 except MalformedPatchError as error:
                     raise BadRequest(str(error)) from None
                 except ListsOfListsError:
-                    raise machinery_patch.unfit() from None
+                    raise machinery_patch.not_applicable() from None
                 except ValueError as error:
                     raise Unexplained(str(error)) from None
             case PatchType.APPLY:

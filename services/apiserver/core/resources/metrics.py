@@ -96,4 +96,4 @@ def _usage(taken: ResourceUsage) -> Json:
 def _sum(obj: Json, resource: str) -> str:
     amounts = [container["usage"][resource] for container in trees.items(obj, "containers")]
     total = sum(map(quantity.parse, amounts), Decimal(0))
-    return quantity.spelled_like(total, "1Ki" if resource == "memory" else "1")
+    return quantity.format_like(total, "1Ki" if resource == "memory" else "1")

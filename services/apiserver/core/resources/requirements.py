@@ -55,7 +55,7 @@ def missing_pod_requests(spec: Json) -> dict[str, str]:
         if name in _COMPUTE:
             every = (*trees.items(spec, "containers"), *trees.items(spec, "initContainers"))
             stated = (trees.members(each, "resources.requests").get(name) for each in every)
-            found[name] = quantity.spelled_like(amount, next(filter(None, stated), "0"))
+            found[name] = quantity.format_like(amount, next(filter(None, stated), "0"))
     return trees.without(found, *trees.members(spec, "resources.requests"))
 
 
@@ -242,7 +242,7 @@ def _validate_total(
     of_pod = trees.members(resources, kind)
     for name, total in totals.items():
         if name in of_pod and total > quantity.parse(of_pod[name]):
-            shown = quantity.spelled_like(total, of_pod[name])
+            shown = quantity.format_like(total, of_pod[name])
             text = f"must be greater than or equal to aggregate container {kind} of {shown}"
             yield checks.invalid(f"{field}.{kind}[{name}]", str(of_pod[name]), text)
 

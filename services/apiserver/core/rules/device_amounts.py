@@ -121,7 +121,7 @@ def _range(field: str, allowed: Json, default: str, most: str) -> Causes:
 def _steps(field: str, least: str, step: str, values: list[str], most: str) -> Causes:
     one = quantity.parse(least) + quantity.parse(step)
     if one > quantity.parse(most):
-        shown = quantity.spelled_like(one, least)
+        shown = quantity.format_like(one, least)
         yield checks.invalid(field, step, f"one step {shown} is larger than capacity value: {most}")
     for each in values:
         added = quantity.value(each) - quantity.value(least)

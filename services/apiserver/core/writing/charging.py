@@ -21,7 +21,7 @@ class RefusedError(Exception):
     """A quota does not allow the object; the text is for its maker."""
 
 
-def concerns(verb: str, which: quota.Which, subresource: str) -> bool:
+def concerns(verb: str, which: quota.GroupResource, subresource: str) -> bool:
     """Return whether such a write may ever take more than before."""
     if not quota.is_counted(which):
         return False
@@ -37,7 +37,7 @@ def concerns(verb: str, which: quota.Which, subresource: str) -> bool:
 
 def charge(
     quotas: Sequence[Json],
-    which: quota.Which,
+    which: quota.GroupResource,
     new: Json,
     old: Json | None,
     now: datetime,
@@ -69,20 +69,20 @@ def charge(
     return changed
 
 
-def _concerned(found: Json, which: quota.Which, obj: Json) -> bool:
+def _concerned(found: Json, which: quota.GroupResource, obj: Json) -> bool:
     return bool(_limited(found, which)) and quota.is_in_scope(
         trees.members(found, "spec"), which, obj
     )
 
 
-def _limited(found: Json, which: quota.Which) -> list[str]:
+def _limited(found: Json, which: quota.GroupResource) -> list[str]:
     """Return the names of what a quota limits and objects of a resource take."""
     return sorted(
         name for name in trees.members(found, "status.hard") if which in quota.consumers(name)
     )
 
 
-def _check_counted(found: Json, which: quota.Which, new: Json) -> None:
+def _check_counted(found: Json, which: quota.GroupResource, new: Json) -> None:
     limited = _limited(found, which)
     if which == quota.PODS and (missing := _unstated(new, _REQUIRED.intersection(limited))):
         raise RefusedError(f"failed quota: {trees.name_of(found)}: must specify {missing}")
@@ -120,7 +120,7 @@ def _more(usage: Mapping[str, str], before: Mapping[str, str]) -> dict[str, str]
     for name, amount in usage.items():
         more = quantity.parse(amount) - quantity.parse(before.get(name, "0"))
         if more > 0:
-            found[name] = quantity.spelled_like(more, amount)
+            found[name] = quantity.format_like(more, amount)
     return found
 
 

@@ -53,7 +53,7 @@ def _merge(
             yield f"{', '.join(sorted(missing))} {key[:-1]} for {title} {container.get('name')}"
 
 
-def problems(which: quota.Which, obj: Json, ranges: Iterable[Json]) -> list[str]:
+def problems(which: quota.GroupResource, obj: Json, ranges: Iterable[Json]) -> list[str]:
     """Return what an object has too much or too little of, by the first range that minds."""
     for found in ranges:
         said = [
@@ -72,7 +72,9 @@ Limits = Mapping[str, str] | None
 """None: there are no limits, only requests."""
 
 
-def _limited(which: quota.Which, obj: Json, limit: Json) -> Iterator[tuple[Requests, Limits]]:
+def _limited(
+    which: quota.GroupResource, obj: Json, limit: Json
+) -> Iterator[tuple[Requests, Limits]]:
     """Yield the requests and limits that one limit is about."""
     match which, limit.get("type"):
         case quota.CLAIMS, "PersistentVolumeClaim":

@@ -251,7 +251,7 @@ def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> 
 
 def _format_quantity(resource: str, milli: int) -> str:
     """Format milli-units as a Kubernetes quantity, with binary suffixes for memory."""
-    return quantity.spelled_like(Decimal(milli) / 1000, "1Ki" if resource == "memory" else "1")
+    return quantity.format_like(Decimal(milli) / 1000, "1Ki" if resource == "memory" else "1")
 
 
 def _format_selector(selector: LabelSelector | None) -> str:

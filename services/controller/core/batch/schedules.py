@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta, tzinfo
 
 from pybernetes.api.batch_v1 import CronJob
 from pybernetes.machinery import cron
-from pybernetes.machinery.cron_times import following
+from pybernetes.machinery.cron_times import next_time
 from pybernetes.machinery.dataclass import dataclass
 
 _MINUTE = timedelta(minutes=1)
@@ -61,12 +61,12 @@ def due(cronjob: CronJob, now: datetime, set_at: datetime | None = None) -> Due 
         step = _step(schedule)
         newest = since + (now - since) // step * step
         return Due(newest, -((earliest - newest) // step)) if newest > earliest else None
-    first = following(schedule, earliest, zone)
+    first = next_time(schedule, earliest, zone)
     if first is None:
         raise ValueError("time difference between two schedules is less than 1 second")
     if first > now:
         return None
-    second = following(schedule, first, zone)
+    second = next_time(schedule, first, zone)
     missed = 1 if second is None else max(0, (now - first) // (second - first)) + 1
     return Due(_newest(schedule, zone, first, now), missed)
 
@@ -75,7 +75,7 @@ def next_start(cronjob: CronJob, now: datetime) -> datetime | None:
     """Return the first start after now."""
     schedule, zone = schedule_of(cronjob)
     if not schedule.every_ns:
-        return following(schedule, now, zone)
+        return next_time(schedule, now, zone)
     step, since = _step(schedule), _since(cronjob, now)
     return since + ((now - since) // step + 1) * step
 
@@ -85,7 +85,7 @@ def _newest(schedule: cron.Schedule, zone: tzinfo, first: datetime, now: datetim
     newest, before, after = first, first, now
     while after - before >= _MINUTE:
         middle = before + (after - before) / 2
-        found = following(schedule, middle, zone)
+        found = next_time(schedule, middle, zone)
         if found is None or found > now:
             after = middle
         else:

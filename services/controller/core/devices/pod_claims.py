@@ -59,7 +59,7 @@ def _is_settled(seen: Observed, entry: PodResourceClaim) -> bool:
     """Whether the pod knows its claim, and it is there."""
     name = device_claims.claim_name(seen.pod, entry)
     claim = seen.claims.get(name or "")
-    return name == "" or (claim is not None and device_claims.suits(claim, seen.pod, entry))
+    return name == "" or (claim is not None and device_claims.is_usable_by(claim, seen.pod, entry))
 
 
 def _made_for(seen: Observed, entry: PodResourceClaim) -> ResourceClaim | None:
@@ -112,7 +112,7 @@ def _reserve(seen: Observed) -> Iterator[Patch]:
             or claim.status.allocation is None
             or claim.metadata.deletion_timestamp is not None
             or device_claims.is_reserved(claim, pod)
-            or not device_claims.suits(claim, pod, entry)
+            or not device_claims.is_usable_by(claim, pod, entry)
         ):
             continue
         yield Patch(claim, device_claims.reservation(claim, pod), subresource="status")

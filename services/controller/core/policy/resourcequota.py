@@ -22,7 +22,7 @@ class Observed:
     """All that the pass over one quota depends on."""
 
     limited: ResourceQuota
-    usages: Mapping[quota.Which, Collection[quota.Amounts]]
+    usages: Mapping[quota.GroupResource, Collection[quota.Amounts]]
     """What each object takes that is in the quota's scope, by resource; of all that it tracks."""
     recheck_at: datetime | None = None
     """When an object ends to count by itself."""
@@ -48,7 +48,7 @@ def reconcile(seen: Observed) -> Iterator[Action]:
         yield RecheckAt(seen.recheck_at)
 
 
-def tracked(found: ResourceQuota) -> dict[quota.Which, None]:
+def tracked(found: ResourceQuota) -> dict[quota.GroupResource, None]:
     """Return the resources whose objects a quota counts, in their order."""
     counted = (which for name in found.spec.hard for which in quota.consumers(name))
     return {which: None for which in counted if quota.is_counted(which)}
@@ -62,7 +62,7 @@ class Charges:
     """
 
     def __init__(self) -> None:
-        self._last: dict[str, dict[quota.Which, int]] = {}
+        self._last: dict[str, dict[quota.GroupResource, int]] = {}
 
     def change(self, old: ResourceQuota | None, new: ResourceQuota | None) -> None:
         """Take a change of a quota."""
@@ -77,7 +77,7 @@ class Charges:
             if quantity.parse(amount) > quantity.parse(before.get(name, "0")):
                 last |= dict.fromkeys(quota.consumers(name), int(new.metadata.resource_version))
 
-    def last(self, found: ResourceQuota, which: quota.Which) -> int:
+    def last(self, found: ResourceQuota, which: quota.GroupResource) -> int:
         """Return the revision of the last charge for such an object; 0: none is known."""
         return self._last.get(found.metadata.uid, {}).get(which, 0)
 

@@ -25,7 +25,7 @@ def resource_quotas(parts: Parts, _: Config) -> Loop:
     quotas = parts.caches.of(ResourceQuota)
     charges = resourcequota.Charges()
 
-    def objects_changed(which: quota.Which, namespace: str) -> None:
+    def objects_changed(which: quota.GroupResource, namespace: str) -> None:
         for found in quotas.list(namespace):
             if which in resourcequota.tracked(found):
                 loop.queue.add(key_of(found))
@@ -49,7 +49,7 @@ def resource_quotas(parts: Parts, _: Config) -> Loop:
         return resourcequota.Observed(found, counted, recheck_at)
 
     async def check_seen(
-        key: Key, found: ResourceQuota, known: dict[quota.Which, Informer[Any]]
+        key: Key, found: ResourceQuota, known: dict[quota.GroupResource, Informer[Any]]
     ) -> None:
         """Raise Conflict unless the caches hold all that the quota has been charged for."""
         late = [

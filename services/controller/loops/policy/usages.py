@@ -29,20 +29,20 @@ class _Known:
 class Usages:
     """Follows every resource that some quota counts."""
 
-    def __init__(self, parts: Parts, changed: Callable[[quota.Which, str], None]) -> None:
+    def __init__(self, parts: Parts, changed: Callable[[quota.GroupResource, str], None]) -> None:
         """`changed` is told of each namespace in which objects take more or less; "": of all."""
         self._parts = parts
         self._changed = changed
-        self._read: dict[quota.Which, Informer[Any]] = {
+        self._read: dict[quota.GroupResource, Informer[Any]] = {
             quota.PODS: parts.caches.pods,
             quota.SERVICES: parts.caches.services,
             quota.CLAIMS: parts.caches.of(PersistentVolumeClaim),
             quota.DEVICE_CLAIMS: parts.caches.of(ResourceClaim),
         }
         """Resources whose objects are read, not only counted."""
-        self._followed: dict[quota.Which, Informer[Any]] = {}
+        self._followed: dict[quota.GroupResource, Informer[Any]] = {}
         self._known: dict[str, _Known] = {}
-        self._absent: dict[quota.Which, None] = {}
+        self._absent: dict[quota.GroupResource, None] = {}
         """Resources that quotas limit and nobody offers yet."""
         parts.offered.add_handler(self._look_again)
 
@@ -53,7 +53,7 @@ class Usages:
         classes.add_handler(lambda old, new: self._changed(quota.DEVICE_CLAIMS, ""))
         return classes
 
-    async def follow(self, which: quota.Which) -> Informer[Any] | None:
+    async def follow(self, which: quota.GroupResource) -> Informer[Any] | None:
         """Return the filled cache of a resource; None: the server has no such resource."""
         informer = self._read.get(which)
         if informer is None:
@@ -71,7 +71,7 @@ class Usages:
         return informer
 
     def of(
-        self, which: quota.Which, namespace: str, spec: Json, now: datetime
+        self, which: quota.GroupResource, namespace: str, spec: Json, now: datetime
     ) -> Iterator[quota.Amounts]:
         """Yield what each object of a namespace takes that is in a quota's scope."""
         objects = self._followed[which].list(namespace)
@@ -114,7 +114,7 @@ class Usages:
             own = self._of_object(quota.DEVICE_CLAIMS, claim, now).usage
             yield device_quota.with_extended(own, names, charged)
 
-    def _of_object(self, which: quota.Which, obj: Object, now: datetime) -> _Known:
+    def _of_object(self, which: quota.GroupResource, obj: Object, now: datetime) -> _Known:
         meta = obj.metadata
         known = self._known.get(meta.uid)
         if known is None or known.version != meta.resource_version or meta.deletion_timestamp:
@@ -129,7 +129,9 @@ class Usages:
         for which in absent:
             self._changed(which, "")
 
-    def _object_changed(self, which: quota.Which, old: Object | None, new: Object | None) -> None:
+    def _object_changed(
+        self, which: quota.GroupResource, old: Object | None, new: Object | None
+    ) -> None:
         if old is not None and new is None:
             self._known.pop(old.metadata.uid, None)
         if old is None or new is None or not _takes_same(old, new):

@@ -76,7 +76,7 @@ def _allocated(pod: Pod) -> dict[str, str]:
     like = {name: text for each in every for name, text in each.resources.requests.items()}
     amounts = requested(pod.spec) if like else {}
     return {
-        name: quantity.spelled_like(Decimal(amounts[name]) / (1000 if name == CPU else 1), text)
+        name: quantity.format_like(Decimal(amounts[name]) / (1000 if name == CPU else 1), text)
         for name, text in like.items()
     }
 

@@ -23,7 +23,7 @@ def allocatable(capacity: Mapping[str, str], settings: Settings) -> dict[str, st
         there = quantity.parse(amount)
         held = reserved(name, settings) + _kept_free(name, there, settings)
         left = max(Decimal(0), there - held)
-        found[name] = quantity.spelled_like(left, amount) if held else amount
+        found[name] = quantity.format_like(left, amount) if held else amount
     return found
 
 

@@ -189,4 +189,4 @@ def _bytes(fs: FsStats | None) -> int:
 
 
 def _binary(amount: int) -> str:
-    return quantity.spelled_like(Decimal(amount), "1Ki")
+    return quantity.format_like(Decimal(amount), "1Ki")

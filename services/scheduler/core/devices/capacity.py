@@ -45,7 +45,7 @@ def _rounded(requested: str | None, capacity: DeviceCapacity) -> str:
             return requested
         step = quantity.value(policy.valid_range.step)
         steps = -((int(least) - quantity.value(requested)) // step)
-        return quantity.spelled_like(least + steps * step, policy.valid_range.min)
+        return quantity.format_like(least + steps * step, policy.valid_range.min)
     enough = (each for each in policy.valid_values if amount <= quantity.parse(each))
     return next(enough, requested)
 

@@ -105,7 +105,7 @@ class Devices:
                 return f'could not find ResourceClaim "{meta.namespace}/{name}"'
             if claim.metadata.deletion_timestamp is not None:
                 return f'resourceclaim "{name}" is being deleted'
-            if not device_claims.suits(claim, pod, entry):
+            if not device_claims.is_usable_by(claim, pod, entry):
                 text = f"ResourceClaim {meta.namespace}/{name} was not created for Pod"
                 return f"{text} {meta.namespace}/{meta.name} (Pod is not owner)"
         return ""

@@ -29,7 +29,7 @@ def test_only_v5_closes_channels() -> None:
 
 
 def test_an_exit_code_is_a_cause() -> None:
-    status = channels.ended(["sh", "-c", "exit 3"], 3, "")
+    status = channels.exit_status(["sh", "-c", "exit 3"], 3, "")
     assert status["reason"] == "NonZeroExitCode"
     assert status["details"] == {"causes": [{"reason": "ExitCode", "message": "3"}]}
     assert orjson.loads(channels.framing(channels.V4).outcome(status)) == status
@@ -37,7 +37,7 @@ def test_an_exit_code_is_a_cause() -> None:
 
 
 def test_success_is_said_by_a_status_or_by_nothing() -> None:
-    status = channels.ended(["true"], 0, "")
+    status = channels.exit_status(["true"], 0, "")
     assert status["status"] == "Success"
     assert channels.framing(channels.V5).outcome(status) == orjson.dumps(status)
     assert channels.framing("").outcome(status) == b""

@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from pybernetes.machinery import cron
-from pybernetes.machinery.cron_times import following
+from pybernetes.machinery.cron_times import next_time
 
 
 def times(schedule: str, after: str, zone: str, count: int = 1) -> list[str]:
@@ -15,7 +15,7 @@ def times(schedule: str, after: str, zone: str, count: int = 1) -> list[str]:
     listed = []
     for _ in range(count):
         assert found is not None
-        found = following(cron.parse(schedule), found, ZoneInfo(zone))
+        found = next_time(cron.parse(schedule), found, ZoneInfo(zone))
         assert found is not None
         listed.append(found.astimezone(ZoneInfo(zone)).isoformat(timespec="minutes"))
     return listed
@@ -39,12 +39,12 @@ def times(schedule: str, after: str, zone: str, count: int = 1) -> list[str]:
 def test_the_next_time(schedule: str, after: str, expected: str) -> None:
     moment = datetime.fromisoformat(after).replace(tzinfo=UTC)
     wanted = datetime.fromisoformat(expected).replace(tzinfo=UTC)
-    assert following(cron.parse(schedule), moment) == wanted
+    assert next_time(cron.parse(schedule), moment) == wanted
 
 
 def test_what_never_comes() -> None:
     never = cron.parse("0 0 31 2,4 *")
-    assert following(never, datetime(2026, 1, 1, tzinfo=UTC)) is None
+    assert next_time(never, datetime(2026, 1, 1, tzinfo=UTC)) is None
 
 
 def test_a_time_that_the_clock_skips_does_not_come() -> None:

@@ -42,7 +42,7 @@ def pod(*containers: dict[str, Any], status: dict[str, Any] | None = None, **spe
         ("nonsense", None),
     ],
 )
-def test_each_name_is_about_one_resource(name: str, which: quota.Which | None) -> None:
+def test_each_name_is_about_one_resource(name: str, which: quota.GroupResource | None) -> None:
     assert quota.tracked_by(name) == which
 
 

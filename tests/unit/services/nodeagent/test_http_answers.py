@@ -67,16 +67,16 @@ def test_each_path_needs_a_right(path: str, needed: tuple[str, ...]) -> None:
 def test_health_withholds_reasons_but_of_a_single_check() -> None:
     checks = {"ping": "", "syncloop": "it is stuck"}
     failed = "[+]ping ok\n[-]syncloop failed: reason withheld\nhealthz check failed\n"
-    assert healthz.told("healthz", checks, (), verbose=False) == (500, failed)
-    assert healthz.told("healthz", checks, ("syncloop",), verbose=False) == (200, "ok")
+    assert healthz.format_checks("healthz", checks, (), verbose=False) == (500, failed)
+    assert healthz.format_checks("healthz", checks, ("syncloop",), verbose=False) == (200, "ok")
     passed = "[+]ping ok\n[+]syncloop excluded: ok\n"
     passed += 'warn: some health checks cannot be excluded: no matches for "x"\n'
     excluded = ("syncloop", "x")
-    assert healthz.told("healthz", checks, excluded, verbose=True) == (
+    assert healthz.format_checks("healthz", checks, excluded, verbose=True) == (
         200,
         f"{passed}healthz check passed\n",
     )
-    assert healthz.told_of_one("it is stuck") == (500, "internal server error: it is stuck\n")
+    assert healthz.format_check("it is stuck") == (500, "internal server error: it is stuck\n")
 
 
 def counted(cpu_s: float, held: int, **more: int) -> Usage:
