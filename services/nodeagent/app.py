@@ -55,7 +55,7 @@ async def start(
     resources: AsyncExitStack,
     extension: Extension | None = None,
 ) -> Running:
-    """Start the agent: its runtime, its pods, its Lease, its streams."""
+    """Start the container runtime, the pod manager, the heartbeat and the kubelet API."""
     clock, ids, progress = SystemClock(), SystemIds(), Progress()
     private_dirs.protect(config)
     config = (credentials := await credentials_of(config, clock)).applied(config)

@@ -99,7 +99,7 @@ class Config:
     tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
-        """Refuse what a node cannot be: ValueError."""
+        """Validate the flags. Raises ValueError."""
         parse_targets(self.metrics_targets)
         with checking("--apiserver", self.apiserver):
             targets.check(self.apiserver)

@@ -1,6 +1,6 @@
-"""One interface to cgroup v1 and cgroup v2.
+"""A common interface to cgroup v1 and cgroup v2.
 
-A group is named by its path below the root of the hierarchy, as `/kubepods/burstable/podUID`.
+A cgroup is named by its path below the hierarchy's root, such as `/kubepods/burstable/podUID`.
 """
 
 import errno
@@ -31,89 +31,91 @@ from .delegation import LEAF, missing_controllers
 
 TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
 CONTROLLERS: Final = ("memory", "cpu", "cpuacct", "pids", "hugetlb")
-"""Memory comes first. A cgroup v2 with processes refuses it, but would accept cpu or pids and then
-allow its children only threads."""
+"""Memory comes first.
+
+A v2 cgroup that has processes rejects it, but would accept cpu or pids and then allow only threaded
+children.
+"""
 IO_V1: Final = "blkio"
 IO_V2: Final = "io"
-"""Only counts disk I/O: where it is not delegated to us, limits apply without it."""
+"""Used only for disk I/O accounting; limits still apply if it is not delegated."""
 ENDING_S: Final = 2.0
-"""How long processes that were killed may take to leave their group."""
+"""How long to wait for killed processes to leave their cgroup."""
 LOOK_S: Final = 0.002
 PROCESSES: Final = "cgroup.procs"
 
 
 class Unavailable(Exception):
-    """No control groups are to be had; the text says why."""
+    """Cgroups cannot be used; the message gives the reason."""
 
 
 class Hierarchy(Protocol):
-    """Makes groups, sets them, reads them, removes them. Raises OSError."""
+    """Creates, updates, reads and removes cgroups. Raises OSError."""
 
     def make(self, group: str, values: Values) -> None:
-        """Make a group with all above it, or bring it up to date."""
+        """Create a cgroup and its ancestors, or update it if it exists."""
         ...
 
     def change(self, group: str, values: Values) -> None:
-        """Give other settings to a group that is there."""
+        """Update the settings of an existing cgroup."""
         ...
 
     def missing_controllers(self) -> set[str]:
-        """Return those of cpu and memory that cannot be limited."""
+        """Return which of the cpu and memory controllers are unavailable."""
         ...
 
     def remove(self, group: str) -> None:
-        """Remove a group and all below it, and end what still runs there."""
+        """Remove a cgroup recursively, killing its remaining processes."""
         ...
 
     def below(self, group: str) -> set[str]:
-        """Return the names of the groups in a group; none if it does not exist."""
+        """Return the names of the child cgroups; empty if the cgroup does not exist."""
         ...
 
     def directory(self, group: str) -> Path:
-        """Return where a group is; where it is first, if that is in several places."""
+        """Return a cgroup's directory; under cgroup v1, the first of several."""
         ...
 
     def has_processes(self, group: str) -> bool:
-        """Say whether anything runs in a group, or below it."""
+        """Return whether a cgroup or any of its descendants has processes."""
         ...
 
     def usage(self, group: str) -> Usage | None:
-        """Return what a group has used; None when it is not there."""
+        """Return a cgroup's resource usage, or None if it does not exist."""
         ...
 
     def stalls(self, group: str) -> Stalls:
-        """Return how long a group had to wait; nothing where the kernel does not count that."""
+        """Return a cgroup's pressure stall information (PSI); empty if unsupported."""
         ...
 
     def doors(self, group: str) -> list[str]:
-        """Return the files into which a process writes itself to belong to a group."""
+        """Return the `cgroup.procs` files that a process writes its PID to in order to join."""
         ...
 
     def kills(self, group: str) -> str:
-        """Return the file that counts, at `oom_kill`, who was ended for want of memory."""
+        """Return the path of the file that has the cgroup's `oom_kill` counter."""
         ...
 
     def of(self, pid: int) -> str:
-        """Return the group of a process; empty when it is gone."""
+        """Return the cgroup of a process; empty if the process has exited."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """Where a hierarchy is, and which of its groups is the first to be seen there."""
+    """The mount point of a hierarchy, and the cgroup that is mounted there."""
 
     path: Path
     root: str = "/"
 
 
 class V2:
-    """One hierarchy for everything."""
+    """The unified hierarchy of cgroup v2."""
 
     def __init__(self, mount: Mount) -> None:
         self._mount = mount
 
     def make(self, group: str, values: Values) -> None:
-        """Make a group with all above it, or bring it up to date."""
         path = self._mount.path
         for name in filter(None, group.split("/")):
             offered = _read(path / "cgroup.controllers").split()
@@ -129,7 +131,10 @@ class V2:
         self.change(group, values)
 
     def _enable(self, path: Path, controller: str) -> None:
-        """Pass a controller on. The cgroup of a container or a scope must first be emptied."""
+        """Enable a controller for child cgroups.
+
+        The cgroup of a container or a systemd scope must be emptied first.
+        """
         must_be_empty = path == self._mount.path and (path / "cgroup.type").exists()
         until_s = time.monotonic() + ENDING_S
         while True:
@@ -143,11 +148,9 @@ class V2:
                 time.sleep(LOOK_S)
 
     def missing_controllers(self) -> set[str]:
-        """Return those of cpu and memory that cannot be limited."""
         return missing_controllers(self._mount.path)
 
     def change(self, group: str, values: Values) -> None:
-        """Give other settings to a group that is there."""
         path = _at(self._mount, group)
         has = _read(path / "cgroup.controllers").split()
         for each in settings_v2(values):
@@ -155,42 +158,33 @@ class V2:
                 _write(path, each)
 
     def remove(self, group: str) -> None:
-        """Remove a group and all below it, and end what still runs there."""
         _remove([_at(self._mount, group)])
 
     def below(self, group: str) -> set[str]:
-        """Return the names of the groups in a group; none if it does not exist."""
         return _groups(_at(self._mount, group))
 
     def directory(self, group: str) -> Path:
-        """Return where a group is."""
         return _at(self._mount, group)
 
     def has_processes(self, group: str) -> bool:
-        """Say whether anything runs in a group, or below it."""
         return _has_processes(_at(self._mount, group))
 
     def usage(self, group: str) -> Usage | None:
-        """Return what a group has used; None when it is not there."""
         path = _at(self._mount, group)
         said = {name: _read(path / name) for name in READ_V2}
         return usage_v2(said) if any(said.values()) else None
 
     def stalls(self, group: str) -> Stalls:
-        """Return how long a group had to wait; nothing where the kernel does not count that."""
         path = _at(self._mount, group)
         return stalls_of({kind: _read(path / f"{kind}.pressure") for kind in KINDS})
 
     def doors(self, group: str) -> list[str]:
-        """Return the files into which a process writes itself to belong to a group."""
         return [str(_at(self._mount, group) / PROCESSES)]
 
     def kills(self, group: str) -> str:
-        """Return the file that counts, at `oom_kill`, who was ended for want of memory."""
         return str(_at(self._mount, group) / "memory.events")
 
     def of(self, pid: int) -> str:
-        """Return the group of a process; empty when it is gone."""
         for line in (told(pid, "cgroup") or "").splitlines():
             number, _, path = line.split(":", 2)
             if number == "0":
@@ -199,14 +193,13 @@ class V2:
 
 
 class V1:
-    """A hierarchy for each controller, or for a few together; a group is in all of them."""
+    """Cgroup v1: one hierarchy per set of controllers; a cgroup exists in all of them."""
 
     def __init__(self, mounts: Mapping[str, Mount]) -> None:
         self._mounts = mounts
-        """By controller, and by `name=systemd` and its like, which limit nothing."""
+        """Keyed by controller, or by named hierarchy such as `name=systemd`."""
 
     def make(self, group: str, values: Values) -> None:
-        """Make a group with all above it, or bring it up to date."""
         for controller in CONTROLLERS:
             if controller in self._mounts:
                 _at(self._mounts[controller], group).mkdir(parents=True, exist_ok=True)
@@ -216,35 +209,28 @@ class V1:
         self.change(group, values)
 
     def change(self, group: str, values: Values) -> None:
-        """Give other settings to a group that is there."""
         for each in settings_v1(values):
             if each.controller in self._mounts:
                 _write(_at(self._mounts[each.controller], group), each)
 
     def missing_controllers(self) -> set[str]:
-        """Return those of cpu and memory that cannot be limited."""
         return {"cpu", "memory"} - self._mounts.keys()
 
     def remove(self, group: str) -> None:
-        """Remove a group and all below it, and end what still runs there."""
-        # `directory` goes after those of the other controllers: its lock protects them all.
+        # `directory` is removed last: its lock also protects those of the other controllers.
         paths = (_at(mount, group) for mount in self._distinct())
         _remove(sorted(paths, key=self.directory(group).__eq__))
 
     def below(self, group: str) -> set[str]:
-        """Return the names of the groups in a group; none if it does not exist."""
         return {name for mount in self._distinct() for name in _groups(_at(mount, group))}
 
     def directory(self, group: str) -> Path:
-        """Return where a group is first."""
         return min(_at(self._mounts[name], group) for name in CONTROLLERS if name in self._mounts)
 
     def has_processes(self, group: str) -> bool:
-        """Say whether anything runs in a group, or below it, in any of the hierarchies."""
         return any(_has_processes(_at(mount, group)) for mount in self._distinct())
 
     def usage(self, group: str) -> Usage | None:
-        """Return what a group has used; None when it is not there."""
         said = {
             name: _read(_at(self._mounts[controller], group) / name)
             for controller, name in READ_V1
@@ -253,24 +239,21 @@ class V1:
         return usage_v1(said, TICKS_PER_S) if any(said.values()) else None
 
     def stalls(self, group: str) -> Stalls:
-        """Return nothing: version 1 does not count that."""
+        """Return an empty result: cgroup v1 has no PSI."""
         return {}
 
     def doors(self, group: str) -> list[str]:
-        """Return the files into which a process writes itself to belong to a group."""
         paths = {_at(self._mounts[name], group) for name in CONTROLLERS if name in self._mounts}
         if IO_V1 in self._mounts and (io := _at(self._mounts[IO_V1], group)).is_dir():
             paths.add(io)
         return sorted(str(path / PROCESSES) for path in paths)
 
     def kills(self, group: str) -> str:
-        """Return the file that counts, at `oom_kill`, who was ended for want of memory."""
         if "memory" not in self._mounts:
             return ""
         return str(_at(self._mounts["memory"], group) / "memory.oom_control")
 
     def of(self, pid: int) -> str:
-        """Return the group of a process; empty when it is gone."""
         for line in (told(pid, "cgroup") or "").splitlines():
             _, controllers, path = line.split(":", 2)
             if "cpuacct" in controllers.split(",") and "cpuacct" in self._mounts:
@@ -282,7 +265,7 @@ class V1:
 
 
 def find(mountinfo: str) -> Hierarchy:
-    """Return the hierarchy that a /proc/self/mountinfo tells of. Raises Unavailable."""
+    """Find the cgroup hierarchy in the text of /proc/self/mountinfo. Raises Unavailable."""
     first: dict[str, Mount] = {}
     second: Mount | None = None
     for line in mountinfo.splitlines():
@@ -306,7 +289,7 @@ def _at(mount: Mount, group: str) -> Path:
 
 
 def _relative(mount: Mount, path: str) -> str:
-    """Return a group as it is named here: a container may see a part of a hierarchy only."""
+    """Return a cgroup path relative to the mount; a container may see only a subtree."""
     return path if mount.root == "/" else path.removeprefix(mount.root) or "/"
 
 
@@ -314,7 +297,7 @@ def _write(path: Path, setting: Setting) -> None:
     try:
         (path / setting.file).write_text(setting.text)
     except FileNotFoundError:
-        if path.is_dir():  # a kernel without this limit, such as one of swap
+        if path.is_dir():  # the kernel lacks this setting, such as the swap limit
             return
         raise
     except OSError as error:
@@ -327,7 +310,7 @@ def _read(path: Path) -> str:
     except (FileNotFoundError, NotADirectoryError):
         return ""
     except OSError as error:
-        if error.errno in (errno.ENODEV, errno.EOPNOTSUPP):  # it is being removed
+        if error.errno in (errno.ENODEV, errno.EOPNOTSUPP):  # the cgroup is being removed
             return ""
         raise
 
@@ -352,7 +335,7 @@ def _has_processes(path: Path) -> bool:
 
 
 def _remove(paths: Iterable[Path]) -> None:
-    """Remove groups, deepest first; whoever runs there is ended, and waited for."""
+    """Remove cgroups, deepest first; kill their processes and wait for them to exit."""
     until_s = time.monotonic() + ENDING_S
     for path in [each for top in paths for each in _deepest_first(top)]:
         while True:
@@ -364,7 +347,7 @@ def _remove(paths: Iterable[Path]) -> None:
                 if error.errno != errno.EBUSY or time.monotonic() > until_s:
                     raise
                 _kill(path)
-                time.sleep(LOOK_S)  # version 1 tells nobody when a group has become empty
+                time.sleep(LOOK_S)  # cgroup v1 has no notification that a cgroup is empty
                 continue
             break
 

@@ -1,7 +1,7 @@
 """Removes the cgroups left by agents that never restarted; the host's next agent does this.
 
-An agent locks the directory of its root, and the kernel lets go of that however the agent ends. Its
-containers outlive it: where one still runs, all stays.
+An agent locks its root cgroup's directory, and the kernel releases the lock however the agent
+exits. Containers outlive their agent, so a root with running processes is kept.
 """
 
 import os
@@ -16,7 +16,7 @@ from ..images.folders import ALONE, SHARED, lock
 from .hierarchy import Hierarchy
 
 ROOT: Final = re.compile(r"pybernetes-.+-[0-9a-f]{10}")
-"""What agents call their roots, unless their settings name another."""
+"""The default name of an agent's root cgroup."""
 
 
 log = get_logger("cgroups")
@@ -41,11 +41,11 @@ def hold(hierarchy: Hierarchy, root: str) -> int:
 
 
 def clear(hierarchy: Hierarchy) -> None:
-    """Remove the roots that nobody holds and in which nothing runs."""
+    """Remove the root cgroups that are unlocked and have no processes."""
     for name in filter(ROOT.fullmatch, hierarchy.below("/")):
         held = lock(hierarchy.directory(name), ALONE)
         if held is None:
-            continue  # its agent lives
+            continue  # its agent is running
         try:
             if not hierarchy.has_processes(name):
                 hierarchy.remove(name)

@@ -1,6 +1,6 @@
 """The cgroups of one node's pods, under a root cgroup that belongs to that node alone.
 
-Nothing is noted anywhere: the groups that are there say which pods they are of.
+There is no state file: the name of each cgroup identifies its pod.
 """
 
 import asyncio
@@ -57,7 +57,7 @@ log = get_logger("cgroups")
 
 
 class PodGroups:
-    """Makes, reads and removes them; where there can be none, pods run without limits."""
+    """Manages pod cgroups. If cgroups are unavailable, pods run without limits."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class PodGroups:
         why_not: str = "",
         held: int | None = None,
     ) -> None:
-        """`held` is what keeps others from clearing the root away."""
+        """`lock_fd` holds the lock that stops other agents from removing the root cgroup."""
         self._hierarchy = hierarchy
         self._held = held
         self._root = root
@@ -75,18 +75,18 @@ class PodGroups:
         self._pids = max(0, settings.pod_pids_limit)
         self._said: dict[str, Values] = {}
         self._followed: dict[str, tuple[int, bool]] = {}
-        """The generations of pods whose groups are up to date, and whether a resize waited."""
+        """By pod UID: the generation last applied, and whether a resize was pending."""
         self._settings = settings
         self.machine_bytes = memory_of(MEMINFO.read_text()).total_kib * KIB
         self.memory_bytes = self.machine_bytes - int(reserved("memory", settings))
-        """What all pods together may take."""
+        """Memory available to all pods together."""
         self.timings = Timings(DEFAULT_BUCKETS_S)
-        """Of the operations on the cgroups of pods and QoS classes."""
+        """Durations of operations on the cgroups of pods and QoS classes."""
         self.why_not = why_not
-        """Why nothing is limited here; empty where it is."""
+        """Why limits are not enforced; empty if they are."""
 
     def not_enforced(self, pod_group: str, limits: Limits) -> str:
-        """Return which of a container's limits have no effect, and why; empty if all have."""
+        """Describe which of a container's limits are not enforced; empty if all are."""
         amounts = {"cpu": limits.cpu_milli, "memory": limits.memory_bytes}
         ignored = [name for name, amount in amounts.items() if amount]
         why = self.why_not or "the pod has no cgroup"
@@ -98,7 +98,7 @@ class PodGroups:
         return f"{' and '.join(ignored)} limits are not enforced: {why}" if ignored else ""
 
     def limit_all(self) -> None:
-        """Keep all pods together out of what is reserved for the node's own programs."""
+        """Enforce node allocatable: keep pods out of the reserved resources."""
         if self._hierarchy is None or self.why_not:
             return
         milli = (os.cpu_count() or 1) * MILLI - int(reserved("cpu", self._settings) * MILLI)
@@ -108,11 +108,11 @@ class PodGroups:
         )
         try:
             self._hierarchy.make(f"{self._root}/{PODS}", values)
-        except OSError as error:  # pods take more than that already: evictions will end some
+        except OSError as error:  # pods already use more than that; eviction will reduce it
             log.warning("cannot enforce reserved resources yet", why=str(error))
 
     def make(self, pod: Pod) -> str:
-        """Make a pod's group, or bring it up to date; return it, if there is one."""
+        """Create or update a pod's cgroup; return its path, or "" without cgroups."""
         if self._hierarchy is None or self.why_not:
             return ""
         group = f"{self._root}/{pod_path(pod)}"
@@ -121,9 +121,9 @@ class PodGroups:
         return group
 
     def follow(self, pod: Pod) -> None:
-        """Bring a pod's group, if it has one, up to date as far as its containers let us.
+        """Update a pod's cgroup, if it has one, as far as its containers' limits allow.
 
-        They may not have more than it: it grows before they do, and shrinks after them.
+        Container limits may not exceed the pod's, so the pod's grow first and shrink last.
         """
         if self._hierarchy is None or self.why_not:
             return
@@ -137,7 +137,7 @@ class PodGroups:
         except FileNotFoundError:
             return
         except OSError as error:
-            if error.errno == errno.ENODEV:  # it is being removed
+            if error.errno == errno.ENODEV:  # the cgroup is being removed
                 return
             if error.errno not in (errno.EINVAL, errno.EBUSY):
                 raise
@@ -148,7 +148,7 @@ class PodGroups:
             )
 
     def remove(self, uid: str) -> None:
-        """Remove a pod's group with all that still runs there, whatever its class was."""
+        """Remove a pod's cgroup from any QoS class, killing its remaining processes."""
         if self._hierarchy is not None and not self.why_not:
             for parent in CLASSES:
                 group = f"{self._root}/{parent}/{_POD}{uid}"
@@ -157,13 +157,13 @@ class PodGroups:
                     self._hierarchy.remove(group)
 
     def remove_all(self) -> None:
-        """Remove all groups of this node, and be done."""
+        """Remove all cgroups of this node and release the lock."""
         if self._hierarchy is not None and not self.why_not:
             self._hierarchy.remove(self._root)
         self._let_go()
 
     def leave(self) -> None:
-        """Leave nothing behind, unless there are pods: they run on without us."""
+        """Release the lock; remove the cgroups unless there are pods, which keep running."""
         if self.uids():
             self._let_go()
         else:
@@ -175,7 +175,7 @@ class PodGroups:
             self._held = None
 
     def uids(self) -> set[str]:
-        """Return the uids of all pods that have a group."""
+        """Return the UIDs of all pods that have a cgroup."""
         if self._hierarchy is None:
             return set()
         parents = (self._hierarchy.below(f"{self._root}/{parent}") for parent in CLASSES)
@@ -183,13 +183,13 @@ class PodGroups:
         return {name.removeprefix(_POD) for name in names if name.startswith(_POD)}
 
     async def run(self, pods: Callable[[], Iterable[Pod]]) -> None:
-        """Follow the pods there are, for ever."""
+        """Keep the pods' cgroups up to date until cancelled."""
         while not self.why_not and self._hierarchy is not None:
             await in_thread(self._follow_all, [each for each in pods() if not is_over(each)])
             await asyncio.sleep(FOLLOW_S)
 
     def _follow_all(self, pods: Sequence[Pod]) -> None:
-        """Bring those up to date that have changed since we last looked, or while nobody did."""
+        """Update the cgroups of pods that changed since the last sync or during a restart."""
         seen = {each.metadata.uid: (each.metadata.generation, is_pending(each)) for each in pods}
         if seen == self._followed:
             return
@@ -200,7 +200,7 @@ class PodGroups:
         self._followed = seen
 
     def _weigh(self, pods: Iterable[Pod]) -> None:
-        """Give the classes their shares of the processors, for the pods there are."""
+        """Update the CPU shares of the QoS class cgroups for the current pods."""
         if self._hierarchy is None:
             return
         for name, values in class_values(pods).items():
@@ -210,9 +210,9 @@ class PodGroups:
                 self._said[name] = values
 
     def place(self, pod_group: str, container: str, limits: Limits) -> dict[str, Any]:
-        """Make the group of a container that is about to start; that of its last run is removed.
+        """Create the cgroup of a container that is about to start, replacing its previous one.
 
-        Return what its shim needs to know, and what it will be limited to.
+        Return the cgroup files and limits for the shim's spec.
         """
         if self._hierarchy is None or not pod_group:
             return {}
@@ -226,22 +226,22 @@ class PodGroups:
         }
 
     def resize(self, pod_group: str, container: str, limits: Limits) -> None:
-        """Give a running container other limits."""
+        """Update the limits of a running container."""
         if self._hierarchy is not None:
             values = container_values(limits, self._period_us)
             self._hierarchy.change(f"{pod_group}/{container}", values)
 
     def usage(self, run: ContainerRun) -> Usage | None:
-        """Return what a container that runs has used; None where nobody counts."""
+        """Return a running container's resource usage, or None if unavailable."""
         group = self._group_of(run)
         return self._hierarchy.usage(group) if self._hierarchy and group else None
 
     def stalls(self, pod: Pod) -> Stalls:
-        """Return how long a pod had to wait for what others had."""
+        """Return a pod's pressure stall information (PSI)."""
         return self._hierarchy.stalls(f"{self._root}/{pod_path(pod)}") if self._hierarchy else {}
 
     def _group_of(self, run: ContainerRun) -> str:
-        """Return the group that a container has for itself; empty if it has none."""
+        """Return the container's dedicated cgroup; empty if it has none."""
         if self._hierarchy is None or not run.pid:
             return ""
         group = self._hierarchy.of(run.pid)
@@ -249,18 +249,18 @@ class PodGroups:
         return group if is_its_own else ""
 
     def usage_of_pod(self, pod: Pod) -> Usage | None:
-        """Return what a pod has used as a whole; None where nobody counts."""
+        """Return a pod's total resource usage, or None if unavailable."""
         if self._hierarchy is None:
             return None
         return self._hierarchy.usage(f"{self._root}/{pod_path(pod)}")
 
     def usage_of_all(self) -> Usage | None:
-        """Return what all pods have used; None where nobody counts."""
+        """Return the total resource usage of all pods, or None if unavailable."""
         return self._hierarchy.usage(f"{self._root}/{PODS}") if self._hierarchy else None
 
 
 def open_groups(config: Config, settings: Settings) -> PodGroups:
-    """Return the groups of this node; where there can be none, the log says why."""
+    """Set up this node's cgroups; log the reason if they are unavailable."""
     root = settings.cgroup_root.rstrip("/") or _own_root(config)
     hierarchy, why_not, held = None, "", None
     if config.runtime == "fake":
@@ -287,6 +287,6 @@ def _scope() -> Hierarchy:
 
 
 def _own_root(config: Config) -> str:
-    """Return a name that no other node of this machine has."""
+    """Return a root cgroup name that is unique among the nodes of this host."""
     digest = hashlib.sha256(str(config.data_dir.absolute()).encode()).hexdigest()[:10]
     return f"/pybernetes-{config.node_name}-{digest}"

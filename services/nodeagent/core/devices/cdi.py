@@ -13,12 +13,12 @@ from ..pods.environment import ConfigError
 
 FAILED = "CDI device injection failed"
 REFUSED = ("hooks", "intelRdt", "netDevices")
-"""What only a runtime can do that reads these files itself."""
+"""Edits that only a CDI-aware runtime can apply."""
 
 
 @dataclass(frozen=True, slots=True)
 class HostPath:
-    """Something of the node that a container sees."""
+    """A host path that is mounted into a container."""
 
     source: str
     target: str
@@ -27,15 +27,15 @@ class HostPath:
 
 @dataclass(slots=True)
 class Edits:
-    """What is added to a container for its devices."""
+    """The container edits that a container's devices require."""
 
     env: dict[str, str] = field(default_factory=dict)
     mounts: list[HostPath] = field(default_factory=list)
     devices: dict[str, str] = field(default_factory=dict)
-    """Paths in the container, and what they are on the node."""
+    """Maps device paths in the container to paths on the host."""
     groups: list[int] = field(default_factory=list)
     default_env: dict[str, str] = field(default_factory=dict)
-    """Variables that the container's own override."""
+    """Environment variables that the container's `env` overrides."""
     annotations: dict[str, str] = field(default_factory=dict)
     """For a CRI runtime."""
     names: list[str] = field(default_factory=list)
@@ -43,9 +43,9 @@ class Edits:
 
 
 def edits(names: Iterable[str], files: Iterable[Json], found: Edits | None = None) -> Edits:
-    """Return what devices of such names mean, as `vendor.com/class=name`. Raises ConfigError.
+    """Resolve CDI device names (`vendor.com/class=name`) to edits. Raises ConfigError.
 
-    It is added to `found`. Of two files that have the same device the later one counts.
+    The edits are added to `found`. If two spec files define a device, the later one wins.
     """
     known = {
         f"{file.get('kind')}={device.get('name')}": (file, device)
@@ -58,7 +58,7 @@ def edits(names: Iterable[str], files: Iterable[Json], found: Edits | None = Non
         if name not in known:
             raise ConfigError(f"{FAILED}: unresolvable CDI devices {name}")
         for part in known[name]:
-            if all(part is not each for each in done):  # what is said of all devices counts once
+            if all(part is not each for each in done):  # apply spec-wide edits only once
                 done.append(part)
                 _add(found, name, part.get("containerEdits") or {})
     return found

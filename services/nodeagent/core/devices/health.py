@@ -23,7 +23,7 @@ class PreparedDevice:
 
     key: DeviceKey
     requests: tuple[str, ...] = ()
-    """Empty: it serves all."""
+    """Empty if the device applies to all requests."""
     cdi_name: str = ""
 
 

@@ -10,7 +10,7 @@ from pybernetes.machinery import device_claims
 
 
 def requests(pod: Pod, container: Container) -> Iterator[tuple[str, str]]:
-    """Yield the claims of which a container gets devices, each with a request; "": with all."""
+    """Yield (ResourceClaim name, request) for a container's devices; "" means all requests."""
     entries = {each.name: each for each in pod.spec.resource_claims}
     for wanted in container.resources.claims if container.resources else ():
         entry = entries.get(wanted.name)

@@ -12,7 +12,7 @@ VERBS: Final = {
     "PATCH": "patch",
     "DELETE": "delete",
 }
-"""Other methods have none, and nobody but who may do everything is allowed them."""
+"""Other methods map to no verb, so only a wildcard RBAC rule allows them."""
 
 FINE_GRAINED: Final = {
     "/pods": "pods",
@@ -20,7 +20,7 @@ FINE_GRAINED: Final = {
     "/configz": "configz",
     "/runningpods": "pods",
 }
-"""Paths for which a right of their own is enough, or that to the whole API."""
+"""Paths authorized by either their own subresource or `nodes/proxy`."""
 
 COARSE: Final = {
     "/stats": "stats",
@@ -30,13 +30,13 @@ COARSE: Final = {
     "/statusz": "statusz",
     "/flagz": "configz",
 }
-"""Paths for which nothing but their own right counts."""
+"""Paths authorized only by their own subresource."""
 
 WHOLE: Final = "proxy"
 
 
 def subresources(path: str) -> tuple[str, ...]:
-    """Return the subresources of which the caller must have one, the first tried first."""
+    """Return the subresources that can authorize a path, in the order to check them."""
     own = next((name for top, name in FINE_GRAINED.items() if _is_below(path, top)), None)
     other = next((name for top, name in COARSE.items() if _is_below(path, top)), WHOLE)
     return (other,) if own is None else (own, other)

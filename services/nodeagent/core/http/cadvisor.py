@@ -1,7 +1,8 @@
 """`/metrics/cadvisor`: cAdvisor metrics of the node, its pods and their containers. Pure.
 
-Series that have an `image` are about a container; those with just a `pod`, about all of it; those
-whose `id` is `/`, about the node.
+Series with an `image` label describe a container, series with only `pod` a whole pod, and series
+with `id="/"` the node.
+
 Source: cAdvisor, metrics/prometheus.go, with the labels that the kubelet sets.
 """
 
@@ -41,7 +42,7 @@ USED: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
     "oom_events_total": ("Number of OOM kills.", lambda it: it.oom_kills),
     "threads": ("Number of threads.", lambda it: it.pids),
 }
-"""What is told of everything, by the name behind `container_`."""
+"""Metrics reported for every cgroup, keyed by name without the `container_` prefix."""
 
 THROTTLED: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
     "cpu_cfs_periods_total": ("Elapsed CFS periods.", lambda it: it.periods),
@@ -54,7 +55,7 @@ THROTTLED: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
         lambda it: it.throttled_ns / NANOS,
     ),
 }
-"""What is told of those whose processor time is limited."""
+"""Metrics reported for cgroups that have a CPU limit."""
 
 NETWORK: Final = {
     "receive_bytes_total": "rx_bytes",
@@ -77,16 +78,16 @@ DISK: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group:
-    """Something for which the kernel counts."""
+    """The labels and usage of one cgroup: a container, a pod or the node."""
 
     labels: Sequence[str]
     """Values of `LABELS`."""
     usage: Usage
     began_at: datetime
     limits: Limits | None = None
-    """Of a container."""
+    """Set only for containers."""
     traffic: Sequence[Traffic] = field(default=())
-    """Of a pod with a network of its own, and of the node."""
+    """Set for the node, and for pods with their own network namespace."""
 
 
 def groups_of(
@@ -117,7 +118,7 @@ def groups_of(
 
 
 def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
-    """Yield all that is counted."""
+    """Yield the CPU, memory, limit and network metric families."""
     yield Family(
         "container_cpu_usage_seconds_total",
         "Cumulative CPU time.",
@@ -165,7 +166,7 @@ def disk_metrics(groups: Sequence[Group], devices: Mapping[str, str]) -> Iterato
 def machine_metrics(
     cpus: int, memory_bytes: int, swap_bytes: int, kernel: str, os_image: str
 ) -> Iterator[Family]:
-    """Yield what the machine has."""
+    """Yield the `machine_*` and version metric families."""
     for name, help, value in (
         ("cpu_cores", "Processors.", cpus),
         ("memory_bytes", "Memory.", memory_bytes),

@@ -15,7 +15,7 @@ NANOS: Final = 1_000_000_000
 
 
 def configuration(config: Config, settings: Settings) -> Json:
-    """Return what is in force: settings of the node's file, and what its flags say."""
+    """Return the effective configuration, merged from the config file and the flags."""
     host, _, port = config.listen.rpartition(":")
     own = _spelled(settings)
     if settings.eviction_hard is None:
@@ -52,7 +52,7 @@ def configuration(config: Config, settings: Settings) -> Json:
 
 
 def _spelled(settings: msgspec.Struct) -> Json:
-    """Return fields as they stand in a file: times and sizes with their units."""
+    """Return the fields as a config file has them: durations and sizes with units."""
     told = msgspec.to_builtins(settings, enc_hook=str)
     own: Json = {name: value for name, value in told.items() if value is not None}
     for field in msgspec.structs.fields(settings):

@@ -1,7 +1,7 @@
 """Metric families, and their Prometheus text format. Pure.
 
-A full node has thousands of numbers for a few hundred combinations of labels, each of which is
-written once.
+A full node has thousands of samples for a few hundred label sets, so each label set is formatted
+only once.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,13 +12,13 @@ MILLIS: Final = 1000
 
 
 class Family(NamedTuple):
-    """One metric; a name that ends in `_total` is of a counter."""
+    """A metric family; names that end in `_total` are counters."""
 
     name: str
     help: str
     labels: Sequence[str]
     values: Sequence[tuple[Sequence[str], float, float | None]]
-    """Labels, number, and when it was measured, in seconds since 1970; None: now."""
+    """Samples: label values, value, and Unix timestamp in seconds (None means now)."""
 
 
 def text_of(families: Iterable[Family]) -> bytes:

@@ -14,18 +14,17 @@ from ..pods.observed import Observed
 
 
 def pod_list(pods: Iterable[Json]) -> Json:
-    """Return a PodList of these."""
     return {"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": list(pods)}
 
 
 def as_told(pod: Pod) -> Json:
-    """Return a pod as an item of a list."""
+    """Return a pod as a list item, without apiVersion and kind."""
     tree: Json = msgspec.to_builtins(pod)
     return {key: value for key, value in tree.items() if key not in ("apiVersion", "kind")}
 
 
 def as_running(pod: Pod, observed: Observed) -> Json | None:
-    """Return what of a pod runs, as the runtime has it; None: nothing does."""
+    """Return a pod's running containers as the runtime reports them; None if there are none."""
     running = [
         {"name": run.name, "image": run.image, "resources": {}} for run in observed.running()
     ]

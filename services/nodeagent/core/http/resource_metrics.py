@@ -15,13 +15,13 @@ LABELS: Final = {
     "container": ("container", "pod", "namespace"),
     "pod": ("pod", "namespace"),
 }
-"""What is measured, and how it is told apart."""
+"""Label names for each metric scope."""
 
 Measured = NodeStats | PodStats | ContainerStats
 
 
 def resource_metrics(seen: Summary) -> Iterator[Family]:
-    """Yield processor time, memory and swap of the node, its pods and their containers."""
+    """Yield CPU, memory and swap usage of the node, its pods and their containers."""
     all_of: dict[str, list[tuple[Sequence[str], Measured]]] = {"node": [((), seen.node)]}
     all_of["pod"] = [((pod.pod_ref.name, pod.pod_ref.namespace), pod) for pod in seen.pods]
     all_of["container"] = [

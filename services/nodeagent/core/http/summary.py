@@ -4,7 +4,7 @@ from ..node.stats import ContainerStats, NodeStats, PodStats, Summary
 
 
 def cpu_and_memory(seen: Summary) -> Summary:
-    """Return nothing but processor time, memory, and swap, which is of the same use."""
+    """Return a summary with only CPU, memory and swap statistics."""
     node = seen.node
     return Summary(
         node=NodeStats(

@@ -17,11 +17,11 @@ TOLD: Final = {
     "inodes_free": "Free inodes in the volume.",
     "inodes_used": "Used inodes in the volume.",
 }
-"""By the names in `VolumeCapacity`, and behind `kubelet_volume_stats_`."""
+"""Help texts by `VolumeCapacity` field; the metric prefix is `kubelet_volume_stats_`."""
 
 
 class VolumeCapacity(NamedTuple):
-    """What a file system has, and what is left of it."""
+    """The capacity and usage of a file system."""
 
     capacity_bytes: int
     available_bytes: int
@@ -31,12 +31,11 @@ class VolumeCapacity(NamedTuple):
 
     @property
     def inodes_used(self) -> int:
-        """How many files there are."""
         return self.inodes - self.inodes_free
 
 
 def volume_metrics(claims: Mapping[tuple[str, str], VolumeCapacity]) -> Iterator[Family]:
-    """Yield the figures of claims, which are known by namespace and name."""
+    """Yield the usage metrics of PVCs, which are keyed by namespace and name."""
     for name, help in TOLD.items():
         values = [(labels, float(getattr(room, name)), None) for labels, room in claims.items()]
         yield Family(f"kubelet_volume_stats_{name}", help, LABELS, values)

@@ -1,6 +1,6 @@
 """Applies an image's configuration to a container. Pure.
 
-Source: OCI image specification, config.md; kubelet and Docker for who overrides whom.
+Source: OCI image specification, config.md; kubelet and Docker for the precedence rules.
 """
 
 import posixpath
@@ -14,22 +14,22 @@ STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Configuration:
-    """How an image wants to be run."""
+    """The execution parameters in an image's config."""
 
     entrypoint: tuple[str, ...] = ()
     command: tuple[str, ...] = ()
     env: Mapping[str, str]
     working_dir: str = ""
     user: str = ""
-    """`name`, `uid`, `name:group`, ...: looked up in the image's own files."""
+    """`name`, `uid`, `name:group`, ...; resolved in the image's passwd and group files."""
     stop_signal: str = ""
-    """As `SIGQUIT`; empty: SIGTERM."""
+    """For example `SIGQUIT`; empty means SIGTERM."""
     volumes: tuple[str, ...] = ()
-    """Directories whose files are not the image's to keep."""
+    """Directories that the image declares as volumes."""
 
 
 def configuration(tree: Any) -> Configuration:
-    """Read the configuration of an image; what is missing or malformed is as if it were not set."""
+    """Parse an image config; missing or malformed fields count as unset."""
     given = tree.get("config") if isinstance(tree, Mapping) else None
     told: Mapping[str, Any] = given if isinstance(given, Mapping) else {}
     volumes = told.get("Volumes")
@@ -45,14 +45,14 @@ def configuration(tree: Any) -> Configuration:
 
 
 def arguments(image: Configuration, command: Sequence[str], args: Sequence[str]) -> list[str]:
-    """Return the words of a container's program: a command of the pod's own replaces all."""
+    """Return a container's argv; `command` replaces both ENTRYPOINT and CMD."""
     if command:
         return [*command, *args]
     return [*image.entrypoint, *(args or image.command)]
 
 
 def own_volumes(image: Configuration, mounted: Sequence[str]) -> list[str]:
-    """Return the image's volumes at which the pod mounts nothing."""
+    """Return the image's volumes that no pod volume is mounted over."""
     taken = {posixpath.normpath(each) for each in mounted}
     wanted = {posixpath.normpath("/" + each.lstrip("/")) for each in image.volumes}
     return sorted(wanted - taken - {"/"})
@@ -63,7 +63,7 @@ def _texts(value: Any) -> tuple[str, ...]:
 
 
 def _signal(text: str) -> str:
-    """Spell a signal in full; numbers stay."""
+    """Normalize a signal name to `SIG...`; numbers are unchanged."""
     if not text or text.isdecimal():
         return text
     name = text.upper()

@@ -13,31 +13,31 @@ from ..pods.observed import Image
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """When images are removed, and how many."""
+    """Thresholds for image garbage collection."""
 
     high_percent: int = 85
-    """Of the disk: from here on images are removed ..."""
+    """Disk usage at which garbage collection starts."""
     low_percent: int = 80
-    """... until it is used no more than this."""
+    """Disk usage at which garbage collection stops."""
     age_min: timedelta = timedelta(minutes=2)
-    """An image that came later may be about to be used."""
+    """Younger images are kept because they may be about to be used."""
 
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """How full the disk is that holds the images."""
+    """Size and free space of the image file system."""
 
     size_bytes: int
     free_bytes: int
 
     @property
     def used_percent(self) -> int:
-        """As the kubelet rounds it."""
+        """Disk usage, rounded as in the kubelet."""
         return 100 - self.free_bytes * 100 // self.size_bytes if self.size_bytes else 0
 
 
 def surplus_bytes(disk: Disk, policy: Policy) -> int:
-    """Return how much has to be freed; nothing below the upper threshold."""
+    """Return the number of bytes to free; 0 below the high threshold."""
     if disk.used_percent < policy.high_percent:
         return 0
     return max(0, disk.size_bytes * (100 - policy.low_percent) // 100 - disk.free_bytes)
@@ -50,9 +50,9 @@ def removable(
     policy: Policy,
     now: datetime,
 ) -> Sequence[Image]:
-    """Return the images that may go, those that nobody has used for longest first.
+    """Return the images that may be deleted, least recently used first.
 
-    `in_use` are ids; an image that has not been seen before has only just come.
+    `in_use` holds image IDs. An image missing from `first_seen` counts as new.
     """
     used = frozenset(in_use)
     old = [

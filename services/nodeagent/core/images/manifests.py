@@ -1,7 +1,7 @@
 """Parses the image manifests of a registry. Pure.
 
 Source: OCI image specification, manifest.md, image-index.md and config.md; Docker's schema 2
-differs in the names of its types only.
+differs only in its media types.
 """
 
 import hashlib
@@ -20,18 +20,18 @@ ACCEPTED = (
     "application/vnd.docker.distribution.manifest.v2+json",
 )
 LAYERS_MAX = 127
-"""As Docker has it; the kernel takes the names of somewhat more."""
+"""Docker's limit; the kernel accepts a few more."""
 NAME_CHARACTERS = 24
-"""Of a layer's directory: 96 bits of its chain id, and 127 of them fit into one mount option."""
+"""Length of a layer directory name: 96 bits of the chain ID; 127 fit into one mount option."""
 
 
 class ImageError(Exception):
-    """An image cannot be had; the text says why."""
+    """An image cannot be pulled or used; the message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class Blob:
-    """Something that is known by its digest."""
+    """A content descriptor: digest and size."""
 
     digest: str
     size: int
@@ -39,26 +39,26 @@ class Blob:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """The parts of one image."""
+    """The config and layers of one image."""
 
     config: Blob
     layers: tuple[Blob, ...]
-    """The lowest first."""
+    """Base layer first."""
 
     @property
     def size(self) -> int:
-        """How many bytes a registry has of it."""
+        """The image's size in the registry, in bytes."""
         return self.config.size + sum(each.size for each in self.layers)
 
 
 def check_layer_count(count: int) -> None:
-    """Raise ImageError for more layers than an overlay takes."""
+    """Raise ImageError if there are more layers than overlayfs can mount."""
     if count > LAYERS_MAX:
         raise ImageError(f"it has {count} layers, and at most {LAYERS_MAX} can be mounted")
 
 
 def choose(document: Any, machine: str) -> Blob | None:
-    """Return the manifest for a machine if this is a list of several; None: it is one itself."""
+    """Select the platform's manifest from an image index; None if `document` is no index."""
     listed = _mapping(document).get("manifests")
     if listed is None:
         return None
@@ -82,7 +82,7 @@ def choose(document: Any, machine: str) -> Blob | None:
 
 
 def parse(document: Any) -> Manifest:
-    """Return the parts of an image. Raises ImageError for what is none, or too large."""
+    """Parse an image manifest. Raises ImageError if it is invalid or has too many layers."""
     tree = _mapping(document)
     if tree.get("schemaVersion") == 1:
         raise ImageError("manifest schema version 1 is not supported")
@@ -94,7 +94,7 @@ def parse(document: Any) -> Manifest:
 
 
 def diff_ids(config: Any, layers: int) -> tuple[str, ...]:
-    """Return what an image's configuration says its layers are when unpacked, the lowest first."""
+    """Return the digests of the uncompressed layers from an image config, base layer first."""
     found = _mapping(_mapping(config).get("rootfs") or {}).get("diff_ids") or []
     ids = tuple(_digest(each) for each in _sequence(found))
     if len(ids) != layers:
@@ -105,7 +105,7 @@ def diff_ids(config: Any, layers: int) -> tuple[str, ...]:
 
 
 def layer_names(ids: Sequence[str]) -> tuple[str, ...]:
-    """Return the names of layers, each by all that is below it: its chain id."""
+    """Return the directory names of layers, derived from their chain IDs."""
     chain, names = "", []
     for each in ids:
         chain = digest_of(f"{chain} {each}".encode()) if chain else each
@@ -114,7 +114,6 @@ def layer_names(ids: Sequence[str]) -> tuple[str, ...]:
 
 
 def digest_of(data: bytes) -> str:
-    """Return how data is called."""
     return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 

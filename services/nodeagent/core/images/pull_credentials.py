@@ -16,12 +16,12 @@ from pybernetes.machinery.dataclass import dataclass
 from .references import HUB, Reference
 
 HUB_LOGIN = f"index.{HUB}"
-"""What Docker calls its own registry in a configuration."""
+"""The key for Docker Hub in a Docker config file."""
 
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """What a registry wants to know of whoever pulls."""
+    """Credentials for a registry."""
 
     user: str = ""
     password: str = ""
@@ -30,9 +30,9 @@ class Login:
 
 
 def logins_of(secrets: Iterable[Mapping[str, bytes]]) -> dict[str, tuple[Login, ...]]:
-    """Return what pull secrets know, by registry and path; what cannot be read is left out.
+    """Return the credentials in pull secrets by registry and path, skipping invalid entries.
 
-    Two secrets that speak of the same registry both count, the first one first.
+    Credentials from several secrets for the same registry are all kept, in order.
     """
     found: dict[str, tuple[Login, ...]] = {}
     for data in secrets:
@@ -53,14 +53,14 @@ def matching(image: Reference, logins: Mapping[str, Sequence[Login]]) -> tuple[L
 
 
 def key_of(login: Login | None) -> str:
-    """Return what tells a login from others and does not tell it; empty: none was needed."""
+    """Return a hash that identifies credentials; empty for an anonymous pull."""
     if login is None:
         return ""
     return hashlib.sha256("\0".join((login.user, login.password, login.token)).encode()).hexdigest()
 
 
 def may_use(keys: Iterable[str], logins: Iterable[Login]) -> bool:
-    """Say whether a pod may use an image that these keys have opened before.
+    """Return whether a pod may use an image that was pulled with these credential hashes.
 
     Source: Kubernetes, pkg/kubelet/images/pullmanager.
     """
@@ -68,7 +68,7 @@ def may_use(keys: Iterable[str], logins: Iterable[Login]) -> bool:
 
 
 def _entries(data: Mapping[str, bytes]) -> Mapping[str, Any]:
-    """Return the logins in a secret of one of the two types that Docker has had."""
+    """Return the entries of a `.dockerconfigjson` or legacy `.dockercfg` secret."""
     try:
         if ".dockerconfigjson" in data:
             tree = json.loads(data[".dockerconfigjson"]).get("auths")
@@ -94,7 +94,7 @@ def _login(entry: Mapping[str, Any]) -> Login | None:
 
 
 def _key(where: str) -> str:
-    """Return host and path of an address; Docker's first versions wrote theirs with a version."""
+    """Return a registry URL's host and path, without a legacy `v1/` or `v2/` prefix."""
     host, _, path = where.removeprefix("https://").removeprefix("http://").partition("/")
     if f"{path}/".startswith(("v1/", "v2/")):
         path = path[3:]
@@ -102,7 +102,7 @@ def _key(where: str) -> str:
 
 
 def _fits(key: str, name: str) -> bool:
-    """Compare host names part by part, in which there may be wildcards, and the begin of a path."""
+    """Match the host label by label, with wildcards, and the path by prefix."""
     wanted, _, prefix = key.partition("/")
     host, _, path = name.partition("/")
     parts, found = wanted.split("."), host.split(".")

@@ -23,10 +23,10 @@ _ID = re.compile("[a-f0-9]{64}")
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """An image's full name, with a tag or, if it is exactly one image, a digest."""
+    """A fully qualified image reference, with either a tag or a digest."""
 
     registry: str
-    """Host, and port if there is one, as `docker.io` or `localhost:5000`."""
+    """Host and optional port, such as `docker.io` or `localhost:5000`."""
     path: str
     tag: str = ""
     digest: str = ""
@@ -38,7 +38,7 @@ class Reference:
 
     @property
     def version(self) -> str:
-        """What to ask the registry for."""
+        """The digest or tag to request from the registry."""
         return self.digest or self.tag
 
     def __str__(self) -> str:
@@ -46,7 +46,7 @@ class Reference:
 
 
 def parse(text: str) -> Reference:
-    """Return what a name means; the digest, if it has one and a tag. Raises ValueError."""
+    """Parse an image reference; a digest takes precedence over a tag. Raises ValueError."""
     if _ID.fullmatch(text):
         raise ValueError(
             f"invalid repository name ({text}), cannot specify 64-byte hexadecimal strings"
@@ -68,7 +68,7 @@ def parse(text: str) -> Reference:
 
 
 def _split(text: str) -> tuple[str, str]:
-    """Return registry and rest: what is before the first slash is a host if it looks so."""
+    """Split off the registry, if the first path component looks like a host name."""
     host, slash, rest = text.partition("/")
     if not slash:
         return HUB, OFFICIAL + text

@@ -7,7 +7,7 @@ MODES = (AUTO, ALWAYS, NEVER)
 
 
 def mirrors(given: Sequence[str]) -> list[tuple[str, str]]:
-    """Read pairs of a registry and who has its images, too. Raises ValueError."""
+    """Parse `registry=mirror` pairs. Raises ValueError."""
     pairs = [each.partition("=")[::2] for each in given]
     for (registry, mirror), text in zip(pairs, given, strict=True):
         if not registry or not mirror or "/" in text:
@@ -19,10 +19,10 @@ def mirrors(given: Sequence[str]) -> list[tuple[str, str]]:
 
 
 def wants_image(mode: str, command: Sequence[str], *, is_here: bool, has_program: bool) -> bool:
-    """Say whether a container needs its image.
+    """Return whether a container runs from its image.
 
-    `auto` takes one that is here. One that is not it has pulled only for a container without a
-    command, or with one that this machine does not have.
+    `auto` uses an image that is present. It pulls one only if the container has no command or the
+    host lacks the command.
     """
     if mode == AUTO:
         return is_here or not command or not has_program

@@ -21,12 +21,12 @@ NODES: Final = "system:nodes"
 NODE: Final = "system:node:"
 RENEWED_FROM: Final = 0.7
 RENEWED_UNTIL: Final = 0.9
-"""A certificate is replaced when so much of its life is over; nodes choose different moments."""
+"""A certificate is rotated at a random point between these fractions of its lifetime."""
 
 
 @dataclass(frozen=True, slots=True)
 class Purpose:
-    """What a certificate is for."""
+    """The file name, signer and key usages of one kind of certificate."""
 
     file_name: str
     signer: str
@@ -38,19 +38,19 @@ CLIENT: Final = Purpose(
     "kubernetes.io/kube-apiserver-client-kubelet",
     ("digital signature", "client auth"),
 )
-"""Shows the API server which node this is."""
+"""Authenticates the node to the API server."""
 SERVING: Final = Purpose(
     "kubelet-server", "kubernetes.io/kubelet-serving", ("digital signature", "server auth")
 )
-"""Shows others that this is the node that they mean."""
+"""Authenticates the kubelet API to its clients."""
 
 
 def request_tree(
     purpose: Purpose, node: str, hosts: Sequence[str], key: "EllipticCurvePrivateKey"
 ) -> Json:
-    """Return a CertificateSigningRequest; whoever asks again for the same gives it the same name.
+    """Return a CertificateSigningRequest with a deterministic name.
 
-    `hosts` are names and addresses of a server; a client has none.
+    `hosts` are the SANs of a serving certificate; a client certificate has none.
     """
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
@@ -83,7 +83,7 @@ def request_tree(
 
 
 def renewed_at(begins: datetime, ends: datetime, chance: float) -> datetime:
-    """Return when to ask for the next certificate; `chance` is between 0 and 1."""
+    """Return when to rotate a certificate; `jitter` is between 0 and 1."""
     return begins + (ends - begins) * (RENEWED_FROM + (RENEWED_UNTIL - RENEWED_FROM) * chance)
 
 

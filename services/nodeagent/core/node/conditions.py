@@ -15,7 +15,7 @@ from pybernetes.machinery.resource import Json
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """What a node has too little of, and why it can run no pods."""
+    """A node's resource pressures, and the errors that make it NotReady."""
 
     memory_pressure: bool = False
     disk_pressure: bool = False
@@ -24,7 +24,7 @@ class Health:
 
 
 class _ConditionText(NamedTuple):
-    """How a condition reads, and which event tells when it comes to that."""
+    """A condition's reason and message, and the event reason for the transition."""
 
     reason: str
     message: str
@@ -69,7 +69,7 @@ READY: Final = "Ready"
 
 
 def conditions(health: Health, node: Node, now: datetime) -> list[Json]:
-    """Return how the node is; a condition that did not turn keeps the time it last did."""
+    """Return the node conditions; unchanged ones keep their lastTransitionTime."""
     pressures = (health.memory_pressure, health.disk_pressure, health.pid_pressure)
     judged = [
         _condition(node, now, name, is_pressed, said[0] if is_pressed else said[1])
@@ -82,9 +82,9 @@ def conditions(health: Health, node: Node, now: datetime) -> list[Json]:
 
 
 def events(node: Node, judged: Sequence[Json]) -> Iterator[str]:
-    """Yield the reasons of events that tell what has turned since the API was last told.
+    """Yield event reasons for the conditions that differ from the Node's status.
 
-    That a node is ready at first is no news.
+    The initial Ready condition produces no event.
     """
     for each in judged:
         before = known(node, each["type"])
@@ -98,7 +98,7 @@ def events(node: Node, judged: Sequence[Json]) -> Iterator[str]:
 
 
 def known(node: Node, type_: str) -> NodeCondition | None:
-    """Return a condition as the API has it."""
+    """Return the Node's condition of this type, if any."""
     return next((each for each in node.status.conditions if each.type == type_), None)
 
 

@@ -11,10 +11,10 @@ from ..pods.admission import is_over
 def claims(
     pods: Iterable[Pod], addresses: Mapping[str, str], *, shares_network: bool
 ) -> Iterator[Claim]:
-    """Yield the host ports of pods that have an address; `addresses` are by uid.
+    """Yield the hostPorts of pods that have an IP; `addresses` is keyed by pod UID.
 
-    A pod on the node's own network listens there itself. Where all pods share the machine's, so
-    does one that asks for the very port on which it listens: whoever held it would be in its way.
+    hostNetwork pods bind their ports themselves. If all pods share the host's network, so does a
+    pod whose hostPort equals its containerPort: a forwarder would conflict with it.
     """
     for pod in pods:
         address = addresses.get(pod.metadata.uid)

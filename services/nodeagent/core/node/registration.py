@@ -41,16 +41,16 @@ class CloudNode:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Registration:
-    """Whom a node registers as."""
+    """The fields that a node registers with."""
 
     name: str
     architecture: str
     pod_cidr: str
     provider_id: str = ""
     labels: Mapping[str, str]
-    """Given by whoever runs the node; they count when it joins, later ones are the API's."""
+    """From --node-labels; applied only at registration."""
     taints: tuple[Json, ...] = ()
-    """The same."""
+    """From --register-with-taints; applied only at registration."""
     annotations: Mapping[str, str]
     cloud: CloudNode | None = None
     """Set with --cloud-provider=external."""
@@ -81,9 +81,9 @@ class Registration:
         return tree
 
     def correction(self, node: Node, more: Mapping[str, str | None]) -> Json:
-        """Return what an existing Node lacks of what is always so, as a patch; empty: nothing.
+        """Return a patch that restores the fields that the agent maintains; empty if none differ.
 
-        `more` are annotations that change; None: there is to be none.
+        `extra` holds dynamic annotations; a value of None removes one.
         """
         given = {key: value for key, value in self.labels.items() if key in node_labels.OWN}
         cloud = dict.fromkeys(CLOUD_ANNOTATIONS) | (self.cloud.annotations() if self.cloud else {})
@@ -112,7 +112,7 @@ class Registration:
 
 
 def labels(given: Iterable[str]) -> dict[str, str]:
-    """Read `key=value` pairs. Raises ValueError for what no node may call itself."""
+    """Parse `key=value` pairs. Raises ValueError for labels that a node may not set."""
     found = {}
     for pair in given:
         key, _, value = pair.partition("=")
@@ -129,7 +129,7 @@ def labels(given: Iterable[str]) -> dict[str, str]:
 
 
 def taints(given: Iterable[str], setting: str = "--register-with-taints") -> tuple[Json, ...]:
-    """Read taints as `key=value:effect` or `key:effect`. Raises ValueError."""
+    """Parse taints of the form `key=value:effect` or `key:effect`. Raises ValueError."""
     found: dict[tuple[str, str], Json] = {}
     for text in given:
         pair, _, effect = text.partition(":")
