@@ -130,9 +130,9 @@ class Config:
             raise ValueError(f"--pod-manifest-path: {self.pod_manifest_path} is not a directory")
         sources.mirrors(self.registry_mirrors)
         if self.images not in sources.MODES:
-            known = ", ".join(f'"{each}"' for each in sources.MODES)
+            supported = ", ".join(f'"{each}"' for each in sources.MODES)
             raise ValueError(
-                f'--images: Unsupported value: "{self.images}": supported values: {known}'
+                f'--images: Unsupported value: "{self.images}": supported values: {supported}'
             )
         registration.labels(self.node_labels)
         registration.taints(self.register_with_taints)

@@ -355,7 +355,7 @@ def main() -> None:
             for part in chosen:
                 part(cluster)
     if "failover" in arguments.only:
-        failover(arguments.kills)
+        failover(arguments.oom_kill_file)
 
 
 if __name__ == "__main__":

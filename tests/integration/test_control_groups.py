@@ -40,7 +40,7 @@ def hierarchy(request: pytest.FixtureRequest) -> Iterator[tuple[Hierarchy, str]]
         pytest.skip(f"no control groups to be had: {error}")
     yield found, root
     found.remove(root)
-    assert found.below(root) == set()
+    assert found.children(root) == set()
 
 
 def test_a_group_goes_with_all_that_runs_in_it_even_if_it_forks(
@@ -49,7 +49,7 @@ def test_a_group_goes_with_all_that_runs_in_it_even_if_it_forks(
     groups, root = hierarchy
     inner = f"{root}/burstable/podu/main"
     groups.make(inner, Values(shares=100, pids=50))
-    join = "; ".join(f"echo $$ > {door}" for door in groups.doors(inner))
+    join = "; ".join(f"echo $$ > {door}" for door in groups.procs_files(inner))
     with subprocess.Popen(["sh", "-c", f"{join}; echo joined; {FORKS}"], stdout=-1) as program:
         assert program.stdout is not None
         assert program.stdout.readline() == b"joined\n"
@@ -60,7 +60,7 @@ def test_a_group_goes_with_all_that_runs_in_it_even_if_it_forks(
         assert groups.stalls(inner).keys() <= {"cpu", "memory", "io"}
         groups.remove(f"{root}/burstable/podu")
         assert program.wait() == -9
-    assert groups.below(f"{root}/burstable") == set()
+    assert groups.children(f"{root}/burstable") == set()
     assert groups.usage(inner) is None
     assert groups.of(os.getpid()) != inner
 
@@ -72,7 +72,7 @@ def test_groups_of_an_agent_that_never_came_back_go_unless_something_runs_there(
         held = {name: leftovers.hold(groups, root) for name, root in agents.items()}
     except (Unavailable, OSError) as error:
         pytest.skip(f"no control groups to be had: {error}")
-    join = "; ".join(f"echo $$ > {door}" for door in groups.doors(agents["runs"]))
+    join = "; ".join(f"echo $$ > {door}" for door in groups.procs_files(agents["runs"]))
     with subprocess.Popen(
         ["sh", "-c", f"{join}; echo joined; read end"], stdin=-1, stdout=-1
     ) as it:
@@ -81,7 +81,7 @@ def test_groups_of_an_agent_that_never_came_back_go_unless_something_runs_there(
         os.close(held.pop("died"))
         os.close(held.pop("runs"))
         leftovers.clear(groups)
-        assert {name for name, root in agents.items() if groups.below(root)} == {"lives", "runs"}
+        assert {name for name, root in agents.items() if groups.children(root)} == {"lives", "runs"}
         it.communicate(b"\n")
     os.close(held.pop("lives"))
     leftovers.clear(groups)
@@ -105,6 +105,6 @@ def test_an_agent_keeps_its_cgroups_when_another_clears_while_it_creates_them() 
             groups.change(group, values)
 
     held = leftovers.hold(Interrupted(), root)
-    assert groups.below(root) == {PODS}
+    assert groups.children(root) == {PODS}
     groups.remove(root)
     os.close(held)

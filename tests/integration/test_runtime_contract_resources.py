@@ -83,8 +83,8 @@ async def bench(request: Any, tmp_path: Path) -> AsyncIterator[Bench]:
     require_runtime(request.param)
     node = one_node.config(tmp_path, NETWORK, request.param)
     groups, clock = open_groups(node, Settings()), SystemClock()
-    if groups.why_not:
-        pytest.skip(groups.why_not)
+    if groups.disabled_reason:
+        pytest.skip(groups.disabled_reason)
     runtime = await choose.choose(node, clock, groups=groups)
     made = Bench(runtime, groups)
     await runtime.start(lambda _uid: made.changed.set())

@@ -20,5 +20,5 @@ def test_nothing_is_left_of_pods_that_came_and_went_while_agents_died(
     with running(LocalCluster(tmp_path / "cluster", runtime=runtime)) as cluster:
         outcome = asyncio.run(pod_churn.run(cluster, churn))
     assert (outcome.left, outcome.lost, outcome.restarts) == ([], [], 0)
-    assert outcome.kills > 0
+    assert outcome.oom_kill_file > 0
     assert outcome.reached > 0

@@ -39,9 +39,9 @@ children.
 IO_V1: Final = "blkio"
 IO_V2: Final = "io"
 """Used only for disk I/O accounting; limits still apply if it is not delegated."""
-ENDING_S: Final = 2.0
+KILL_TIMEOUT_S: Final = 2.0
 """How long to wait for killed processes to leave their cgroup."""
-LOOK_S: Final = 0.002
+POLL_INTERVAL_S: Final = 0.002
 PROCESSES: Final = "cgroup.procs"
 
 
@@ -68,7 +68,7 @@ class Hierarchy(Protocol):
         """Remove a cgroup recursively, killing its remaining processes."""
         ...
 
-    def below(self, group: str) -> set[str]:
+    def children(self, group: str) -> set[str]:
         """Return the names of the child cgroups; empty if the cgroup does not exist."""
         ...
 
@@ -88,11 +88,11 @@ class Hierarchy(Protocol):
         """Return a cgroup's pressure stall information (PSI); empty if unsupported."""
         ...
 
-    def doors(self, group: str) -> list[str]:
+    def procs_files(self, group: str) -> list[str]:
         """Return the `cgroup.procs` files that a process writes its PID to in order to join."""
         ...
 
-    def kills(self, group: str) -> str:
+    def oom_kill_file(self, group: str) -> str:
         """Return the path of the file that has the cgroup's `oom_kill` counter."""
         ...
 
@@ -118,12 +118,12 @@ class V2:
     def make(self, group: str, values: Values) -> None:
         path = self._mount.path
         for name in filter(None, group.split("/")):
-            offered = _read(path / "cgroup.controllers").split()
-            on = _read(path / "cgroup.subtree_control").split()
+            available = _read(path / "cgroup.controllers").split()
+            enabled = _read(path / "cgroup.subtree_control").split()
             for controller in CONTROLLERS:
-                if controller in offered and controller not in on:
+                if controller in available and controller not in enabled:
                     self._enable(path, controller)
-            if IO_V2 in offered and IO_V2 not in on:
+            if IO_V2 in available and IO_V2 not in enabled:
                 with suppress(OSError):
                     (path / "cgroup.subtree_control").write_text(f"+{IO_V2}")
             path /= name
@@ -136,53 +136,53 @@ class V2:
         The cgroup of a container or a systemd scope must be emptied first.
         """
         must_be_empty = path == self._mount.path and (path / "cgroup.type").exists()
-        until_s = time.monotonic() + ENDING_S
+        deadline_s = time.monotonic() + KILL_TIMEOUT_S
         while True:
             if must_be_empty:
                 _move_processes(path, path / LEAF)
             try:
                 return _write(path, Setting(controller, "cgroup.subtree_control", f"+{controller}"))
             except OSError as error:  # EBUSY: a process has forked meanwhile, or is still exiting
-                if not must_be_empty or error.errno != errno.EBUSY or time.monotonic() > until_s:
+                if not must_be_empty or error.errno != errno.EBUSY or time.monotonic() > deadline_s:
                     raise
-                time.sleep(LOOK_S)
+                time.sleep(POLL_INTERVAL_S)
 
     def missing_controllers(self) -> set[str]:
         return missing_controllers(self._mount.path)
 
     def change(self, group: str, values: Values) -> None:
-        path = _at(self._mount, group)
-        has = _read(path / "cgroup.controllers").split()
+        path = _cgroup_dir(self._mount, group)
+        controllers = _read(path / "cgroup.controllers").split()
         for each in settings_v2(values):
-            if each.controller in has:
+            if each.controller in controllers:
                 _write(path, each)
 
     def remove(self, group: str) -> None:
-        _remove([_at(self._mount, group)])
+        _remove([_cgroup_dir(self._mount, group)])
 
-    def below(self, group: str) -> set[str]:
-        return _groups(_at(self._mount, group))
+    def children(self, group: str) -> set[str]:
+        return _groups(_cgroup_dir(self._mount, group))
 
     def directory(self, group: str) -> Path:
-        return _at(self._mount, group)
+        return _cgroup_dir(self._mount, group)
 
     def has_processes(self, group: str) -> bool:
-        return _has_processes(_at(self._mount, group))
+        return _has_processes(_cgroup_dir(self._mount, group))
 
     def usage(self, group: str) -> Usage | None:
-        path = _at(self._mount, group)
-        said = {name: _read(path / name) for name in READ_V2}
-        return usage_v2(said) if any(said.values()) else None
+        path = _cgroup_dir(self._mount, group)
+        contents = {name: _read(path / name) for name in READ_V2}
+        return usage_v2(contents) if any(contents.values()) else None
 
     def stalls(self, group: str) -> Stalls:
-        path = _at(self._mount, group)
+        path = _cgroup_dir(self._mount, group)
         return stalls_of({kind: _read(path / f"{kind}.pressure") for kind in KINDS})
 
-    def doors(self, group: str) -> list[str]:
-        return [str(_at(self._mount, group) / PROCESSES)]
+    def procs_files(self, group: str) -> list[str]:
+        return [str(_cgroup_dir(self._mount, group) / PROCESSES)]
 
-    def kills(self, group: str) -> str:
-        return str(_at(self._mount, group) / "memory.events")
+    def oom_kill_file(self, group: str) -> str:
+        return str(_cgroup_dir(self._mount, group) / "memory.events")
 
     def of(self, pid: int) -> str:
         for line in (told(pid, "cgroup") or "").splitlines():
@@ -202,56 +202,60 @@ class V1:
     def make(self, group: str, values: Values) -> None:
         for controller in CONTROLLERS:
             if controller in self._mounts:
-                _at(self._mounts[controller], group).mkdir(parents=True, exist_ok=True)
+                _cgroup_dir(self._mounts[controller], group).mkdir(parents=True, exist_ok=True)
         if IO_V1 in self._mounts:
             with suppress(OSError):
-                _at(self._mounts[IO_V1], group).mkdir(parents=True, exist_ok=True)
+                _cgroup_dir(self._mounts[IO_V1], group).mkdir(parents=True, exist_ok=True)
         self.change(group, values)
 
     def change(self, group: str, values: Values) -> None:
         for each in settings_v1(values):
             if each.controller in self._mounts:
-                _write(_at(self._mounts[each.controller], group), each)
+                _write(_cgroup_dir(self._mounts[each.controller], group), each)
 
     def missing_controllers(self) -> set[str]:
         return {"cpu", "memory"} - self._mounts.keys()
 
     def remove(self, group: str) -> None:
         # `directory` is removed last: its lock also protects those of the other controllers.
-        paths = (_at(mount, group) for mount in self._distinct())
+        paths = (_cgroup_dir(mount, group) for mount in self._distinct())
         _remove(sorted(paths, key=self.directory(group).__eq__))
 
-    def below(self, group: str) -> set[str]:
-        return {name for mount in self._distinct() for name in _groups(_at(mount, group))}
+    def children(self, group: str) -> set[str]:
+        return {name for mount in self._distinct() for name in _groups(_cgroup_dir(mount, group))}
 
     def directory(self, group: str) -> Path:
-        return min(_at(self._mounts[name], group) for name in CONTROLLERS if name in self._mounts)
+        return min(
+            _cgroup_dir(self._mounts[name], group) for name in CONTROLLERS if name in self._mounts
+        )
 
     def has_processes(self, group: str) -> bool:
-        return any(_has_processes(_at(mount, group)) for mount in self._distinct())
+        return any(_has_processes(_cgroup_dir(mount, group)) for mount in self._distinct())
 
     def usage(self, group: str) -> Usage | None:
-        said = {
-            name: _read(_at(self._mounts[controller], group) / name)
+        contents = {
+            name: _read(_cgroup_dir(self._mounts[controller], group) / name)
             for controller, name in READ_V1
             if controller in self._mounts
         }
-        return usage_v1(said, TICKS_PER_S) if any(said.values()) else None
+        return usage_v1(contents, TICKS_PER_S) if any(contents.values()) else None
 
     def stalls(self, group: str) -> Stalls:
         """Return an empty result: cgroup v1 has no PSI."""
         return {}
 
-    def doors(self, group: str) -> list[str]:
-        paths = {_at(self._mounts[name], group) for name in CONTROLLERS if name in self._mounts}
-        if IO_V1 in self._mounts and (io := _at(self._mounts[IO_V1], group)).is_dir():
+    def procs_files(self, group: str) -> list[str]:
+        paths = {
+            _cgroup_dir(self._mounts[name], group) for name in CONTROLLERS if name in self._mounts
+        }
+        if IO_V1 in self._mounts and (io := _cgroup_dir(self._mounts[IO_V1], group)).is_dir():
             paths.add(io)
         return sorted(str(path / PROCESSES) for path in paths)
 
-    def kills(self, group: str) -> str:
+    def oom_kill_file(self, group: str) -> str:
         if "memory" not in self._mounts:
             return ""
-        return str(_at(self._mounts["memory"], group) / "memory.oom_control")
+        return str(_cgroup_dir(self._mounts["memory"], group) / "memory.oom_control")
 
     def of(self, pid: int) -> str:
         for line in (told(pid, "cgroup") or "").splitlines():
@@ -266,25 +270,25 @@ class V1:
 
 def find(mountinfo: str) -> Hierarchy:
     """Find the cgroup hierarchy in the text of /proc/self/mountinfo. Raises Unavailable."""
-    first: dict[str, Mount] = {}
-    second: Mount | None = None
+    v1_mounts: dict[str, Mount] = {}
+    v2_mount: Mount | None = None
     for line in mountinfo.splitlines():
         left, _, right = line.partition(" - ")
         root, path = left.split()[3:5]
         kind, _, options = right.split()[:3]
         if kind == "cgroup2":
-            second = second or Mount(Path(path), root)
+            v2_mount = v2_mount or Mount(Path(path), root)
         elif kind == "cgroup":
             names = (each for each in options.split(",") if each not in ("rw", "ro"))
-            first |= {name: Mount(Path(path), root) for name in names}
-    if "memory" in first or "cpu" in first:
-        return V1(first | ({"unified": second} if second else {}))
-    if second is None:
+            v1_mounts |= {name: Mount(Path(path), root) for name in names}
+    if "memory" in v1_mounts or "cpu" in v1_mounts:
+        return V1(v1_mounts | ({"unified": v2_mount} if v2_mount else {}))
+    if v2_mount is None:
         raise Unavailable("no cgroup file system is mounted")
-    return V2(second)
+    return V2(v2_mount)
 
 
-def _at(mount: Mount, group: str) -> Path:
+def _cgroup_dir(mount: Mount, group: str) -> Path:
     return mount.path / group.strip("/")
 
 
@@ -336,7 +340,7 @@ def _has_processes(path: Path) -> bool:
 
 def _remove(paths: Iterable[Path]) -> None:
     """Remove cgroups, deepest first; kill their processes and wait for them to exit."""
-    until_s = time.monotonic() + ENDING_S
+    deadline_s = time.monotonic() + KILL_TIMEOUT_S
     for path in [each for top in paths for each in _deepest_first(top)]:
         while True:
             try:
@@ -344,10 +348,10 @@ def _remove(paths: Iterable[Path]) -> None:
             except FileNotFoundError:
                 pass
             except OSError as error:
-                if error.errno != errno.EBUSY or time.monotonic() > until_s:
+                if error.errno != errno.EBUSY or time.monotonic() > deadline_s:
                     raise
                 _kill(path)
-                time.sleep(LOOK_S)  # cgroup v1 has no notification that a cgroup is empty
+                time.sleep(POLL_INTERVAL_S)  # cgroup v1 has no notification that a cgroup is empty
                 continue
             break
 

@@ -27,24 +27,24 @@ def hold(hierarchy: Hierarchy, root: str) -> int:
 
     The lock comes first: agents start together, and one may be clearing while we create.
     """
-    directory, held = hierarchy.directory(root), None
-    while held is None:
+    directory, lock_fd = hierarchy.directory(root), None
+    while lock_fd is None:
         with suppress(FileExistsError):  # exist_ok raises if it is removed at that moment
             directory.mkdir(parents=True)
-        held = lock(directory, SHARED, wait=True)
+        lock_fd = lock(directory, SHARED, wait=True)
     try:
         hierarchy.make(f"{root}/{PODS}", Values())
     except OSError:
-        os.close(held)
+        os.close(lock_fd)
         raise
-    return held
+    return lock_fd
 
 
 def clear(hierarchy: Hierarchy) -> None:
     """Remove the root cgroups that are unlocked and have no processes."""
-    for name in filter(ROOT.fullmatch, hierarchy.below("/")):
-        held = lock(hierarchy.directory(name), ALONE)
-        if held is None:
+    for name in filter(ROOT.fullmatch, hierarchy.children("/")):
+        lock_fd = lock(hierarchy.directory(name), ALONE)
+        if lock_fd is None:
             continue  # its agent is running
         try:
             if not hierarchy.has_processes(name):
@@ -52,4 +52,4 @@ def clear(hierarchy: Hierarchy) -> None:
         except OSError as error:
             log.warning("cannot remove a cgroup", group=name, why=str(error))
         finally:
-            os.close(held)
+            os.close(lock_fd)

@@ -47,7 +47,7 @@ from .hierarchy import V2, Hierarchy, Mount, Unavailable, find
 MOUNTS: Final = Path("/proc/self/mountinfo")
 MEMINFO: Final = Path("/proc/meminfo")
 KIB: Final = 1024
-FOLLOW_S: Final = 2.0
+SYNC_INTERVAL_S: Final = 2.0
 CLASSES: Final = (PODS, f"{PODS}/{BURSTABLE}", f"{PODS}/{BEST_EFFORT}")
 _POD: Final = "pod"
 _MICROS: Final = 1_000_000
@@ -64,17 +64,17 @@ class PodGroups:
         hierarchy: Hierarchy | None = None,
         root: str = "",
         settings: Settings = _DEFAULTS,
-        why_not: str = "",
-        held: int | None = None,
+        disabled_reason: str = "",
+        lock_fd: int | None = None,
     ) -> None:
         """`lock_fd` holds the lock that stops other agents from removing the root cgroup."""
         self._hierarchy = hierarchy
-        self._held = held
+        self._held = lock_fd
         self._root = root
         self._period_us = round(settings.cpu_quota_period * _MICROS)
         self._pids = max(0, settings.pod_pids_limit)
-        self._said: dict[str, Values] = {}
-        self._followed: dict[str, tuple[int, bool]] = {}
+        self._qos_values: dict[str, Values] = {}
+        self._synced: dict[str, tuple[int, bool]] = {}
         """By pod UID: the generation last applied, and whether a resize was pending."""
         self._settings = settings
         self.machine_bytes = memory_of(MEMINFO.read_text()).total_kib * KIB
@@ -82,24 +82,24 @@ class PodGroups:
         """Memory available to all pods together."""
         self.timings = Timings(DEFAULT_BUCKETS_S)
         """Durations of operations on the cgroups of pods and QoS classes."""
-        self.why_not = why_not
+        self.disabled_reason = disabled_reason
         """Why limits are not enforced; empty if they are."""
 
     def not_enforced(self, pod_group: str, limits: Limits) -> str:
         """Describe which of a container's limits are not enforced; empty if all are."""
         amounts = {"cpu": limits.cpu_milli, "memory": limits.memory_bytes}
         ignored = [name for name, amount in amounts.items() if amount]
-        why = self.why_not or "the pod has no cgroup"
-        if ignored and pod_group and self._hierarchy is not None and not self.why_not:
+        reason = self.disabled_reason or "the pod has no cgroup"
+        if ignored and pod_group and self._hierarchy is not None and not self.disabled_reason:
             ignored = sorted(self._hierarchy.missing_controllers().intersection(ignored))
-            why = str(host_restrictions.NO_CONTROLLERS)
+            reason = str(host_restrictions.NO_CONTROLLERS)
             if delegation.own_scope():
-                why = str(host_restrictions.NOT_DELEGATED)
-        return f"{' and '.join(ignored)} limits are not enforced: {why}" if ignored else ""
+                reason = str(host_restrictions.NOT_DELEGATED)
+        return f"{' and '.join(ignored)} limits are not enforced: {reason}" if ignored else ""
 
-    def limit_all(self) -> None:
+    def enforce_allocatable(self) -> None:
         """Enforce node allocatable: keep pods out of the reserved resources."""
-        if self._hierarchy is None or self.why_not:
+        if self._hierarchy is None or self.disabled_reason:
             return
         milli = (os.cpu_count() or 1) * MILLI - int(reserved("cpu", self._settings) * MILLI)
         has_reserve = reserved("memory", self._settings) > 0
@@ -113,7 +113,7 @@ class PodGroups:
 
     def make(self, pod: Pod) -> str:
         """Create or update a pod's cgroup; return its path, or "" without cgroups."""
-        if self._hierarchy is None or self.why_not:
+        if self._hierarchy is None or self.disabled_reason:
             return ""
         group = f"{self._root}/{pod_path(pod)}"
         with self.timings.timed("create"):
@@ -125,7 +125,7 @@ class PodGroups:
 
         Container limits may not exceed the pod's, so the pod's grow first and shrink last.
         """
-        if self._hierarchy is None or self.why_not:
+        if self._hierarchy is None or self.disabled_reason:
             return
         values = pod_values(pod, self._pids, self._period_us)
         usage = self.usage_of_pod(pod) if values.memory_bytes else None
@@ -149,7 +149,7 @@ class PodGroups:
 
     def remove(self, uid: str) -> None:
         """Remove a pod's cgroup from any QoS class, killing its remaining processes."""
-        if self._hierarchy is not None and not self.why_not:
+        if self._hierarchy is not None and not self.disabled_reason:
             for parent in CLASSES:
                 group = f"{self._root}/{parent}/{_POD}{uid}"
                 exists = self._hierarchy.directory(group).exists()
@@ -158,18 +158,18 @@ class PodGroups:
 
     def remove_all(self) -> None:
         """Remove all cgroups of this node and release the lock."""
-        if self._hierarchy is not None and not self.why_not:
+        if self._hierarchy is not None and not self.disabled_reason:
             self._hierarchy.remove(self._root)
-        self._let_go()
+        self._unlock()
 
     def leave(self) -> None:
         """Release the lock; remove the cgroups unless there are pods, which keep running."""
         if self.uids():
-            self._let_go()
+            self._unlock()
         else:
             self.remove_all()
 
-    def _let_go(self) -> None:
+    def _unlock(self) -> None:
         if self._held is not None:
             os.close(self._held)
             self._held = None
@@ -178,36 +178,38 @@ class PodGroups:
         """Return the UIDs of all pods that have a cgroup."""
         if self._hierarchy is None:
             return set()
-        parents = (self._hierarchy.below(f"{self._root}/{parent}") for parent in CLASSES)
+        parents = (self._hierarchy.children(f"{self._root}/{parent}") for parent in CLASSES)
         names = {name for found in parents for name in found}
         return {name.removeprefix(_POD) for name in names if name.startswith(_POD)}
 
     async def run(self, pods: Callable[[], Iterable[Pod]]) -> None:
         """Keep the pods' cgroups up to date until cancelled."""
-        while not self.why_not and self._hierarchy is not None:
-            await in_thread(self._follow_all, [each for each in pods() if not is_over(each)])
-            await asyncio.sleep(FOLLOW_S)
+        while not self.disabled_reason and self._hierarchy is not None:
+            await in_thread(self._sync_all, [each for each in pods() if not is_over(each)])
+            await asyncio.sleep(SYNC_INTERVAL_S)
 
-    def _follow_all(self, pods: Sequence[Pod]) -> None:
+    def _sync_all(self, pods: Sequence[Pod]) -> None:
         """Update the cgroups of pods that changed since the last sync or during a restart."""
-        seen = {each.metadata.uid: (each.metadata.generation, is_pending(each)) for each in pods}
-        if seen == self._followed:
+        versions = {
+            each.metadata.uid: (each.metadata.generation, is_pending(each)) for each in pods
+        }
+        if versions == self._synced:
             return
-        self._weigh(pods)
+        self._update_qos_shares(pods)
         for pod in pods:
-            if self._followed.get(pod.metadata.uid) != seen[pod.metadata.uid]:
+            if self._synced.get(pod.metadata.uid) != versions[pod.metadata.uid]:
                 self.follow(held(pod))
-        self._followed = seen
+        self._synced = versions
 
-    def _weigh(self, pods: Iterable[Pod]) -> None:
+    def _update_qos_shares(self, pods: Iterable[Pod]) -> None:
         """Update the CPU shares of the QoS class cgroups for the current pods."""
         if self._hierarchy is None:
             return
         for name, values in class_values(pods).items():
-            if self._said.get(name) != values:
+            if self._qos_values.get(name) != values:
                 with self.timings.timed("update"):
                     self._hierarchy.make(f"{self._root}/{name}", values)
-                self._said[name] = values
+                self._qos_values[name] = values
 
     def place(self, pod_group: str, container: str, limits: Limits) -> dict[str, Any]:
         """Create the cgroup of a container that is about to start, replacing its previous one.
@@ -220,8 +222,8 @@ class PodGroups:
         self._hierarchy.remove(group)
         self._hierarchy.make(group, container_values(limits, self._period_us))
         return {
-            "cgroups": self._hierarchy.doors(group),
-            "oom": self._hierarchy.kills(group),
+            "cgroups": self._hierarchy.procs_files(group),
+            "oom": self._hierarchy.oom_kill_file(group),
             "limits": asdict(limits),
         }
 
@@ -245,8 +247,8 @@ class PodGroups:
         if self._hierarchy is None or not run.pid:
             return ""
         group = self._hierarchy.of(run.pid)
-        is_its_own = group.startswith(f"{self._root}/") or run.id.partition("://")[2] in group
-        return group if is_its_own else ""
+        is_dedicated = group.startswith(f"{self._root}/") or run.id.partition("://")[2] in group
+        return group if is_dedicated else ""
 
     def usage_of_pod(self, pod: Pod) -> Usage | None:
         """Return a pod's total resource usage, or None if unavailable."""
@@ -261,20 +263,20 @@ class PodGroups:
 
 def open_groups(config: Config, settings: Settings) -> PodGroups:
     """Set up this node's cgroups; log the reason if they are unavailable."""
-    root = settings.cgroup_root.rstrip("/") or _own_root(config)
-    hierarchy, why_not, held = None, "", None
+    root = settings.cgroup_root.rstrip("/") or _default_root(config)
+    hierarchy, disabled_reason, lock_fd = None, "", None
     if config.runtime == "fake":
         return PodGroups()
     try:
         hierarchy = _scope() if config.node_ip.startswith("127.") else find(MOUNTS.read_text())
-        held = leftovers.hold(hierarchy, root)
+        lock_fd = leftovers.hold(hierarchy, root)
         leftovers.clear(hierarchy)
     except (Unavailable, OSError) as error:
         is_read_only = isinstance(error, OSError) and error.errno == errno.EROFS
-        why_not = str(host_restrictions.CGROUPS_READ_ONLY if is_read_only else error)
-        log.warning("pod resource limits are not enforced on this node", why=why_not)
-    groups = PodGroups(hierarchy, root, settings, why_not, held)
-    groups.limit_all()
+        disabled_reason = str(host_restrictions.CGROUPS_READ_ONLY if is_read_only else error)
+        log.warning("pod resource limits are not enforced on this node", why=disabled_reason)
+    groups = PodGroups(hierarchy, root, settings, disabled_reason, lock_fd)
+    groups.enforce_allocatable()
     return groups
 
 
@@ -286,7 +288,7 @@ def _scope() -> Hierarchy:
     raise Unavailable(found or host_restrictions.NO_SCOPE)
 
 
-def _own_root(config: Config) -> str:
+def _default_root(config: Config) -> str:
     """Return a root cgroup name that is unique among the nodes of this host."""
     digest = hashlib.sha256(str(config.data_dir.absolute()).encode()).hexdigest()[:10]
     return f"/pybernetes-{config.node_name}-{digest}"

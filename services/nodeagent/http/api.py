@@ -17,7 +17,7 @@ from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
 
 from ..core.http.families import text_of
-from ..core.http.pods import as_running, as_told, pod_list
+from ..core.http.pods import as_list_item, as_running, pod_list
 from ..core.http.resource_metrics import resource_metrics
 from ..core.http.summary import cpu_and_memory
 from ..runtime.protocol import ContainerRuntime
@@ -111,7 +111,7 @@ class KubeletApi:
         return _only(answer, READ, (0,))
 
     async def _all_pods(self) -> list[Json]:
-        return [as_told(each) for each in self._pods.pods()]
+        return [as_list_item(each) for each in self._pods.pods()]
 
     async def _running_pods(self) -> list[Json]:
         pods = list(self._pods.pods())

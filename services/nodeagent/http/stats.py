@@ -73,7 +73,7 @@ class Measuring:
             memory_bytes=measured.node.memory_bytes,
             working_set_bytes=measured.node.memory_bytes,
         )
-        groups = [Group(labels=NODE, usage=node, began_at=_booted_at(), traffic=traffic[""])]
+        groups = [Group(labels=NODE, usage=node, started_at=_booted_at(), traffic=traffic[""])]
         for pod in pods:
             if found := usage.get(pod.metadata.uid):
                 whole = self._statistics.usage_of_pod(pod) or total(found.values())

@@ -48,7 +48,7 @@ class Layer:
     blob: Blob
     diff_id: str
     """The digest of what it is when unpacked."""
-    below: tuple[str, ...]
+    children: tuple[str, ...]
     """Names of the layers below it, the top first."""
 
 
@@ -107,7 +107,7 @@ async def _have(
         if below is not None:
             await asyncio.wait([below])
             below.result()
-        lower = [store.layer(name) for name in layer.below]
+        lower = [store.layer(name) for name in layer.children]
         await in_thread(_adopt_all, directory, lower, implied)
         store.finish(layer.name, lock)
         begun.clear()

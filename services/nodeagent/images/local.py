@@ -13,7 +13,7 @@ from weakref import WeakValueDictionary
 from pybernetes.machinery.dataclass import dataclass
 
 from ..config import Config
-from ..core.images.configuration import STANDARD_PATH, arguments, own_volumes
+from ..core.images.configuration import STANDARD_PATH, anonymous_volumes, arguments
 from ..core.images.manifests import ImageError
 from ..core.images.pull_credentials import matching, may_use
 from ..core.images.references import Reference, parse
@@ -53,7 +53,7 @@ class ImageRoot:
             "image_name": str(self.name),
             "image_id": f"{self.name.name}@{digest}" if digest else self.image.id,
             "layers": [str(each) for each in self.layers],
-            "volumes": own_volumes(wanted, [each.target for each in config.mounts]),
+            "volumes": anonymous_volumes(wanted, [each.target for each in config.mounts]),
             "argv": argv,
             "env": {**defaults, **wanted.env, **config.env},
             "working_dir": config.working_dir or wanted.working_dir,
@@ -84,7 +84,7 @@ class LocalImages:
             return False
         is_here = self.usable(config) is not None
         has_program = bool(config.command) and _has_program(config)
-        return wants_image(self._mode, config.command, is_here=is_here, has_program=has_program)
+        return wants_image(self._mode, config.command, is_present=is_here, has_program=has_program)
 
     async def root_of(self, config: ContainerConfig, held: ExitStack, tell: Tell) -> ImageRoot:
         """Return a container's image, pulled if need be, until `held` ends. Raises StartError."""

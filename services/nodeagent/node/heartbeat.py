@@ -255,7 +255,7 @@ class Heartbeat:
                 node = await self._client.get(Node, name)
         self.on_node(node)
         changing = {**self._host_ports.annotations(), **self.annotations(), **neighbors}
-        correction = self._registration.correction(node, changing)
+        correction = self._registration.repair_patch(node, changing)
         if correction:
             node = await self._client.patch(Node, name, correction)
         if node.spec.unschedulable != self._said.unschedulable:

@@ -30,7 +30,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.signers import PREVIOUS_CERTIFICATE
 
 from ..config import Config
-from ..core.node.certificates import CLIENT, SERVING, Purpose, renewed_at, request_tree
+from ..core.node.certificates import CLIENT, SERVING, Purpose, request_tree, rotation_deadline
 from ..uninterrupted import in_thread
 from .credentials import Credentials
 from .csr_client import ByToken, CsrClient
@@ -115,7 +115,7 @@ async def _renew(
     while True:
         known = files.validity()
         if known is not None and not files.is_provisional:
-            due = renewed_at(*known, rng.random())
+            due = rotation_deadline(*known, rng.random())
             while (left_s := (due - clock.now()).total_seconds()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(min(left_s, CLOCK_CHECK_S))
         await _until_signed(purpose, config, clock, files, asker, failed)

@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 from ..pods.environment import ConfigError
 
 FAILED = "CDI device injection failed"
-REFUSED = ("hooks", "intelRdt", "netDevices")
+UNSUPPORTED_EDITS = ("hooks", "intelRdt", "netDevices")
 """Edits that only a CDI-aware runtime can apply."""
 
 
@@ -47,35 +47,35 @@ def edits(names: Iterable[str], files: Iterable[Json], found: Edits | None = Non
 
     The edits are added to `found`. If two spec files define a device, the later one wins.
     """
-    known = {
+    devices = {
         f"{file.get('kind')}={device.get('name')}": (file, device)
         for file in files
         for device in file.get("devices") or ()
     }
     found = found or Edits()
-    done: list[Json] = []
+    applied: list[Json] = []
     for name in dict.fromkeys(names):
-        if name not in known:
+        if name not in devices:
             raise ConfigError(f"{FAILED}: unresolvable CDI devices {name}")
-        for part in known[name]:
-            if all(part is not each for each in done):  # apply spec-wide edits only once
-                done.append(part)
+        for part in devices[name]:
+            if all(part is not each for each in applied):  # apply spec-wide edits only once
+                applied.append(part)
                 _add(found, name, part.get("containerEdits") or {})
     return found
 
 
-def _add(found: Edits, name: str, told: Json) -> None:
-    for key in REFUSED:
-        if told.get(key):
+def _add(found: Edits, name: str, container_edits: Json) -> None:
+    for key in UNSUPPORTED_EDITS:
+        if container_edits.get(key):
             raise ConfigError(f"{FAILED}: {name} has {key}, which require a CRI runtime")
     try:
-        found.env.update(_pairs(told.get("env") or ()))
-        for mount in told.get("mounts") or ():
+        found.env.update(_pairs(container_edits.get("env") or ()))
+        for mount in container_edits.get("mounts") or ():
             read_only = "ro" in (mount.get("options") or ())
             found.mounts.append(HostPath(mount["hostPath"], mount["containerPath"], read_only))
-        for node in told.get("deviceNodes") or ():
+        for node in container_edits.get("deviceNodes") or ():
             found.devices[node["path"]] = node.get("hostPath") or node["path"]
-        found.groups += told.get("additionalGids") or ()
+        found.groups += container_edits.get("additionalGids") or ()
     except KeyError as error:
         raise ConfigError(f"{FAILED}: the CDI spec of {name} lacks {error}") from error
 

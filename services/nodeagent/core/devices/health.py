@@ -28,19 +28,25 @@ class PreparedDevice:
 
 
 def statuses(
-    pod: Pod, claims: Mapping[str, Sequence[PreparedDevice]], known: Mapping[DeviceKey, Health]
+    pod: Pod,
+    claims: Mapping[str, Sequence[PreparedDevice]],
+    health_by_device: Mapping[DeviceKey, Health],
 ) -> Iterator[tuple[str, ResourceStatus]]:
     """Yield container names with their `allocatedResourcesStatus`; `claims` are by name."""
     names = {each.name: device_claims.claim_name(pod, each) for each in pod.spec.resource_claims}
     for container in pod.spec.containers:
-        for wanted in container.resources.claims:
+        for reference in container.resources.claims:
             found: dict[str, ResourceHealth] = {}
-            for device in claims.get(names.get(wanted.name) or "", ()):
-                if not wanted.request or not device.requests or wanted.request in device.requests:
+            for device in claims.get(names.get(reference.name) or "", ()):
+                if (
+                    not reference.request
+                    or not device.requests
+                    or reference.request in device.requests
+                ):
                     id = device.cdi_name or "/".join(device.key)
-                    health, message = known.get(device.key, UNKNOWN)
+                    health, message = health_by_device.get(device.key, UNKNOWN)
                     entry = ResourceHealth(resource_id=id, health=health, message=message or None)
                     found.setdefault(id, entry)
             if found:
-                name = f"claim:{wanted.name}/{wanted.request}".rstrip("/")
+                name = f"claim:{reference.name}/{reference.request}".rstrip("/")
                 yield container.name, ResourceStatus(name=name, resources=tuple(found.values()))

@@ -12,10 +12,10 @@ from pybernetes.machinery import device_claims
 def requests(pod: Pod, container: Container) -> Iterator[tuple[str, str]]:
     """Yield (ResourceClaim name, request) for a container's devices; "" means all requests."""
     entries = {each.name: each for each in pod.spec.resource_claims}
-    for wanted in container.resources.claims if container.resources else ():
-        entry = entries.get(wanted.name)
+    for reference in container.resources.claims if container.resources else ():
+        entry = entries.get(reference.name)
         if entry is not None and (name := device_claims.claim_name(pod, entry)):
-            yield name, wanted.request
+            yield name, reference.request
     if (extended := pod.status.extended_resource_claim_status) is not None:
         for mapping in extended.request_mappings:
             if mapping.container_name == container.name:

@@ -32,15 +32,17 @@ COARSE: Final = {
 }
 """Paths authorized only by their own subresource."""
 
-WHOLE: Final = "proxy"
+PROXY: Final = "proxy"
 
 
 def subresources(path: str) -> tuple[str, ...]:
     """Return the subresources that can authorize a path, in the order to check them."""
-    own = next((name for top, name in FINE_GRAINED.items() if _is_below(path, top)), None)
-    other = next((name for top, name in COARSE.items() if _is_below(path, top)), WHOLE)
-    return (other,) if own is None else (own, other)
+    fine_grained = next(
+        (name for prefix, name in FINE_GRAINED.items() if _is_below(path, prefix)), None
+    )
+    coarse = next((name for prefix, name in COARSE.items() if _is_below(path, prefix)), PROXY)
+    return (coarse,) if fine_grained is None else (fine_grained, coarse)
 
 
-def _is_below(path: str, top: str) -> bool:
-    return path == top or path.startswith(f"{top}/")
+def _is_below(path: str, prefix: str) -> bool:
+    return path == prefix or path.startswith(f"{prefix}/")

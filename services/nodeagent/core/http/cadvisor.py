@@ -25,34 +25,37 @@ NANOS: Final = 1e9
 LABELS: Final = ("container", "id", "image", "name", "namespace", "pod")
 NODE: Final = ("", "/", "", "", "", "")
 
-USED: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
-    "cpu_user_seconds_total": ("CPU time in user mode.", lambda it: it.user_ns / NANOS),
-    "cpu_system_seconds_total": ("CPU time in kernel mode.", lambda it: it.system_ns / NANOS),
-    "memory_usage_bytes": ("Memory in use, caches included.", lambda it: it.memory_bytes),
+USAGE_METRICS: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
+    "cpu_user_seconds_total": ("CPU time in user mode.", lambda usage: usage.user_ns / NANOS),
+    "cpu_system_seconds_total": ("CPU time in kernel mode.", lambda usage: usage.system_ns / NANOS),
+    "memory_usage_bytes": ("Memory in use, caches included.", lambda usage: usage.memory_bytes),
     "memory_working_set_bytes": (
         "Working set memory.",
-        lambda it: it.working_set_bytes,
+        lambda usage: usage.working_set_bytes,
     ),
-    "memory_max_usage_bytes": ("Peak memory usage.", lambda it: it.memory_peak_bytes),
-    "memory_rss": ("Resident set size (RSS).", lambda it: it.rss_bytes),
-    "memory_cache": ("Page cache memory.", lambda it: it.cache_bytes),
-    "memory_mapped_file": ("Size of memory-mapped files.", lambda it: it.mapped_bytes),
-    "memory_swap": ("Swap usage.", lambda it: it.swap_bytes),
-    "memory_failcnt": ("Number of times the memory limit was reached.", lambda it: it.limit_hits),
-    "oom_events_total": ("Number of OOM kills.", lambda it: it.oom_kills),
-    "threads": ("Number of threads.", lambda it: it.pids),
+    "memory_max_usage_bytes": ("Peak memory usage.", lambda usage: usage.memory_peak_bytes),
+    "memory_rss": ("Resident set size (RSS).", lambda usage: usage.rss_bytes),
+    "memory_cache": ("Page cache memory.", lambda usage: usage.cache_bytes),
+    "memory_mapped_file": ("Size of memory-mapped files.", lambda usage: usage.mapped_bytes),
+    "memory_swap": ("Swap usage.", lambda usage: usage.swap_bytes),
+    "memory_failcnt": (
+        "Number of times the memory limit was reached.",
+        lambda usage: usage.limit_hits,
+    ),
+    "oom_events_total": ("Number of OOM kills.", lambda usage: usage.oom_kills),
+    "threads": ("Number of threads.", lambda usage: usage.pids),
 }
 """Metrics reported for every cgroup, keyed by name without the `container_` prefix."""
 
-THROTTLED: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
-    "cpu_cfs_periods_total": ("Elapsed CFS periods.", lambda it: it.periods),
+THROTTLING_METRICS: Final[Mapping[str, tuple[str, Callable[[Usage], float]]]] = {
+    "cpu_cfs_periods_total": ("Elapsed CFS periods.", lambda usage: usage.periods),
     "cpu_cfs_throttled_periods_total": (
         "Throttled CFS periods.",
-        lambda it: it.throttled_periods,
+        lambda usage: usage.throttled_periods,
     ),
     "cpu_cfs_throttled_seconds_total": (
         "Total time throttled.",
-        lambda it: it.throttled_ns / NANOS,
+        lambda usage: usage.throttled_ns / NANOS,
     ),
 }
 """Metrics reported for cgroups that have a CPU limit."""
@@ -83,7 +86,7 @@ class Group:
     labels: Sequence[str]
     """Values of `LABELS`."""
     usage: Usage
-    began_at: datetime
+    started_at: datetime
     limits: Limits | None = None
     """Set only for containers."""
     traffic: Sequence[Traffic] = field(default=())
@@ -93,7 +96,7 @@ class Group:
 def groups_of(
     pod: Pod,
     usage: Mapping[str, Usage],
-    whole: Usage | None,
+    pod_usage: Usage | None,
     traffic: Sequence[Traffic],
     now: datetime,
 ) -> Iterator[Group]:
@@ -108,13 +111,13 @@ def groups_of(
             yield Group(
                 labels=(each.name, f"{path}/{id_}", image, id_, meta.namespace, meta.name),
                 usage=usage[each.name],
-                began_at=(running.started_at if running else None) or now,
+                started_at=(running.started_at if running else None) or now,
                 limits=limits_of(pod, specs[each.name]),
             )
-    if whole is not None:
+    if pod_usage is not None:
         labels = ("", path, "", "", meta.namespace, meta.name)
-        began_at = status.start_time or now
-        yield Group(labels=labels, usage=whole, began_at=began_at, traffic=traffic)
+        started_at = status.start_time or now
+        yield Group(labels=labels, usage=pod_usage, started_at=started_at, traffic=traffic)
 
 
 def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
@@ -125,17 +128,18 @@ def cadvisor_metrics(groups: Sequence[Group], now_s: float) -> Iterator[Family]:
         (*LABELS, "cpu"),
         [((*each.labels, "total"), each.usage.cpu_ns / NANOS, None) for each in groups],
     )
-    yield from _families(USED, groups)
+    yield from _families(USAGE_METRICS, groups)
     yield from _families(
-        THROTTLED, [each for each in groups if each.limits is None or each.limits.cpu_milli]
+        THROTTLING_METRICS,
+        [each for each in groups if each.limits is None or each.limits.cpu_milli],
     )
     yield _family(
         "start_time_seconds",
         "Start time of the container.",
         groups,
-        lambda it: it.began_at.timestamp(),
+        lambda group: group.started_at.timestamp(),
     )
-    yield _family("last_seen", "Time when the container was last seen.", groups, lambda it: now_s)
+    yield _family("last_seen", "Time when the container was last seen.", groups, lambda _: now_s)
     yield from _limits(groups)
     for name, counter in NETWORK.items():
         yield Family(
@@ -181,9 +185,9 @@ def machine_metrics(
 def _families(
     table: Mapping[str, tuple[str, Callable[[Usage], float]]], groups: Iterable[Group]
 ) -> Iterator[Family]:
-    every = list(groups)
+    all_groups = list(groups)
     for name, (help, read) in table.items():
-        values = [(each.labels, read(each.usage), None) for each in every]
+        values = [(each.labels, read(each.usage), None) for each in all_groups]
         yield Family(f"container_{name}", help, LABELS, values)
 
 
@@ -197,10 +201,14 @@ def _family(
 def _limits(groups: Iterable[Group]) -> Iterator[Family]:
     limited = [(each.labels, each.limits) for each in groups if each.limits is not None]
     for name, help, read in (
-        ("cpu_period", "CFS period in microseconds.", lambda it: PERIOD_US),
-        ("cpu_quota", "CPU quota per CFS period.", lambda it: quota_of(it.cpu_milli)),
-        ("cpu_shares", "CPU shares.", lambda it: shares_of(it.cpu_request_milli)),
-        ("memory_limit_bytes", "Memory limit; 0 means no limit.", lambda it: it.memory_bytes),
+        ("cpu_period", "CFS period in microseconds.", lambda _: PERIOD_US),
+        ("cpu_quota", "CPU quota per CFS period.", lambda limits: quota_of(limits.cpu_milli)),
+        ("cpu_shares", "CPU shares.", lambda limits: shares_of(limits.cpu_request_milli)),
+        (
+            "memory_limit_bytes",
+            "Memory limit; 0 means no limit.",
+            lambda limits: limits.memory_bytes,
+        ),
     ):
         values = [
             (labels, value, None)

@@ -17,10 +17,10 @@ NANOS: Final = 1_000_000_000
 def configuration(config: Config, settings: Settings) -> Json:
     """Return the effective configuration, merged from the config file and the flags."""
     host, _, port = config.listen.rpartition(":")
-    own = _spelled(settings)
+    fields = _to_json(settings)
     if settings.eviction_hard is None:
-        own["evictionHard"] = dict(DEFAULT_HARD)
-    return own | {
+        fields["evictionHard"] = dict(DEFAULT_HARD)
+    return fields | {
         "kind": KIND,
         "apiVersion": API_VERSION,
         "address": host.strip("[]"),
@@ -51,16 +51,16 @@ def configuration(config: Config, settings: Settings) -> Json:
     }
 
 
-def _spelled(settings: msgspec.Struct) -> Json:
+def _to_json(settings: msgspec.Struct) -> Json:
     """Return the fields as a config file has them: durations and sizes with units."""
-    told = msgspec.to_builtins(settings, enc_hook=str)
-    own: Json = {name: value for name, value in told.items() if value is not None}
+    builtins = msgspec.to_builtins(settings, enc_hook=str)
+    fields: Json = {name: value for name, value in builtins.items() if value is not None}
     for field in msgspec.structs.fields(settings):
         value = getattr(settings, field.name)
         if isinstance(value, Seconds):
-            own[field.encode_name] = durations.format(round(value * NANOS))
+            fields[field.encode_name] = durations.format(round(value * NANOS))
         elif isinstance(value, Bytes):
-            own[field.encode_name] = str(int(value))
+            fields[field.encode_name] = str(int(value))
         elif isinstance(value, msgspec.Struct):
-            own[field.encode_name] = _spelled(value)
-    return own
+            fields[field.encode_name] = _to_json(value)
+    return fields

@@ -24,21 +24,21 @@ class Family(NamedTuple):
 def text_of(families: Iterable[Family]) -> bytes:
     """Return metrics in Prometheus' text format."""
     lines: list[str] = []
-    written: dict[tuple[Sequence[str], Sequence[str]], str] = {}
+    formatted: dict[tuple[Sequence[str], Sequence[str]], str] = {}
     for name, help, labels, values in families:
         kind = "counter" if name.endswith("_total") else "gauge"
         lines.append(f"# HELP {name} {help}\n# TYPE {name} {kind}")
-        for which, number, at_s in values:
-            key = labels, which
-            text = written.get(key)
+        for label_values, number, at_s in values:
+            key = labels, label_values
+            text = formatted.get(key)
             if text is None:
-                text = written[key] = _labelled(labels, which)
-            moment = "" if at_s is None else f" {round(at_s * MILLIS)}"
-            lines.append(f"{name}{text} {_number(number)}{moment}")
+                text = formatted[key] = _format_labels(labels, label_values)
+            timestamp = "" if at_s is None else f" {round(at_s * MILLIS)}"
+            lines.append(f"{name}{text} {_number(number)}{timestamp}")
     return "\n".join((*lines, "")).encode()
 
 
-def _labelled(names: Sequence[str], values: Sequence[str]) -> str:
+def _format_labels(names: Sequence[str], values: Sequence[str]) -> str:
     pairs = sorted(zip(names, values, strict=True))
     text = ",".join([f'{name}="{_escaped(value)}"' for name, value in pairs])
     return f"{{{text}}}" if text else ""

@@ -17,7 +17,7 @@ def pod_list(pods: Iterable[Json]) -> Json:
     return {"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": list(pods)}
 
 
-def as_told(pod: Pod) -> Json:
+def as_list_item(pod: Pod) -> Json:
     """Return a pod as a list item, without apiVersion and kind."""
     tree: Json = msgspec.to_builtins(pod)
     return {key: value for key, value in tree.items() if key not in ("apiVersion", "kind")}

@@ -17,46 +17,48 @@ LABELS: Final = {
 }
 """Label names for each metric scope."""
 
-Measured = NodeStats | PodStats | ContainerStats
+Stats = NodeStats | PodStats | ContainerStats
 
 
-def resource_metrics(seen: Summary) -> Iterator[Family]:
+def resource_metrics(summary: Summary) -> Iterator[Family]:
     """Yield CPU, memory and swap usage of the node, its pods and their containers."""
-    all_of: dict[str, list[tuple[Sequence[str], Measured]]] = {"node": [((), seen.node)]}
-    all_of["pod"] = [((pod.pod_ref.name, pod.pod_ref.namespace), pod) for pod in seen.pods]
-    all_of["container"] = [
+    stats_by_scope: dict[str, list[tuple[Sequence[str], Stats]]] = {"node": [((), summary.node)]}
+    stats_by_scope["pod"] = [
+        ((pod.pod_ref.name, pod.pod_ref.namespace), pod) for pod in summary.pods
+    ]
+    stats_by_scope["container"] = [
         ((each.name, pod.pod_ref.name, pod.pod_ref.namespace), each)
-        for pod in seen.pods
+        for pod in summary.pods
         for each in pod.containers
     ]
-    for what, labels in LABELS.items():
+    for scope, labels in LABELS.items():
         yield Family(
-            f"{what}_cpu_usage_seconds_total",
-            f"Cumulative CPU time of the {what}.",
+            f"{scope}_cpu_usage_seconds_total",
+            f"Cumulative CPU time of the {scope}.",
             labels,
             [
-                (which, each.cpu.usage_core_nano_seconds / NANOS, each.cpu.time.timestamp())
-                for which, each in all_of[what]
+                (label_values, each.cpu.usage_core_nano_seconds / NANOS, each.cpu.time.timestamp())
+                for label_values, each in stats_by_scope[scope]
                 if each.cpu is not None and each.cpu.usage_core_nano_seconds is not None
             ],
         )
         yield Family(
-            f"{what}_memory_working_set_bytes",
-            f"Working set memory of the {what}.",
+            f"{scope}_memory_working_set_bytes",
+            f"Working set memory of the {scope}.",
             labels,
             [
-                (which, each.memory.working_set_bytes, each.memory.time.timestamp())
-                for which, each in all_of[what]
+                (label_values, each.memory.working_set_bytes, each.memory.time.timestamp())
+                for label_values, each in stats_by_scope[scope]
                 if each.memory is not None and each.memory.working_set_bytes is not None
             ],
         )
         yield Family(
-            f"{what}_swap_usage_bytes",
-            f"Swap usage of the {what}.",
+            f"{scope}_swap_usage_bytes",
+            f"Swap usage of the {scope}.",
             labels,
             [
-                (which, each.swap.swap_usage_bytes, each.swap.time.timestamp())
-                for which, each in all_of[what]
+                (label_values, each.swap.swap_usage_bytes, each.swap.time.timestamp())
+                for label_values, each in stats_by_scope[scope]
                 if each.swap is not None and each.swap.swap_usage_bytes is not None
             ],
         )
@@ -65,8 +67,8 @@ def resource_metrics(seen: Summary) -> Iterator[Family]:
         "Start time of the container.",
         LABELS["container"],
         [
-            (which, each.start_time.timestamp(), None)
-            for which, each in all_of["container"]
+            (label_values, each.start_time.timestamp(), None)
+            for label_values, each in stats_by_scope["container"]
             if isinstance(each, ContainerStats)
         ],
     )

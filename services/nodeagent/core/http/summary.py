@@ -3,9 +3,9 @@
 from ..node.stats import ContainerStats, NodeStats, PodStats, Summary
 
 
-def cpu_and_memory(seen: Summary) -> Summary:
+def cpu_and_memory(summary: Summary) -> Summary:
     """Return a summary with only CPU, memory and swap statistics."""
-    node = seen.node
+    node = summary.node
     return Summary(
         node=NodeStats(
             node_name=node.node_name,
@@ -32,6 +32,6 @@ def cpu_and_memory(seen: Summary) -> Summary:
                     for each in pod.containers
                 ),
             )
-            for pod in seen.pods
+            for pod in summary.pods
         ),
     )

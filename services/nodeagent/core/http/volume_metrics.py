@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from .families import Family
 
 LABELS: Final = ("namespace", "persistentvolumeclaim")
-TOLD: Final = {
+HELP: Final = {
     "capacity_bytes": "Capacity of the volume in bytes.",
     "available_bytes": "Available bytes in the volume.",
     "used_bytes": "Used bytes in the volume.",
@@ -36,6 +36,8 @@ class VolumeCapacity(NamedTuple):
 
 def volume_metrics(claims: Mapping[tuple[str, str], VolumeCapacity]) -> Iterator[Family]:
     """Yield the usage metrics of PVCs, which are keyed by namespace and name."""
-    for name, help in TOLD.items():
-        values = [(labels, float(getattr(room, name)), None) for labels, room in claims.items()]
+    for name, help in HELP.items():
+        values = [
+            (labels, float(getattr(capacity, name)), None) for labels, capacity in claims.items()
+        ]
         yield Family(f"kubelet_volume_stats_{name}", help, LABELS, values)

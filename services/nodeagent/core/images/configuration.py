@@ -30,16 +30,16 @@ class Configuration:
 
 def configuration(tree: Any) -> Configuration:
     """Parse an image config; missing or malformed fields count as unset."""
-    given = tree.get("config") if isinstance(tree, Mapping) else None
-    told: Mapping[str, Any] = given if isinstance(given, Mapping) else {}
-    volumes = told.get("Volumes")
+    raw = tree.get("config") if isinstance(tree, Mapping) else None
+    config: Mapping[str, Any] = raw if isinstance(raw, Mapping) else {}
+    volumes = config.get("Volumes")
     return Configuration(
-        entrypoint=_texts(told.get("Entrypoint")),
-        command=_texts(told.get("Cmd")),
-        env=dict(each.partition("=")[::2] for each in _texts(told.get("Env")) if "=" in each),
-        working_dir=str(told.get("WorkingDir") or ""),
-        user=str(told.get("User") or ""),
-        stop_signal=_signal(str(told.get("StopSignal") or "")),
+        entrypoint=_strings(config.get("Entrypoint")),
+        command=_strings(config.get("Cmd")),
+        env=dict(each.partition("=")[::2] for each in _strings(config.get("Env")) if "=" in each),
+        working_dir=str(config.get("WorkingDir") or ""),
+        user=str(config.get("User") or ""),
+        stop_signal=_signal(str(config.get("StopSignal") or "")),
         volumes=tuple(sorted(volumes)) if isinstance(volumes, Mapping) else (),
     )
 
@@ -51,14 +51,14 @@ def arguments(image: Configuration, command: Sequence[str], args: Sequence[str])
     return [*image.entrypoint, *(args or image.command)]
 
 
-def own_volumes(image: Configuration, mounted: Sequence[str]) -> list[str]:
+def anonymous_volumes(image: Configuration, mounted: Sequence[str]) -> list[str]:
     """Return the image's volumes that no pod volume is mounted over."""
-    taken = {posixpath.normpath(each) for each in mounted}
-    wanted = {posixpath.normpath("/" + each.lstrip("/")) for each in image.volumes}
-    return sorted(wanted - taken - {"/"})
+    mount_points = {posixpath.normpath(each) for each in mounted}
+    declared = {posixpath.normpath("/" + each.lstrip("/")) for each in image.volumes}
+    return sorted(declared - mount_points - {"/"})
 
 
-def _texts(value: Any) -> tuple[str, ...]:
+def _strings(value: Any) -> tuple[str, ...]:
     return tuple(map(str, value)) if isinstance(value, list) else ()
 
 

@@ -66,19 +66,22 @@ def choose(document: Any, machine: str) -> Blob | None:
     found = []
     for each in _sequence(listed):
         platform = _mapping(each.get("platform") or {"os": "linux", "architecture": architecture})
-        its, other = normalise(
+        entry_architecture, entry_variant = normalise(
             str(platform.get("architecture")), str(platform.get("variant") or "")
         )
-        if (platform.get("os"), its) == ("linux", architecture) and other <= variant:
-            found.append((other or variant, _blob(each)))
+        if (platform.get("os"), entry_architecture) == (
+            "linux",
+            architecture,
+        ) and entry_variant <= variant:
+            found.append((entry_variant or variant, _blob(each)))
     if not found:
-        offered = sorted({_platform(each) for each in listed} - {"unknown/unknown"})
+        platforms = sorted({_platform(each) for each in listed} - {"unknown/unknown"})
         raise ImageError(
-            f"no match for platform in manifest: it has {', '.join(offered) or 'nothing'}, and"
+            f"no match for platform in manifest: it has {', '.join(platforms) or 'nothing'}, and"
             f" this machine is linux/{architecture}"
         )
-    best = max(other for other, _ in found)
-    return next(blob for other, blob in found if other == best)
+    best = max(entry_variant for entry_variant, _ in found)
+    return next(blob for entry_variant, blob in found if entry_variant == best)
 
 
 def parse(document: Any) -> Manifest:

@@ -36,20 +36,20 @@ def logins_of(secrets: Iterable[Mapping[str, bytes]]) -> dict[str, tuple[Login, 
     """
     found: dict[str, tuple[Login, ...]] = {}
     for data in secrets:
-        for where, entry in _entries(data).items():
+        for url, entry in _entries(data).items():
             login = _login(entry) if isinstance(entry, Mapping) else None
             if login is not None:
-                key = _key(where)
+                key = _key(url)
                 found[key] = (*found.get(key, ()), login)
     return found
 
 
 def matching(image: Reference, logins: Mapping[str, Sequence[Login]]) -> tuple[Login, ...]:
     """Return the logins to try for an image, those for the longest path first."""
-    fitting = sorted((key for key in logins if _fits(key, image.name)), reverse=True)
-    if not fitting and image.registry == HUB and HUB_LOGIN in logins:
-        fitting = [HUB_LOGIN]
-    return tuple(login for key in fitting for login in logins[key])
+    keys = sorted((key for key in logins if _matches(key, image.name)), reverse=True)
+    if not keys and image.registry == HUB and HUB_LOGIN in logins:
+        keys = [HUB_LOGIN]
+    return tuple(login for key in keys for login in logins[key])
 
 
 def key_of(login: Login | None) -> str:
@@ -93,21 +93,21 @@ def _login(entry: Mapping[str, Any]) -> Login | None:
     return Login(user, password, token) if user or token else None
 
 
-def _key(where: str) -> str:
+def _key(url: str) -> str:
     """Return a registry URL's host and path, without a legacy `v1/` or `v2/` prefix."""
-    host, _, path = where.removeprefix("https://").removeprefix("http://").partition("/")
+    host, _, path = url.removeprefix("https://").removeprefix("http://").partition("/")
     if f"{path}/".startswith(("v1/", "v2/")):
         path = path[3:]
     return f"{host}/{path}".rstrip("/")
 
 
-def _fits(key: str, name: str) -> bool:
+def _matches(key: str, name: str) -> bool:
     """Match the host label by label, with wildcards, and the path by prefix."""
-    wanted, _, prefix = key.partition("/")
+    host_pattern, _, prefix = key.partition("/")
     host, _, path = name.partition("/")
-    parts, found = wanted.split("."), host.split(".")
+    parts, found = host_pattern.split("."), host.split(".")
     return (
-        wanted.partition(":")[2] == host.partition(":")[2]
+        host_pattern.partition(":")[2] == host.partition(":")[2]
         and len(parts) == len(found)
         and all(map(fnmatchcase, found, parts))
         and path.startswith(prefix)

@@ -6,10 +6,10 @@ AUTO, ALWAYS, NEVER = "auto", "always", "never"
 MODES = (AUTO, ALWAYS, NEVER)
 
 
-def mirrors(given: Sequence[str]) -> list[tuple[str, str]]:
+def mirrors(values: Sequence[str]) -> list[tuple[str, str]]:
     """Parse `registry=mirror` pairs. Raises ValueError."""
-    pairs = [each.partition("=")[::2] for each in given]
-    for (registry, mirror), text in zip(pairs, given, strict=True):
+    pairs = [each.partition("=")[::2] for each in values]
+    for (registry, mirror), text in zip(pairs, values, strict=True):
         if not registry or not mirror or "/" in text:
             raise ValueError(
                 f'--registry-mirrors: Invalid value: "{text}": must have the form'
@@ -18,12 +18,12 @@ def mirrors(given: Sequence[str]) -> list[tuple[str, str]]:
     return pairs
 
 
-def wants_image(mode: str, command: Sequence[str], *, is_here: bool, has_program: bool) -> bool:
+def wants_image(mode: str, command: Sequence[str], *, is_present: bool, has_program: bool) -> bool:
     """Return whether a container runs from its image.
 
     `auto` uses an image that is present. It pulls one only if the container has no command or the
     host lacks the command.
     """
     if mode == AUTO:
-        return is_here or not command or not has_program
+        return is_present or not command or not has_program
     return mode == ALWAYS

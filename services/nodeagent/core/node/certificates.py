@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 
 NODES: Final = "system:nodes"
 NODE: Final = "system:node:"
-RENEWED_FROM: Final = 0.7
-RENEWED_UNTIL: Final = 0.9
+ROTATE_FRACTION_MIN: Final = 0.7
+ROTATE_FRACTION_MAX: Final = 0.9
 """A certificate is rotated at a random point between these fractions of its lifetime."""
 
 
@@ -68,8 +68,8 @@ def request_tree(
     public = key.public_key().public_bytes(
         serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
     )
-    asked = (public, purpose.signer.encode(), node.encode(), *map(str.encode, hosts))
-    digest = hashlib.sha256(b"\0".join(asked))
+    parts = (public, purpose.signer.encode(), node.encode(), *map(str.encode, hosts))
+    digest = hashlib.sha256(b"\0".join(parts))
     return {
         "apiVersion": "certificates.k8s.io/v1",
         "kind": "CertificateSigningRequest",
@@ -82,9 +82,11 @@ def request_tree(
     }
 
 
-def renewed_at(begins: datetime, ends: datetime, chance: float) -> datetime:
+def rotation_deadline(not_before: datetime, not_after: datetime, jitter: float) -> datetime:
     """Return when to rotate a certificate; `jitter` is between 0 and 1."""
-    return begins + (ends - begins) * (RENEWED_FROM + (RENEWED_UNTIL - RENEWED_FROM) * chance)
+    return not_before + (not_after - not_before) * (
+        ROTATE_FRACTION_MIN + (ROTATE_FRACTION_MAX - ROTATE_FRACTION_MIN) * jitter
+    )
 
 
 def _general_name(host: str) -> "x509.GeneralName":

@@ -71,23 +71,23 @@ READY: Final = "Ready"
 def conditions(health: Health, node: Node, now: datetime) -> list[Json]:
     """Return the node conditions; unchanged ones keep their lastTransitionTime."""
     pressures = (health.memory_pressure, health.disk_pressure, health.pid_pressure)
-    judged = [
-        _condition(node, now, name, is_pressed, said[0] if is_pressed else said[1])
-        for (name, said), is_pressed in zip(_PRESSURES.items(), pressures, strict=True)
+    computed = [
+        _condition(node, now, name, has_pressure, text[0] if has_pressure else text[1])
+        for (name, text), has_pressure in zip(_PRESSURES.items(), pressures, strict=True)
     ]
     ready = _ConditionText("KubeletReady", "kubelet is posting ready status", "")
     if health.faults:
         ready = _ConditionText("KubeletNotReady", _aggregate(health.faults), "")
-    return [*judged, _condition(node, now, READY, not health.faults, ready)]
+    return [*computed, _condition(node, now, READY, not health.faults, ready)]
 
 
-def events(node: Node, judged: Sequence[Json]) -> Iterator[str]:
+def events(node: Node, computed: Sequence[Json]) -> Iterator[str]:
     """Yield event reasons for the conditions that differ from the Node's status.
 
     The initial Ready condition produces no event.
     """
-    for each in judged:
-        before = known(node, each["type"])
+    for each in computed:
+        before = find_condition(node, each["type"])
         if before is not None and before.status == each["status"]:
             continue
         is_true = each["status"] == "True"
@@ -97,19 +97,19 @@ def events(node: Node, judged: Sequence[Json]) -> Iterator[str]:
             yield "NodeReady" if is_true else "NodeNotReady"
 
 
-def known(node: Node, type_: str) -> NodeCondition | None:
+def find_condition(node: Node, type_: str) -> NodeCondition | None:
     """Return the Node's condition of this type, if any."""
     return next((each for each in node.status.conditions if each.type == type_), None)
 
 
-def _condition(node: Node, now: datetime, type_: str, is_true: bool, said: _ConditionText) -> Json:
-    before, value = known(node, type_), "True" if is_true else "False"
+def _condition(node: Node, now: datetime, type_: str, is_true: bool, text: _ConditionText) -> Json:
+    before, value = find_condition(node, type_), "True" if is_true else "False"
     since = before.last_transition_time if before and before.status == value else None
     return {
         "type": type_,
         "status": value,
-        "reason": said.reason,
-        "message": said.message,
+        "reason": text.reason,
+        "message": text.message,
         "lastHeartbeatTime": timestamps.format(now),
         "lastTransitionTime": timestamps.format(since or now),
     }

@@ -80,20 +80,20 @@ class Registration:
             tree["status"] = {"addresses": addresses}  # never written again
         return tree
 
-    def correction(self, node: Node, more: Mapping[str, str | None]) -> Json:
+    def repair_patch(self, node: Node, extra: Mapping[str, str | None]) -> Json:
         """Return a patch that restores the fields that the agent maintains; empty if none differ.
 
         `extra` holds dynamic annotations; a value of None removes one.
         """
-        given = {key: value for key, value in self.labels.items() if key in node_labels.OWN}
+        configured = {key: value for key, value in self.labels.items() if key in node_labels.OWN}
         cloud = dict.fromkeys(CLOUD_ANNOTATIONS) | (self.cloud.annotations() if self.cloud else {})
         wanted: Mapping[str, tuple[Mapping[str, str | None], Mapping[str, str]]] = {
-            "labels": ({**self._defaults(), **given}, node.metadata.labels),
-            "annotations": ({**self.annotations, **cloud, **more}, node.metadata.annotations),
+            "labels": ({**self._defaults(), **configured}, node.metadata.labels),
+            "annotations": ({**self.annotations, **cloud, **extra}, node.metadata.annotations),
         }
         missing = {
-            name: {key: value for key, value in ours.items() if there.get(key) != value}
-            for name, (ours, there) in wanted.items()
+            name: {key: value for key, value in desired.items() if current.get(key) != value}
+            for name, (desired, current) in wanted.items()
         }
         patch = {name: values for name, values in missing.items() if values}
         lacks_provider = self.provider_id and not node.spec.provider_id
@@ -111,36 +111,36 @@ class Registration:
         }
 
 
-def labels(given: Iterable[str]) -> dict[str, str]:
+def labels(values: Iterable[str]) -> dict[str, str]:
     """Parse `key=value` pairs. Raises ValueError for labels that a node may not set."""
     found = {}
-    for pair in given:
+    for pair in values:
         key, _, value = pair.partition("=")
         if not node_labels.is_own(key):
-            domains, own = ", ".join(node_labels.OWN_DOMAINS), ", ".join(node_labels.OWN)
+            domains, allowed = ", ".join(node_labels.OWN_DOMAINS), ", ".join(node_labels.OWN)
             raise ValueError(
                 f"--node-labels: Invalid value: {key!r}: labels in the domain of kubernetes.io must"
-                f" begin with one of {domains}, or be one of {own}"
+                f" begin with one of {domains}, or be one of {allowed}"
             )
-        if faults := (*names.qualified_name(key), *names.label_value(value)):
-            raise ValueError(f"--node-labels: Invalid value: {pair!r}: {'; '.join(faults)}")
+        if errors := (*names.qualified_name(key), *names.label_value(value)):
+            raise ValueError(f"--node-labels: Invalid value: {pair!r}: {'; '.join(errors)}")
         found[key] = value
     return found
 
 
-def taints(given: Iterable[str], setting: str = "--register-with-taints") -> tuple[Json, ...]:
+def taints(values: Iterable[str], setting: str = "--register-with-taints") -> tuple[Json, ...]:
     """Parse taints of the form `key=value:effect` or `key:effect`. Raises ValueError."""
     found: dict[tuple[str, str], Json] = {}
-    for text in given:
+    for text in values:
         pair, _, effect = text.partition(":")
         key, _, value = pair.partition("=")
-        faults = [*names.qualified_name(key), *names.label_value(value)]
+        errors = [*names.qualified_name(key), *names.label_value(value)]
         if effect not in EFFECTS:
-            faults.append(f"the effect must be one of {', '.join(EFFECTS)}")
+            errors.append(f"the effect must be one of {', '.join(EFFECTS)}")
         if (key, effect) in found:
-            faults.append("duplicate taint key and effect")
-        if faults:
-            why = "; ".join(faults)
-            raise ValueError(f"{setting}: Invalid value: {text!r}: {why}")
+            errors.append("duplicate taint key and effect")
+        if errors:
+            message = "; ".join(errors)
+            raise ValueError(f"{setting}: Invalid value: {text!r}: {message}")
         found[key, effect] = {"key": key, "effect": effect} | ({"value": value} if value else {})
     return tuple(found.values())

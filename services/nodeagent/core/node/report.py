@@ -20,7 +20,7 @@ from pybernetes.machinery.resource import Json
 from ..pods.observed import Handler, Image
 from ..resources.allocatable import allocatable
 from ..resources.pressure import DISK, MEMORY, PIDS
-from .conditions import Health, known
+from .conditions import Health, find_condition
 from .settings import Settings
 
 VERSION = "v1.36.0"
@@ -184,7 +184,7 @@ def needs_report(
     if reported_at is None or (now - reported_at).total_seconds() >= REPORT_S:
         return True
     for each in judged:
-        there = known(node, each["type"])
+        there = find_condition(node, each["type"])
         if there is None or (there.status, there.reason, there.message) != (
             each["status"],
             each["reason"],

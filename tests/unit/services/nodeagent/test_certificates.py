@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from pybernetes.services.nodeagent.core.node.certificates import (
     CLIENT,
     SERVING,
-    renewed_at,
     request_tree,
+    rotation_deadline,
 )
 from pybernetes.services.nodeagent.node.key_files import KeyFiles
 
@@ -35,8 +35,8 @@ def test_a_request_names_the_node_and_who_asks_again_asks_for_the_same() -> None
 
 def test_certificates_are_renewed_in_the_last_third_of_their_life() -> None:
     ends = NOW + timedelta(days=100)
-    assert renewed_at(NOW, ends, 0.0) == NOW + timedelta(days=70)
-    assert renewed_at(NOW, ends, 1.0) == NOW + timedelta(days=90)
+    assert rotation_deadline(NOW, ends, 0.0) == NOW + timedelta(days=70)
+    assert rotation_deadline(NOW, ends, 1.0) == NOW + timedelta(days=90)
 
 
 def test_a_certificate_and_its_key_are_replaced_together(tmp_path: Path) -> None:

@@ -173,9 +173,9 @@ def test_version_2_hands_on_controllers_and_writes_what_the_kernel_has(tmp_path:
     assert (tmp_path / "cgroup.subtree_control").read_text() == "+memory"
     assert (pods / "cpu.weight").read_text() == "1"
     assert not (pods / "pids.max").exists()
-    assert hierarchy.doors("/kubepods") == [f"{pods}/cgroup.procs"]
-    assert hierarchy.kills("/kubepods") == f"{pods}/memory.events"
-    assert hierarchy.below("/") == {"kubepods"}
+    assert hierarchy.procs_files("/kubepods") == [f"{pods}/cgroup.procs"]
+    assert hierarchy.oom_kill_file("/kubepods") == f"{pods}/memory.events"
+    assert hierarchy.children("/") == {"kubepods"}
 
 
 def test_both_versions_report_disk_io_by_device() -> None:
@@ -194,7 +194,7 @@ def test_version_1_limits_a_group_that_cannot_join_blkio(tmp_path: Path) -> None
     hierarchy = V1({name: Mount(tmp_path / name) for name in ("blkio", "pids")})
     hierarchy.make("/pod", Values(pids=7))
     assert (tmp_path / "pids/pod/pids.max").read_text() == "7"
-    assert hierarchy.doors("/pod") == [str(tmp_path / "pids/pod/cgroup.procs")]
+    assert hierarchy.procs_files("/pod") == [str(tmp_path / "pids/pod/cgroup.procs")]
 
 
 def test_version_2_makes_a_group_where_io_cannot_be_enabled(tmp_path: Path) -> None:

@@ -7,9 +7,9 @@ import pytest
 
 from pybernetes.services.nodeagent.core.images import manifests
 from pybernetes.services.nodeagent.core.images.configuration import (
+    anonymous_volumes,
     arguments,
     configuration,
-    own_volumes,
 )
 from pybernetes.services.nodeagent.core.images.garbage import (
     Disk,
@@ -156,7 +156,7 @@ def test_a_pod_overrides_an_images_command_as_with_docker() -> None:
 
 def test_an_images_volumes_give_way_to_the_pods() -> None:
     image = configuration({"config": {"Volumes": {"/data/": {}, "/log": {}, "/": {}}}})
-    assert own_volumes(image, ["/log/", "/other"]) == ["/data"]
+    assert anonymous_volumes(image, ["/log/", "/other"]) == ["/data"]
 
 
 def secret(**auths: Any) -> dict[str, bytes]:
@@ -203,10 +203,10 @@ def test_mirrors_are_pairs_of_hosts() -> None:
 def test_auto_pulls_only_what_would_not_start_without() -> None:
     here = {"is_here": True, "has_program": True}
     assert wants_image("auto", ["sh"], **here)
-    assert not wants_image("auto", ["sh"], is_here=False, has_program=True)
-    assert wants_image("auto", ["nginx"], is_here=False, has_program=False)
-    assert wants_image("auto", [], is_here=False, has_program=False)
-    assert wants_image("always", ["sh"], is_here=False, has_program=True)
+    assert not wants_image("auto", ["sh"], is_present=False, has_program=True)
+    assert wants_image("auto", ["nginx"], is_present=False, has_program=False)
+    assert wants_image("auto", [], is_present=False, has_program=False)
+    assert wants_image("always", ["sh"], is_present=False, has_program=True)
     assert not wants_image("never", [], **here)
 
 

@@ -200,10 +200,10 @@ def test_labels_and_taints_count_when_a_node_joins_and_what_it_is_always() -> No
         "providerID": "x://1",
         "taints": [taint],
     }
-    assert joining().correction(msgspec.convert(tree, Node), {"b": None}) == {}
+    assert joining().repair_patch(msgspec.convert(tree, Node), {"b": None}) == {}
     changed = {"disk": "hdd", "kubernetes.io/arch": "arm64", "kubernetes.io/os": "plan9"}
     node = msgspec.convert({"metadata": {"labels": changed}}, Node)
-    patch = joining().correction(node, {"c": "d"})["metadata"]
+    patch = joining().repair_patch(node, {"c": "d"})["metadata"]
     assert patch["annotations"] == {"a": "b", "c": "d"}
     assert patch["labels"].keys() == {
         "beta.kubernetes.io/arch",
@@ -266,8 +266,8 @@ def test_host_ports_are_those_of_pods_with_addresses_of_their_own() -> None:
 def test_the_annotations_of_a_cloud_provider_follow_the_flag() -> None:
     cloud = CloudNode(node_ip="10.244.1.1", machine_ip="", port=10250)
     node = msgspec.convert(joining(cloud=cloud).tree(), Node)
-    assert joining(cloud=cloud).correction(node, {}) == {}
-    assert joining(provider_id="x://1").correction(node, {}) == {
+    assert joining(cloud=cloud).repair_patch(node, {}) == {}
+    assert joining(provider_id="x://1").repair_patch(node, {}) == {
         "metadata": {"annotations": {"pybernetes.io/node-ip": None, "pybernetes.io/agent": None}},
         "spec": {"providerID": "x://1"},
     }
