@@ -33,7 +33,7 @@ log = get_logger("store")
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
-    """Load what is on disk, find the other members, serve."""
+    """Load the state from disk, connect to the other members and start serving."""
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     directory = resources.enter_context(locked_directory(config.data_dir))
     rng = random.SystemRandom()
@@ -74,7 +74,7 @@ async def _notify_progress(hub: Hub, every_s: float) -> None:
 
 
 async def _tell_health(node: Node[Applied], rpc: RpcServer) -> None:
-    """Keep the health service true: we serve while somebody leads."""
+    """Report SERVING on the gRPC health service while the cluster has a leader."""
     while True:
         await node.leader_known()
         log.info("leader known", leader=node.engine.leader, term=node.engine.term)

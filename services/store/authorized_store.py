@@ -24,18 +24,21 @@ TOKEN_FIELDS = ("token", "authorization")
 
 TOKEN_LETTERS = 16
 SWEEP_S = 10.0
-"""How often old tokens are thrown away."""
+"""Interval between sweeps of expired tokens."""
 
 
 @dataclass(frozen=True, slots=True)
 class AuthInfo:
-    """A caller; without a name for one who did not say."""
+    """The identity of a caller; the user is empty for an anonymous caller."""
 
     user: str = ""
 
 
 class Tokens:
-    """Who calls: by a token, else by a certificate. Each member notes when a token was used."""
+    """Authenticates callers by token or client certificate.
+
+    Each member tracks token expiry on its own.
+    """
 
     def __init__(self, store: Store, rng: random.Random, ttl_s: float) -> None:
         self._store = store
@@ -45,23 +48,23 @@ class Tokens:
 
     @property
     def auth(self) -> Auth:
-        """Users and roles as they are now; another object after a snapshot came."""
+        """The current users and roles; the object is replaced when a snapshot is installed."""
         return self._store.machine.state.auth
 
     def new(self) -> str:
-        """Return a token that nobody can guess."""
+        """Return a new random token."""
         letters = (self._rng.choice(string.ascii_letters) for _ in range(TOKEN_LETTERS))
         return f"{''.join(letters)}.{self.auth.revision}"
 
     async def identify(self, context: grpc.aio.ServicerContext[Any, Any]) -> AuthInfo:
-        """Return who calls; InvalidAuthToken for a token that no member knows."""
+        """Return the caller's identity; raise InvalidAuthToken for an unknown token."""
         metadata: Mapping[str, Any] = dict(context.invocation_metadata() or ())
         token = next((metadata[field] for field in TOKEN_FIELDS if field in metadata), None)
         if token is None:
             identity = peer_identity(context)
             return AuthInfo(identity.user if identity else "")
         if token not in self.auth.tokens:
-            await self._store.node.read_barrier()  # another member gave it
+            await self._store.node.read_barrier()  # another member may have issued the token
         user = self.auth.tokens.get(token)
         if user is None:
             raise InvalidAuthToken
@@ -69,13 +72,13 @@ class Tokens:
         return AuthInfo(user)
 
     async def run(self) -> None:
-        """Forget tokens that were not used for their time to live, for ever."""
+        """Periodically delete tokens that have been unused for their TTL."""
         while True:
             await asyncio.sleep(SWEEP_S)
             self.sweep()
 
     def sweep(self) -> None:
-        """Forget what is too old."""
+        """Delete expired tokens."""
         known, now_s = self.auth.tokens, self._now_s()
         deadlines = {token: self._deadlines.get(token, now_s + self._ttl_s) for token in known}
         self._deadlines = {token: at for token, at in deadlines.items() if at > now_s}
@@ -87,7 +90,7 @@ class Tokens:
 
 
 class AuthorizedStore(Store):
-    """The store in the hands of one caller."""
+    """A view of the store that enforces one caller's permissions."""
 
     def __init__(self, store: Store, auth_info: AuthInfo) -> None:
         self.__dict__.update(store.__dict__)
@@ -95,7 +98,7 @@ class AuthorizedStore(Store):
         self._auth_info = auth_info
 
     async def write(self, command: Command, *, only_here: bool = False) -> tuple[Result, int]:
-        """Replicate a command in the caller's name; again if users or roles just changed."""
+        """Replicate a command as the caller; retry if the auth revision has changed."""
         assert not isinstance(command, As)
         while True:
             revision = self._revision()
@@ -104,17 +107,17 @@ class AuthorizedStore(Store):
                     As(self._auth_info.user, revision, command), only_here=only_here
                 )
             except AuthOldRevision:
-                await self.node.read_barrier()  # then we know what changed
+                await self.node.read_barrier()  # catch up with the auth change
 
     async def range(self, request: Range, *, is_serializable: bool) -> tuple[RangeResult, int]:
-        """Read keys that the caller may read."""
+        """Read a range after checking the caller's read permission."""
         if not is_serializable:
             await self.node.read_barrier()
         self.check(request)
         return await self._store.range(request, is_serializable=True)
 
     async def read_txn(self, txn: Txn) -> tuple[Result, int]:
-        """Carry out a transaction that only reads what the caller may read."""
+        """Run a read-only transaction after checking the caller's permissions."""
         await self.node.read_barrier()
         self.check(txn)
         applied = self.machine.state.apply(As(self._auth_info.user, self._revision(), txn), 0)
@@ -123,7 +126,7 @@ class AuthorizedStore(Store):
         return applied.result, applied.revision
 
     async def leases(self) -> tuple[Lease, ...]:
-        """Return all leases, if the caller may read all keys that hang on one."""
+        """Return all leases, if the caller may read every key attached to them."""
         found = await self._store.leases()
         caller = self.caller()
         for lease in found:
@@ -131,11 +134,11 @@ class AuthorizedStore(Store):
         return found
 
     def check(self, command: Plain) -> None:
-        """Raise unless the caller may do this, as far as this member knows."""
+        """Raise unless this member's local auth state permits the command."""
         self.caller().check(command)
 
     def caller(self) -> Caller:
-        """Return the caller, with the permissions that this member knows of."""
+        """Return the caller, with the permissions from this member's local state."""
         state = self.machine.state
         return Caller(state.auth, state.leases, self._auth_info.user, self._revision())
 

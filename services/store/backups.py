@@ -1,7 +1,7 @@
 """Backup and restore: the snapshot that clients save, and a data directory restored from it.
 
-A backup is a snapshot, zeros up to a multiple of 512 bytes, and the SHA-256 of all of that: the
-shape of etcd's, so that its tools save ours too and see that nothing is missing.
+A backup is a snapshot, zero-padded to a multiple of 512 bytes, followed by the SHA-256 of both.
+This is etcd's layout, so etcd's tools can save these backups and verify that they are complete.
 """
 
 import asyncio
@@ -27,24 +27,24 @@ from .raft.membership import member_name
 from .snapshots import SnapshotFiles
 
 PIECE_BYTES = 64 << 10
-"""One message of the stream: every client takes so much."""
+"""Size of one stream message; small enough for every client."""
 
 BLOCK_BYTES = 512
-"""By the size of a file, etcdctl sees whether it ends with a checksum."""
+"""etcdctl infers from the file size whether a file ends with a checksum."""
 
 RESTORED_INDEX, RESTORED_TERM = FIRST_INDEX + 1, 1
-"""Where the log of a restored cluster begins: ahead of members that know nothing."""
+"""The first log position of a restored cluster: ahead of members with an empty log."""
 
 DIGEST_BYTES = sha256().digest_size
 
 
 class BrokenBackup(Exception):
-    """The file is no backup, or not all of one. The text says why."""
+    """The file is not a backup, or is incomplete. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class BackupStatus:
-    """What a backup holds."""
+    """A summary of a backup's contents."""
 
     hash: int
     revision: int
@@ -53,13 +53,13 @@ class BackupStatus:
 
 
 async def pieces(path: Path) -> AsyncIterator[tuple[bytes, int]]:
-    """Yield a snapshot file as a backup: its pieces, and how many bytes follow each.
+    """Stream a snapshot file as a backup: yield each chunk and the bytes remaining.
 
-    The checksum, which comes last, is not counted: as etcd's.
+    As in etcd, the trailing checksum is not counted in the remaining bytes.
     """
     run = asyncio.get_running_loop().run_in_executor
     digest = sha256()
-    file = path.open("rb")  # it may be replaced by a newer one meanwhile: this one stays whole
+    file = path.open("rb")  # the open file stays intact if a newer snapshot replaces it
     try:
         size = os.fstat(file.fileno()).st_size
         left = size + -size % BLOCK_BYTES
@@ -78,7 +78,7 @@ def _piece(file: BufferedReader, size: int) -> bytes:
 
 
 def read(path: Path) -> tuple[Head, State]:
-    """Return what a backup holds; BrokenBackup when anything is not as it was saved."""
+    """Decode a backup; raise BrokenBackup if it is incomplete or corrupt."""
     data = memoryview(path.read_bytes())
     if len(data) % BLOCK_BYTES != DIGEST_BYTES:
         raise BrokenBackup(f"{path}: not a complete backup: unexpected file size")
@@ -92,7 +92,7 @@ def read(path: Path) -> tuple[Head, State]:
 
 
 def status(path: Path) -> BackupStatus:
-    """Check a backup, and return what it holds."""
+    """Verify a backup and summarize its contents."""
     _, state = read(path)
     steps = hash_kv(state.mvcc)
     try:
@@ -106,25 +106,26 @@ def status(path: Path) -> BackupStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Restore:
-    """A member of a new cluster that begins with what a backup holds."""
+    """Options for restoring a backup as a member of a new cluster."""
 
     name: str
     members: dict[str, str]
     data_dir: Path
     is_tls: bool = False
-    """Whether the members will speak TLS to one another, which their peer URLs say."""
+    """Whether the members use peer TLS; sets the scheme of their peer URLs."""
     token: str = ""
-    """Of the new cluster; without one it follows from the backup, the same for all members."""
+    """The new cluster's token; if empty, all members derive the same one from the backup."""
     bump_revision: int = 0
-    """Go on so many revisions later: clients that saw more than the backup has notice nothing."""
+    """Added to the revision, so that clients ahead of the backup do not see it go backwards."""
     mark_compacted: bool = False
-    """Let them notice: whoever watches from before must read everything again."""
+    """Compact at the new revision, so that watchers of older revisions must relist."""
 
 
 async def restore(path: Path, wanted: Restore) -> int:
-    """Make the data directory; return the new cluster's ID. All members restore the same backup.
+    """Create the data directory from a backup and return the new cluster's ID.
 
-    Raises BrokenBackup, or WrongDirectory if something is there already.
+    All members must restore the same backup. Raises BrokenBackup, or WrongDirectory if the
+    directory exists.
     """
     target = wanted.data_dir
     if target.exists():
@@ -147,12 +148,12 @@ async def write_member(state: State, wanted: Restore, token: str) -> int:
     members = first_members(cluster, wanted.members, is_tls=wanted.is_tls)
     ours = next(member for member in members if member.name == wanted.name)
     scratch = target.with_name(target.name + ".restoring")
-    shutil.rmtree(scratch, ignore_errors=True)  # of a restore that was cut short
+    shutil.rmtree(scratch, ignore_errors=True)  # left by an interrupted restore
     disk = SystemDisk()
     with locked_directory(scratch) as directory:
         owner = Owner(FORMAT, f"{cluster:x}", member_name(ours.id), wanted.name)
         files = SnapshotFiles(disk, directory / "snapshots")
-        # Without alarms: they are about members that are no more.
+        # Alarms are dropped: they refer to members of the old cluster.
         begun = State(state.mvcc, state.leases, auth=state.auth, members=Members(members))
         await files.write(begun, RESTORED_INDEX, RESTORED_TERM, is_urgent=lambda: True)
         write_owner(disk, directory, owner)
@@ -167,7 +168,7 @@ def state_of(
     """Return a state without history whose keys (key, value, lease) are written after `revision`.
 
     Every key gets a new revision, so that caches which keep the highest one accept it. `leases`
-    are times to live in seconds, by ID.
+    maps lease IDs to TTLs in seconds.
     """
     state = State()
     state.mvcc.revision = revision

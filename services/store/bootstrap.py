@@ -1,7 +1,7 @@
 """Member bootstrap: founding a new cluster, joining an existing one, or restarting.
 
-The first members agree without a word: all compute the same IDs from --initial-cluster, and begin
-with the same snapshot, which says who they are. Who joins asks those that are there.
+The initial members need no coordination: all compute the same IDs from --initial-cluster and start
+from the same snapshot, which lists the members. A joining member queries the existing ones.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from .raft.peers import ask_members
 from .snapshots import SnapshotFiles
 
 ASK_S = 1.0
-"""Between two rounds of asking."""
+"""Delay between attempts to fetch the member list."""
 
 ASK_ROUNDS = 30
 
@@ -32,23 +32,23 @@ log = get_logger("store")
 
 
 class CannotJoin(Exception):
-    """Nobody lets us in. The text says what to do."""
+    """This member cannot join the cluster. The message explains how to fix that."""
 
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """Who we are."""
+    """This member's identity, as determined at startup."""
 
     owner: Owner
     met: tuple[Member, ...] = ()
-    """For a member that joins now: whom it has asked."""
+    """For a joining member: the member list that it received from the cluster."""
 
     may_have_forgotten: bool = False
-    """Perhaps our directory was emptied: it is new, and there was nobody to ask."""
+    """The data directory may have been wiped: it is new, and no peer confirmed a first start."""
 
 
 def cluster_id(members: Mapping[str, str], token: str) -> int:
-    """Return the number of a new cluster: the same for all its members, and for no other."""
+    """Return a new cluster's ID: unique to the cluster, and the same on all its members."""
     texts = [f"{name}={at}" for name, at in sorted(members.items())]
     return _number("cluster", *texts, *filter(None, (token,)))
 
@@ -56,7 +56,7 @@ def cluster_id(members: Mapping[str, str], token: str) -> int:
 def first_members(
     cluster: int, addresses: Mapping[str, str], *, is_tls: bool
 ) -> tuple[Member, ...]:
-    """Return the members that a new cluster begins with."""
+    """Return the initial members of a new cluster."""
     scheme = _scheme(is_tls=is_tls)
     return tuple(
         Member(_number("member", f"{cluster:x}", name), name, (f"{scheme}://{at}",))
@@ -72,13 +72,13 @@ def _number(*parts: str) -> int:
 async def identify(
     config: Config, directory: Path, files: SnapshotFiles, tls: TlsFiles | None
 ) -> Origin:
-    """Find out who we are; raises WrongDirectory or CannotJoin."""
+    """Determine this member's identity; raises WrongDirectory or CannotJoin."""
     disk = files.disk
     owner = read_owner(disk, directory, config.name)
     if owner is not None:
         if files.newest is not None:
             return Origin(owner)
-        return Origin(owner, (await _ask(config, tls)).members)  # it has never learned anything
+        return Origin(owner, (await _ask(config, tls)).members)  # no snapshot received yet
     is_used = files.newest is not None and files.newest.index > FIRST_INDEX
     if is_used or disk.files(directory / "wal", ""):
         raise WrongDirectory(f"{directory}: it has data, but member.json is missing")
@@ -91,7 +91,7 @@ async def identify(
 
 
 async def _begin(config: Config, files: SnapshotFiles, tls: TlsFiles | None) -> Origin:
-    """Be one of the first members."""
+    """Bootstrap as an initial member of a new cluster."""
     addresses = config.members()
     cluster = cluster_id(addresses, config.initial_cluster_token)
     members = first_members(cluster, addresses, is_tls=tls is not None)
@@ -102,11 +102,11 @@ async def _begin(config: Config, files: SnapshotFiles, tls: TlsFiles | None) -> 
 
 
 async def _is_known_new(config: Config, cluster: int, ours: Member, tls: TlsFiles | None) -> bool:
-    """Say whether another member knows us, and that we have never been started.
+    """Return whether a peer confirms that this member has never been started.
 
-    As etcd: who has told the others where its clients reach it has been started. Members that do
-    not answer are not waited for, since all may be starting for the first time. Raises CannotJoin
-    if one says that we have had data: we have voted with it.
+    As in etcd, a member that has published its client URLs has been started. Unresponsive peers are
+    skipped, since all may be starting for the first time. Raises CannotJoin if a peer reports an
+    earlier start: this member has voted with data that is now lost.
     """
     is_known = False
     for name, at in config.members().items():
@@ -122,7 +122,7 @@ async def _is_known_new(config: Config, cluster: int, ours: Member, tls: TlsFile
 
 
 async def _join(config: Config, tls: TlsFiles | None) -> Origin:
-    """Be a member that the others have added."""
+    """Join an existing cluster to which this member has been added."""
     answer = await _ask(config, tls)
     at = config.members()[config.name]
     ours = next((member for member in answer.members if address(member) == at), None)

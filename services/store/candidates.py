@@ -1,7 +1,7 @@
 """Waiters for a lock or a leader election: keys `<name>/<lease>`, of which the oldest wins.
 
-Each waits for the one before it to be deleted, by its owner or with its lease: nobody wakes all.
-Source: etcd, client/v3/concurrency.
+Each waiter watches for the deletion of its predecessor's key, by its owner or by lease expiry,
+which avoids a thundering herd. Source: etcd, client/v3/concurrency.
 """
 
 import asyncio
@@ -36,28 +36,28 @@ from .store import Store
 from .watching import Hub
 
 LEASE_S = 60
-"""Of a client that brings no lease of its own, as etcd's."""
+"""Lease TTL for a client that provides no lease, as in etcd."""
 
 log = get_logger("candidates")
 
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """Who waits, or is at the head."""
+    """A waiter for, or the holder of, a lock or election."""
 
     name: bytes
     lease: int
     key: bytes
     created: int
-    """The key's create revision: it tells this candidate from a later one with its name."""
+    """The key's create revision, which distinguishes it from a later key of the same name."""
     revision: int
-    """Of the store, when it was entered."""
+    """The store's revision when the candidate was enqueued."""
     value: bytes
     is_first: bool
 
 
 class Candidates:
-    """All that is waited for through this member."""
+    """The lock and election waiters served by this member."""
 
     def __init__(self, store: Store, hub: Hub, rng: random.Random) -> None:
         self._store = store
@@ -67,7 +67,7 @@ class Candidates:
         self._wake = asyncio.Event()
 
     async def run(self) -> None:
-        """Delete the keys of those who stopped waiting, for ever."""
+        """Delete the keys of cancelled waiters, until cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -85,13 +85,15 @@ class Candidates:
                 del self._leaving[condition]
 
     def acting(self, store: Store) -> "Candidates":
-        """Return the same in the hands of one caller, whose store this is."""
+        """Return a copy that uses `store`, the authorized view of one caller."""
         candidates = copy(self)
         candidates._store = store
         return candidates
 
     async def enter(self, name: bytes, lease: int, value: bytes) -> Candidate:
-        """Enter, unless this lease is entered already; with a new lease if none is given."""
+        """Enqueue a candidate unless its lease is already queued; grant a lease if none is
+        given.
+        """
         if not lease:
             lease = self._rng.getrandbits(63) or 1
             await self._store.write(LeaseGrant(lease, LEASE_S))
@@ -121,9 +123,9 @@ class Candidates:
         )
 
     async def reach_head(self, candidate: Candidate) -> int | None:
-        """Wait until all that entered before are gone; None if it is gone itself by then.
+        """Wait until all earlier candidates are deleted; return None if this one was deleted too.
 
-        Whoever stops waiting leaves.
+        The candidate is removed if the wait is cancelled or fails.
         """
         try:
             return await self._reach_head(candidate)
@@ -144,17 +146,17 @@ class Candidates:
         return revision if is_there else None
 
     async def first(self, name: bytes) -> tuple[KeyValue | None, int]:
-        """Return who is at the head now, and the store's revision."""
+        """Return the current holder's key-value and the store's revision."""
         found, revision = await self._store.range(_first(name), is_serializable=False)
         return (found.kvs[0] if found.kvs else None), revision
 
     async def change(self, key: bytes, created: int, value: bytes, lease: int) -> int | None:
-        """Give a candidate another value; None if it is gone."""
+        """Update a candidate's value; return None if the candidate no longer exists."""
         done, revision = await self._write(_created(key, created), (Put(key, value, lease),), ())
         return revision if done.succeeded else None
 
     async def leave(self, key: bytes, created: int) -> int:
-        """Delete a candidate, if it is still there; return the store's revision."""
+        """Delete a candidate if it still exists; return the store's revision."""
         _, revision = await self._write(_created(key, created), (DeleteRange(key),), ())
         return revision
 
@@ -173,7 +175,7 @@ class Candidates:
 
 
 def prefix(name: bytes) -> tuple[bytes, bytes]:
-    """Return the range in which the candidates of a name are."""
+    """Return the key range that holds the candidates for a name."""
     return name + b"/", name + b"0"
 
 
@@ -203,9 +205,9 @@ Answers = Callable[[], Awaitable[pb.WatchResponse | None]]
 
 @asynccontextmanager
 async def watch(hub: Hub, key: bytes, revision: int, end: bytes = b"") -> AsyncIterator[Answers]:
-    """Watch as a client would: yield what waits for the next answer.
+    """Open an internal watch and yield a function that awaits the next response.
 
-    None instead of an answer: history is gone that should be seen; look again.
+    That function returns None if the required history was compacted; the caller must read again.
     """
     stream = hub.open(lambda message: False)
 

@@ -11,7 +11,7 @@ from .core.compaction import Compaction, compaction
 from .core.durations import parse_duration
 
 REQUEST_BYTES_CEILING = 32 << 20
-"""What goes between members as one message."""
+"""The largest request that members can exchange in one message."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,7 +65,7 @@ class Config:
     tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
     def __post_init__(self) -> None:
-        """Refuse a cluster that we are no part of, and limits that make no sense."""
+        """Reject invalid limits, and an initial cluster that omits this member."""
         self.compaction()
         self.progress_s()
         if not 0 < self.max_request_bytes <= REQUEST_BYTES_CEILING:
@@ -86,11 +86,11 @@ class Config:
             )
 
     def limits(self) -> Limits:
-        """Return what clients may ask for."""
+        """Return the request and quota limits."""
         return Limits(self.max_request_bytes, self.max_txn_ops, self.quota_backend_bytes)
 
     def compaction(self) -> Compaction:
-        """Return which history goes by itself."""
+        """Return the automatic compaction policy."""
         try:
             return compaction(self.auto_compaction_mode, self.auto_compaction_retention)
         except OverflowError:
@@ -104,7 +104,7 @@ class Config:
             raise ValueError(f"--watch-progress-notify-interval: Invalid value: {error}") from None
 
     def client_urls(self) -> tuple[str, ...]:
-        """Return where clients reach us."""
+        """Return the advertised client URLs."""
         scheme = "https" if self.tls_ca else "http"
         return self.advertise_client_urls or (f"{scheme}://{self.listen}",)
 

@@ -1,7 +1,7 @@
 """etcd alarms, which are part of the replicated state and so known to all members. Pure.
 
-While there is one, every member refuses the same commands: without space what would grow, when
-members disagree whatever touches keys. Reads outside of transactions go on, as etcd's do.
+While an alarm is active, every member rejects the same commands: NOSPACE rejects those that add
+data, CORRUPT those that modify keys. As in etcd, reads outside transactions are still served.
 """
 
 from enum import IntEnum
@@ -25,14 +25,14 @@ from .errors import CorruptCluster, NoSpace, StoreError
 
 
 class RaisedAlarm(NamedTuple):
-    """One alarm, and the member it is about."""
+    """An active alarm and the member that it refers to."""
 
     member: int
     alarm: AlarmType
 
 
 class Severity(IntEnum):
-    """What the alarms allow."""
+    """How far the active alarms restrict the store."""
 
     NORMAL = 0
     CAPPED = 1
@@ -40,23 +40,23 @@ class Severity(IntEnum):
 
 
 class Alarms:
-    """The alarms that are raised."""
+    """The set of active alarms."""
 
     def __init__(self, raised: tuple[tuple[int, int], ...] = ()) -> None:
         self._raised = {RaisedAlarm(member, AlarmType(alarm)): None for member, alarm in raised}
 
     def all(self, alarm: AlarmType = AlarmType.NONE) -> tuple[RaisedAlarm, ...]:
-        """Return what is raised, in order; of one type, unless NONE."""
+        """Return the active alarms, sorted; filtered by type unless it is NONE."""
         return tuple(
             sorted(raised for raised in self._raised if alarm in (AlarmType.NONE, raised.alarm))
         )
 
     def has(self, request: Alarm) -> bool:
-        """Say whether what a command is about is raised."""
+        """Return whether the alarm named in a command is active."""
         return RaisedAlarm(request.member, request.alarm) in self._raised
 
     def change(self, request: Alarm) -> tuple[RaisedAlarm, ...]:
-        """Do what a command says; return the alarms that it is about."""
+        """Apply an alarm command and return the affected alarms."""
         wanted = RaisedAlarm(request.member, request.alarm)
         match request.action:
             case AlarmAction.GET:
@@ -71,7 +71,7 @@ class Alarms:
 
     @property
     def severity(self) -> Severity:
-        """What may still be done."""
+        """The severity of the most restrictive active alarm."""
         types = {raised.alarm for raised in self._raised}
         if AlarmType.CORRUPT in types:
             return Severity.CORRUPT
@@ -79,7 +79,7 @@ class Alarms:
 
 
 def grows(command: Command) -> bool:
-    """Say whether a command may make the store larger, on any path: then it needs space."""
+    """Return whether any branch of a command can add data, and so needs space."""
     if isinstance(command, As):
         return grows(command.command)
     if isinstance(command, Txn):
@@ -88,7 +88,7 @@ def grows(command: Command) -> bool:
 
 
 def refusal(severity: Severity, command: Command) -> StoreError | None:
-    """Return why a command is refused while there are alarms; None if it is not."""
+    """Return the error with which active alarms reject a command, or None."""
     if severity is Severity.CORRUPT:
         if isinstance(command, Txn):
             return CorruptCluster() if is_write(command) else None

@@ -1,7 +1,7 @@
 """Users, roles and permissions: part of the replicated state. Pure.
 
-Source: etcd, server/auth. Tokens are remembered by every member but not part of a snapshot: a
-client whose token is forgotten authenticates again.
+Source: etcd, server/auth. Every member holds the tokens, but snapshots do not: a client whose token
+is lost authenticates again.
 """
 
 import msgspec
@@ -27,13 +27,13 @@ from .mvcc import ALL_FROM
 from .permissions import Permission, Ranges
 
 ROOT = "root"
-"""The user that must exist, and the role that may do everything."""
+"""The name of the mandatory root user and of the role with all permissions."""
 
 FIRST_REVISION = 1
 
 
 class User(msgspec.Struct, frozen=True, array_like=True):
-    """Somebody."""
+    """An etcd user."""
 
     name: str
     password: bytes = b""
@@ -44,7 +44,7 @@ class User(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Role(msgspec.Struct, frozen=True, array_like=True):
-    """What some users may do."""
+    """A named set of permissions."""
 
     name: str
     permissions: tuple[Permission, ...] = ()
@@ -52,7 +52,7 @@ class Role(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AuthData(msgspec.Struct, frozen=True, array_like=True):
-    """All of it, for a snapshot."""
+    """The auth state as stored in a snapshot."""
 
     is_enabled: bool = False
     revision: int = FIRST_REVISION
@@ -61,7 +61,7 @@ class AuthData(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Auth:
-    """Who there is, and who may do what."""
+    """The auth store: users, roles, tokens and permission checks."""
 
     def __init__(self, data: AuthData | None = None) -> None:
         data = data or AuthData()
@@ -73,10 +73,10 @@ class Auth:
         self._roles = {role.name: role for role in data.roles}
         self._ranges: dict[str, tuple[Ranges, Ranges]] = {}
 
-    # Asking.
+    # Queries.
 
     def data(self) -> AuthData:
-        """Return all of it."""
+        """Return the auth state for a snapshot."""
         users = tuple(self._users[name] for name in sorted(self._users))
         roles = tuple(self._roles[name] for name in sorted(self._roles))
         return AuthData(self.is_enabled, self.revision, users, roles)
@@ -96,7 +96,7 @@ class Auth:
         return found
 
     def password(self, name: str) -> bytes:
-        """Return the hash that a user's password must have; raises what etcd does for no such."""
+        """Return a user's password hash; raise etcd's error if there is none."""
         if not self.is_enabled:
             raise errors.AuthNotEnabled
         user = self._users.get(name)
@@ -127,7 +127,7 @@ class Auth:
             raise errors.PermissionDenied
 
     def check_admin(self, user: str) -> None:
-        """Raise unless a user may manage the store."""
+        """Raise unless a user has admin permission."""
         if not self.is_enabled:
             return
         if not user:
@@ -150,10 +150,10 @@ class Auth:
             )
         return known
 
-    # Changing. Every change but enabling is a new revision.
+    # Mutations. Every change except enabling auth increments the revision.
 
     def change(self, command: AuthCommand) -> None:
-        """Do what a command says, or raise why not."""
+        """Apply an auth command, or raise a StoreError."""
         match command:
             case AuthEnable():
                 self._enable()
@@ -173,7 +173,7 @@ class Auth:
         self.revision += 1
 
     def authenticate(self, command: Authenticate) -> None:
-        """Remember a token of a user whose password was looked at."""
+        """Register a token for a user whose password has been verified."""
         if not self.is_enabled:
             raise errors.AuthNotEnabled
         user = self._users.get(command.user)
@@ -280,5 +280,5 @@ def _without(role: Role, key: bytes, end: bytes) -> tuple[Permission, ...]:
 
 
 def _is_range(key: bytes, end: bytes) -> bool:
-    """Say whether there are keys in a range."""
+    """Return whether a key range is non-empty."""
     return bool(key) and (not end or end == ALL_FROM or key < end)

@@ -1,7 +1,7 @@
-"""Which permissions a command needs. Pure.
+"""The permission checks for each command. Pure.
 
-Source: etcd, server/etcdserver/apply_auth.go. Stricter than etcd in transactions: what is nested
-in them is looked at too, and so are the previous values that they ask for.
+Source: etcd, server/etcdserver/apply_auth.go. Stricter than etcd for transactions: nested
+operations are checked too, as is read access to requested previous values.
 """
 
 from typing import get_args
@@ -25,7 +25,7 @@ ADMIN = frozenset(get_args(AuthCommand))
 
 
 class Caller:
-    """Somebody who wants something, with the permissions that there are now."""
+    """A user whose requests are checked against the current permissions."""
 
     def __init__(self, auth: Auth, leases: Leases, user: str, revision: int) -> None:
         self._auth = auth
@@ -34,7 +34,7 @@ class Caller:
         self._revision = revision
 
     def check(self, command: Plain) -> None:
-        """Raise unless the caller may do this."""
+        """Raise unless the caller is permitted to run the command."""
         match command:
             case Range() | Put() | DeleteRange() | Txn():
                 self._check_operation(command)

@@ -22,12 +22,12 @@ QUOTA_BYTES = 2 << 30
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """How much one client may ask for, and all of them may store."""
+    """Limits on a single request, and the storage quota."""
 
     request_bytes: int = REQUEST_BYTES_MAX
     txn_operations: int = TXN_OPERATIONS_MAX
     quota_bytes: int = 0
-    """0: as much as etcd allows; below: whatever fits."""
+    """0 means etcd's default; negative means unlimited."""
 
     @property
     def stored_bytes_max(self) -> float:
@@ -38,7 +38,7 @@ class Limits:
 
 
 def check(operation: Operation, *, operations_max: int = TXN_OPERATIONS_MAX) -> None:
-    """Raise a StoreError for an operation that makes no sense, whatever the state."""
+    """Raise a StoreError for an operation that is invalid regardless of the state."""
     if isinstance(operation, Txn):
         _check_txn(operation, operations_max)
         for branch in (operation.success, operation.failure):
@@ -108,7 +108,7 @@ def _refuse_overlap(
 
 
 def _any_within(keys: list[bytes], gone: DeleteRange) -> bool:
-    """Say whether a sorted list has a key in a range."""
+    """Return whether a sorted list has a key in the deleted range."""
     if not gone.end:
         at = bisect_left(keys, gone.key)
         return bisect_right(keys, gone.key) > at
@@ -117,7 +117,7 @@ def _any_within(keys: list[bytes], gone: DeleteRange) -> bool:
 
 
 def is_write(operation: Operation) -> bool:
-    """Say whether an operation could write, on any path; if not, it need not be replicated."""
+    """Return whether any branch of an operation writes; reads need not be replicated."""
     if isinstance(operation, Txn):
         return any(map(is_write, (*operation.success, *operation.failure)))
     return not isinstance(operation, Range)

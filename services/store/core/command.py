@@ -10,11 +10,11 @@ from typing import Union
 import msgspec
 
 FORMAT = 1
-"""Raise it with every change of a Struct below that old members would misread."""
+"""Increment on every change to a Struct below that older members would misread."""
 
 
 class SortOrder(IntEnum):
-    """etcd's numbers."""
+    """The sort order of a Range; the values match etcd's."""
 
     NONE = 0
     ASCEND = 1
@@ -22,7 +22,7 @@ class SortOrder(IntEnum):
 
 
 class SortTarget(IntEnum):
-    """etcd's numbers."""
+    """The field that a Range sorts by; the values match etcd's."""
 
     KEY = 0
     VERSION = 1
@@ -32,7 +32,7 @@ class SortTarget(IntEnum):
 
 
 class CompareResult(IntEnum):
-    """etcd's numbers."""
+    """The operator of a Compare; the values match etcd's."""
 
     EQUAL = 0
     GREATER = 1
@@ -41,7 +41,7 @@ class CompareResult(IntEnum):
 
 
 class CompareTarget(IntEnum):
-    """etcd's numbers."""
+    """The field that a Compare tests; the values match etcd's."""
 
     VERSION = 0
     CREATE = 1
@@ -51,7 +51,7 @@ class CompareTarget(IntEnum):
 
 
 class AlarmAction(IntEnum):
-    """etcd's numbers."""
+    """The action of an Alarm command; the values match etcd's."""
 
     GET = 0
     ACTIVATE = 1
@@ -59,7 +59,7 @@ class AlarmAction(IntEnum):
 
 
 class AlarmType(IntEnum):
-    """etcd's numbers."""
+    """The type of an alarm; the values match etcd's."""
 
     NONE = 0
     NOSPACE = 1
@@ -67,7 +67,7 @@ class AlarmType(IntEnum):
 
 
 class PermissionType(IntEnum):
-    """etcd's numbers."""
+    """The access that a permission grants; the values match etcd's."""
 
     READ = 0
     WRITE = 1
@@ -75,7 +75,7 @@ class PermissionType(IntEnum):
 
 
 class _Command(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Base of everything below: encoded as an array, its tag first."""
+    """Base class of all commands: encoded as an array with the tag first."""
 
 
 class Range(_Command, frozen=True, tag=1):
@@ -134,49 +134,49 @@ class Txn(_Command, frozen=True, tag=4):
 
 
 class Compact(_Command, frozen=True, tag=5):
-    """Forget what was overwritten before a revision."""
+    """Discard versions that were superseded before a revision."""
 
     revision: int
 
 
 class LeaseGrant(_Command, frozen=True, tag=6):
-    """Create a lease; the ID was chosen by who asks, so that all members agree."""
+    """Create a lease; the proposer chooses the ID, so that all members agree."""
 
     id: int
     ttl_s: int
 
 
 class LeaseRevoke(_Command, frozen=True, tag=7):
-    """End a lease now, and delete its keys."""
+    """Revoke a lease and delete its keys."""
 
     id: int
 
 
 class LeaseRenew(_Command, frozen=True, tag=8):
-    """Start the lease's time anew."""
+    """Reset a lease's TTL."""
 
     id: int
 
 
 class LeaseExpire(_Command, frozen=True, tag=9):
-    """End those of these leases whose time is over, and delete their keys."""
+    """Revoke those listed leases that have expired, and delete their keys."""
 
     ids: tuple[int, ...]
 
 
 class LeaseRestart(_Command, frozen=True, tag=10):
-    """A leader begins: every lease gets its whole time again, by the new leader's clock."""
+    """Reset every lease's TTL on the clock of a new leader."""
 
 
 class LeaseTimeToLive(_Command, frozen=True, tag=11):
-    """Read what is left of a lease, by the leader's clock."""
+    """Read a lease's remaining TTL on the leader's clock."""
 
     id: int
     keys: bool = False
 
 
 class Alarm(_Command, frozen=True, tag=12):
-    """List, raise or end alarms."""
+    """List, activate or deactivate alarms."""
 
     action: AlarmAction
     member: int = 0
@@ -184,15 +184,15 @@ class Alarm(_Command, frozen=True, tag=12):
 
 
 class AuthEnable(_Command, frozen=True, tag=20):
-    """From now on, ask who calls."""
+    """Enable authentication."""
 
 
 class AuthDisable(_Command, frozen=True, tag=21):
-    """Let anybody do anything again."""
+    """Disable authentication."""
 
 
 class Authenticate(_Command, frozen=True, tag=22):
-    """A user proved who it is: remember this token for it."""
+    """Register a token for an authenticated user."""
 
     user: str
     token: str
@@ -213,21 +213,21 @@ class UserDelete(_Command, frozen=True, tag=24):
 
 
 class UserChangePassword(_Command, frozen=True, tag=25):
-    """Give a user another password, hashed already."""
+    """Change a user's password; the password is already hashed."""
 
     name: str
     password: bytes
 
 
 class UserGrantRole(_Command, frozen=True, tag=26):
-    """Give a user a role."""
+    """Grant a role to a user."""
 
     name: str
     role: str
 
 
 class UserRevokeRole(_Command, frozen=True, tag=27):
-    """Take a role from a user."""
+    """Revoke a role from a user."""
 
     name: str
     role: str
@@ -240,13 +240,13 @@ class RoleAdd(_Command, frozen=True, tag=28):
 
 
 class RoleDelete(_Command, frozen=True, tag=29):
-    """Delete a role, and take it from all users."""
+    """Delete a role and revoke it from all users."""
 
     name: str
 
 
 class RoleGrantPermission(_Command, frozen=True, tag=30):
-    """Let a role do something with a range of keys."""
+    """Grant a role a permission on a key range."""
 
     name: str
     allowed: PermissionType
@@ -255,7 +255,7 @@ class RoleGrantPermission(_Command, frozen=True, tag=30):
 
 
 class RoleRevokePermission(_Command, frozen=True, tag=31):
-    """Let a role do nothing more with a range of keys."""
+    """Revoke a role's permission on a key range."""
 
     name: str
     key: bytes
@@ -275,11 +275,11 @@ AuthCommand = (
     | RoleGrantPermission
     | RoleRevokePermission
 )
-"""What only root may do."""
+"""Commands that require the root role."""
 
 
 class MemberAdd(_Command, frozen=True, tag=40):
-    """Take in a member that will start later."""
+    """Add a member that will start later."""
 
     id: int
     peer_urls: tuple[str, ...]
@@ -287,26 +287,26 @@ class MemberAdd(_Command, frozen=True, tag=40):
 
 
 class MemberPromote(_Command, frozen=True, tag=41):
-    """Let a learner count."""
+    """Promote a learner to a voter."""
 
     id: int
 
 
 class MemberUpdate(_Command, frozen=True, tag=42):
-    """Let a member be reached elsewhere."""
+    """Change a member's peer URLs."""
 
     id: int
     peer_urls: tuple[str, ...]
 
 
 class MemberRemove(_Command, frozen=True, tag=43):
-    """Let a member go, for good."""
+    """Remove a member permanently."""
 
     id: int
 
 
 class MemberPublish(_Command, frozen=True, tag=44):
-    """A member says what it is called and where clients reach it."""
+    """Publish a member's name and client URLs."""
 
     id: int
     name: str
@@ -314,7 +314,7 @@ class MemberPublish(_Command, frozen=True, tag=44):
 
 
 MembershipChange = MemberAdd | MemberPromote | MemberUpdate | MemberRemove
-"""What changes who counts or where they are: one at a time."""
+"""Commands that change the membership or peer URLs; only one runs at a time."""
 
 Operation = Union[Range, Put, DeleteRange, Txn]  # noqa: UP007 - msgspec resolves it by name
 Plain = (
@@ -338,11 +338,11 @@ Plain = (
     | MemberRemove
     | MemberPublish
 )
-"""Commands that do something."""
+"""All commands except the `As` wrapper."""
 
 
 class As(_Command, frozen=True, tag=13):
-    """A command of somebody who said who it is; with which users and roles it was looked at."""
+    """A command run as an authenticated user, with the auth revision that it was checked at."""
 
     user: str
     auth_revision: int
@@ -357,16 +357,16 @@ _decoder: msgspec.msgpack.Decoder[Command] = msgspec.msgpack.Decoder(Command)
 
 
 class UnknownFormat(ValueError):
-    """A command was written by a version of the store that we do not know."""
+    """A command was encoded in an unknown format version."""
 
 
 def encode(command: Command) -> bytes:
-    """Return the bytes that all members understand."""
+    """Encode a command, prefixed with the format version."""
     return _VERSION + _encoder.encode(command)
 
 
 def decode(data: bytes) -> Command:
-    """Return what `encode` was given; UnknownFormat for bytes of another version."""
+    """Decode a command; raise UnknownFormat for another format version."""
     if not data or data[0] != FORMAT:
         raise UnknownFormat(
             f"command format {data[0] if data else 'none'}: this version of the store reads"

@@ -9,37 +9,36 @@ from typing import Protocol
 from .durations import parse_duration
 
 LOOK_S = 300.0
-"""How often history is cut by number of revisions, as etcd does."""
+"""Interval of revision-based compaction, as in etcd."""
 
 LOOKS = 10
-"""Revisions noted in the time that is kept, or in an hour if that is less."""
+"""Revision samples per retention period, or per hour if that is shorter."""
 
 HOUR_S = 3_600.0
 
 
 class Compaction(Protocol):
-    """Says which history may go."""
+    """A policy that decides when and how far to compact."""
 
     def observe(self, now_s: float, revision: int) -> None:
-        """Note how far the store is; every member does, for it may come to lead."""
+        """Record the current revision; every member does so, since it may become leader."""
 
     def due(self, now_s: float) -> int:
-        """Return the revision before which history should be forgotten now; 0: none."""
+        """Return the revision to compact at now, or 0 if no compaction is due."""
 
 
 class KeepAll:
-    """Forget only when told to."""
+    """No automatic compaction."""
 
     def observe(self, now_s: float, revision: int) -> None:
-        """Nothing."""
+        """Do nothing."""
 
     def due(self, now_s: float) -> int:
-        """Never."""
         return 0
 
 
 class KeepRevisions:
-    """Keep so many revisions."""
+    """Retain a fixed number of revisions."""
 
     def __init__(self, revisions: int) -> None:
         self._keep = revisions
@@ -47,13 +46,13 @@ class KeepRevisions:
         self._next_s: float | None = None
 
     def observe(self, now_s: float, revision: int) -> None:
-        """Note the newest revision."""
+        """Record the newest revision."""
         self._newest = revision
         if self._next_s is None:
             self._next_s = now_s + LOOK_S
 
     def due(self, now_s: float) -> int:
-        """Every five minutes."""
+        """Return a revision to compact at every five minutes, otherwise 0."""
         if self._next_s is None or now_s < self._next_s:
             return 0
         self._next_s = now_s + LOOK_S
@@ -61,9 +60,9 @@ class KeepRevisions:
 
 
 class KeepTime:
-    """Keep what was written in the last so many seconds: at least that, an interval more at most.
+    """Retain the history of the last `keep_s` seconds, plus at most one interval.
 
-    Nobody knows when old revisions were written, so after a start nothing goes for that long.
+    Revisions have no timestamps, so nothing is compacted for `keep_s` after a start.
     """
 
     def __init__(self, keep_s: float) -> None:
@@ -74,13 +73,13 @@ class KeepTime:
         self._next_s = float("-inf")
 
     def observe(self, now_s: float, revision: int) -> None:
-        """Note the revision from time to time."""
+        """Sample the revision periodically."""
         if now_s >= self._next_look_s:
             self._next_look_s = now_s + self._look_s
             self._noted.append(revision)
 
     def due(self, now_s: float) -> int:
-        """Every hour, or as often as the time that is kept, if that is less."""
+        """Return a revision to compact at every hour, or every retention period if shorter."""
         if len(self._noted) < (self._noted.maxlen or 0) or now_s < self._next_s:
             return 0
         self._next_s = now_s + self._every_s
@@ -88,9 +87,9 @@ class KeepTime:
 
 
 def compaction(mode: str, retention: str) -> Compaction:
-    """Return what etcd's flags say: a plain number is hours or revisions, 0 is never.
+    """Build the policy from etcd's flags: a bare number is hours or revisions, 0 disables it.
 
-    Raises ValueError for what they cannot say.
+    Raises ValueError for invalid values.
     """
     if mode not in ("periodic", "revision"):
         raise ValueError(

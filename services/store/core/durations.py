@@ -7,7 +7,7 @@ _PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 
 
 def parse_duration(text: str) -> float:
-    """Return seconds; ValueError for what is no duration."""
+    """Parse a duration into seconds; raise ValueError if it is malformed."""
     seconds, at = 0.0, 0
     while found := _PART.match(text, at):
         seconds += float(found[1]) * _UNITS_S[found[2]]

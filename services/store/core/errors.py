@@ -1,11 +1,11 @@
 """The store's request errors. `servicers/errors.py` maps each to its gRPC status code.
 
-The texts are etcd's, to the letter: clients compare them.
+The messages match etcd's exactly, because clients compare them.
 """
 
 
 class StoreError(Exception):
-    """A refusal. The request was well understood, and changed nothing."""
+    """Base class of errors that reject a request without changing the state."""
 
     text = ""
 
@@ -20,25 +20,25 @@ class EmptyKey(StoreError):
 
 
 class KeyNotFound(StoreError):
-    """What should be kept of a key cannot be: it does not exist."""
+    """A put with ignore_value or ignore_lease targets a key that does not exist."""
 
     text = "etcdserver: key not found"
 
 
 class ValueProvided(StoreError):
-    """A put gives a value and asks to ignore it."""
+    """A put sets both a value and ignore_value."""
 
     text = "etcdserver: value is provided"
 
 
 class LeaseProvided(StoreError):
-    """A put gives a lease and asks to ignore it."""
+    """A put sets both a lease and ignore_lease."""
 
     text = "etcdserver: lease is provided"
 
 
 class TooManyOperations(StoreError):
-    """A transaction is longer than we take."""
+    """A transaction exceeds the operation limit."""
 
     text = "etcdserver: too many operations in txn request"
 
@@ -50,25 +50,25 @@ class DuplicateKey(StoreError):
 
 
 class InvalidSortOption(StoreError):
-    """No such order, or no such field to sort by."""
+    """Unknown sort order or sort target."""
 
     text = "etcdserver: invalid sort option"
 
 
 class InvalidCompare(StoreError):
-    """No such comparison, or no such field to compare; etcd answers as it happens to."""
+    """Unknown comparison operator or target; etcd does not define an error for this."""
 
     text = "etcdserver: invalid comparison in txn request"
 
 
 class Compacted(StoreError):
-    """The history asked for is forgotten."""
+    """The requested revision has been compacted."""
 
     text = "etcdserver: mvcc: required revision has been compacted"
 
 
 class FutureRevision(StoreError):
-    """The revision asked for has not happened yet."""
+    """The requested revision is newer than the current one."""
 
     text = "etcdserver: mvcc: required revision is a future revision"
 
@@ -80,55 +80,55 @@ class LeaseNotFound(StoreError):
 
 
 class LeaseExists(StoreError):
-    """A lease with this ID is there already."""
+    """A lease with this ID already exists."""
 
     text = "etcdserver: lease already exists"
 
 
 class LeaseTtlTooLarge(StoreError):
-    """Nobody waits for that long."""
+    """The requested TTL exceeds the maximum."""
 
     text = "etcdserver: too large lease TTL"
 
 
 class RequestTooLarge(StoreError):
-    """The request has more bytes than we replicate at once."""
+    """The request exceeds the size limit."""
 
     text = "etcdserver: request is too large"
 
 
 class TooManyRequests(StoreError):
-    """More is waiting to be replicated than we queue."""
+    """The proposal queue is full."""
 
     text = "etcdserver: too many requests"
 
 
 class NoSpace(StoreError):
-    """The quota is used up: only what frees space is done, until the alarm is disarmed."""
+    """The quota is exhausted: only writes that free space succeed until the alarm is disarmed."""
 
     text = "etcdserver: mvcc: database space exceeded"
 
 
 class DiskFull(StoreError):
-    """The member's disk is full; this ends by itself when there is space again."""
+    """The member's disk is full; writes resume automatically when space is freed."""
 
     text = "etcdserver: no space left on device: writes are refused until the disk has space"
 
 
 class CorruptCluster(StoreError):
-    """Members disagree about what they hold: somebody must look before anything is written."""
+    """Members hold different data: writes are rejected until an operator intervenes."""
 
     text = "etcdserver: corrupt cluster"
 
 
 class SessionExpired(StoreError):
-    """The lease ended while its owner waited for a lock."""
+    """The lease expired while its owner waited for a lock."""
 
     text = "mutex: session is expired"
 
 
 class NotElected(StoreError):
-    """Whoever proclaims does not lead."""
+    """The caller of Proclaim is not the election's leader."""
 
     text = "election: not leader"
 
@@ -140,31 +140,31 @@ class NobodyElected(StoreError):
 
 
 class MissingLeaderKey(StoreError):
-    """The request does not say who leads."""
+    """The request has no leader key."""
 
     text = '"leader" field must be provided'
 
 
 class RootUserNotExist(StoreError):
-    """Nobody could manage the store once it asks who calls."""
+    """Authentication cannot be enabled without a root user."""
 
     text = "etcdserver: root user does not exist"
 
 
 class RootRoleNotExist(StoreError):
-    """The user root could manage nothing."""
+    """Authentication cannot be enabled while the root user lacks the root role."""
 
     text = "etcdserver: root user does not have root role"
 
 
 class UserAlreadyExists(StoreError):
-    """There is a user of this name."""
+    """A user with this name already exists."""
 
     text = "etcdserver: user name already exists"
 
 
 class UserEmpty(StoreError):
-    """The call does not say who calls, or of whom it speaks."""
+    """The request is unauthenticated, or its user name is empty."""
 
     text = "etcdserver: user name is empty"
 
@@ -176,7 +176,7 @@ class UserNotFound(StoreError):
 
 
 class RoleAlreadyExists(StoreError):
-    """There is a role of this name."""
+    """A role with this name already exists."""
 
     text = "etcdserver: role name already exists"
 
@@ -200,19 +200,19 @@ class AuthFailed(StoreError):
 
 
 class NoPasswordUser(StoreError):
-    """The user is known by a certificate only."""
+    """The user can authenticate only with a client certificate."""
 
     text = "auth: authentication failed, password was given for no password user"
 
 
 class PermissionNotGiven(StoreError):
-    """The request does not say which permission."""
+    """The request has no permission field."""
 
     text = "etcdserver: permission not given"
 
 
 class PermissionDenied(StoreError):
-    """Whoever calls may not do this."""
+    """The caller lacks the required permission."""
 
     text = "etcdserver: permission denied"
 
@@ -230,37 +230,37 @@ class PermissionNotGranted(StoreError):
 
 
 class AuthNotEnabled(StoreError):
-    """There is nothing to prove: nobody asks who calls."""
+    """The request requires authentication to be enabled."""
 
     text = "etcdserver: authentication is not enabled"
 
 
 class InvalidAuthToken(StoreError):
-    """The token is unknown or too old: authenticate again."""
+    """The token is unknown or has expired; the client must authenticate again."""
 
     text = "etcdserver: invalid auth token"
 
 
 class InvalidAuthMgmt(StoreError):
-    """Root must be able to manage the store; a permission must be about some keys."""
+    """The change would remove root's admin access, or a permission's key range is empty."""
 
     text = "etcdserver: invalid auth management"
 
 
 class AuthOldRevision(StoreError):
-    """Users or roles changed since the call was looked at."""
+    """Users or roles changed after the request was authorized."""
 
     text = "etcdserver: revision of auth store is old"
 
 
 class NoLeader(StoreError):
-    """No majority of the members agrees on a leader; nothing was done."""
+    """The cluster has no leader; the request had no effect."""
 
     text = "etcdserver: no leader"
 
 
 class TimedOut(StoreError):
-    """No answer in time: the write may have happened, or may yet."""
+    """The request timed out; the write may have been applied, or may still be."""
 
     text = "etcdserver: request timed out"
 
@@ -272,31 +272,31 @@ class MemberNotFound(StoreError):
 
 
 class MemberExists(StoreError):
-    """There is, or was, a member of this ID."""
+    """A current or removed member has this ID."""
 
     text = "etcdserver: member ID already exist"
 
 
 class PeerUrlExists(StoreError):
-    """Another member is reached there."""
+    """Another member uses this peer URL."""
 
     text = "etcdserver: Peer URLs already exists"
 
 
 class InvalidMemberUrls(StoreError):
-    """Where a member shall be reached is nowhere."""
+    """The member's URLs are missing or malformed."""
 
     text = "etcdserver: given member URLs are invalid"
 
 
 class NotEnoughStarted(StoreError):
-    """After this change, those that have ever started would be no majority."""
+    """After this change, the started members would not form a quorum."""
 
     text = "etcdserver: re-configuration failed due to not enough started members"
 
 
 class UnhealthyCluster(StoreError):
-    """After this change, those that can be reached would be no majority."""
+    """After this change, the reachable members would not form a quorum."""
 
     text = "etcdserver: unhealthy cluster"
 
@@ -308,36 +308,36 @@ class TooManyLearners(StoreError):
 
 
 class MemberNotLearner(StoreError):
-    """A member that counts already cannot be promoted."""
+    """The member to promote is already a voter."""
 
     text = "etcdserver: can only promote a learner member"
 
 
 class LearnerNotReady(StoreError):
-    """The learner lacks too much of what the leader has."""
+    """The learner is too far behind the leader."""
 
     text = "etcdserver: can only promote a learner member which is in sync with leader"
 
 
 class NotForLearners(StoreError):
-    """A learner serves nothing but reads of what it has."""
+    """A learner serves only serializable reads."""
 
     text = "etcdserver: rpc not supported for learner"
 
 
 class NotLeader(StoreError):
-    """Only the leader can do this."""
+    """Only the leader can serve this request."""
 
     text = "etcdserver: not leader"
 
 
 class BadTransferee(StoreError):
-    """Leadership cannot go to this member."""
+    """Leadership cannot be transferred to this member."""
 
     text = "etcdserver: bad leader transferee"
 
 
 class TransferTimedOut(StoreError):
-    """The other member did not become leader in time; it may yet."""
+    """The transferee did not become leader in time; it still may."""
 
     text = "etcdserver: request timed out, leader transfer took too long"

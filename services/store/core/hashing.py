@@ -1,7 +1,7 @@
 """Hashes with which members check that they hold the same data. Pure.
 
-The hash of a revision covers what was alive at the compacted revision and every write after it,
-up to that revision: what etcd's covers. It does not depend on how far sweeping has come.
+As in etcd, the hash of a revision covers the keys that were live at the compacted revision and
+every later write up to that revision. It does not depend on the progress of sweeping.
 """
 
 import zlib
@@ -12,13 +12,13 @@ from .key_value import KeyValue
 from .mvcc import ALL_FROM, Mvcc
 
 SLICE_RECORDS = 1_000
-"""Hashed at once: well below a millisecond."""
+"""Records hashed per slice; takes well under a millisecond."""
 
 
 def hash_kv(mvcc: Mvcc, revision: int = 0) -> Generator[None, None, tuple[int, int, int]]:
-    """Hash in slices: return the hash, the compacted revision and the revision it is of.
+    """Hash in slices; return the hash, the compacted revision and the hashed revision.
 
-    Between slices the store may move on. Raises Compacted or FutureRevision at once.
+    Writes may be applied between slices. Raises Compacted or FutureRevision immediately.
     """
     mvcc.check(revision)
     revision = revision or mvcc.revision

@@ -1,7 +1,7 @@
 """One version of one key, encoded once: clients are sent the stored bytes. Pure.
 
-Every answer that shows a key-value pair shows the same bytes: a range, an event, a transaction.
-So a record keeps them, framed as all those messages want them, and its value lies within.
+Range, watch and transaction responses all contain the same bytes for a key-value pair. A record
+therefore stores these bytes, framed as those messages need them, and the value is a slice of them.
 """
 
 from functools import lru_cache
@@ -19,7 +19,7 @@ class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     key: bytes
     wire: bytes
-    """mvccpb.KeyValue as field 2 of a message: its tag, its length, itself."""
+    """mvccpb.KeyValue encoded as field 2 of a message: tag, length and body."""
     create_revision: int
     mod_revision: int
     version: int
@@ -27,16 +27,16 @@ class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def value(self) -> bytes:
-        """What was put: cut out of the wire."""
+        """The value, sliced from the wire encoding."""
         at, end = _value_bounds(self)
         return self.wire[at:end]
 
     def as_field_3(self) -> bytes:
-        """Return the wire for the messages that have it as field 3: what was before a write."""
+        """Return the wire encoding tagged as field 3, which messages use for prev_kv."""
         return b"\x1a" + self.wire[1:]
 
     def without_value(self) -> "KeyValue":
-        """Return the same, as if its value were empty."""
+        """Return a copy with an empty value."""
         return key_value(
             self.key, b"", self.create_revision, self.mod_revision, self.version, self.lease
         )
@@ -45,10 +45,10 @@ class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):
 def key_value(
     key: bytes, value: bytes, create_revision: int, mod_revision: int, version: int, lease: int = 0
 ) -> KeyValue:
-    """Return a record; encodes it."""
+    """Build and encode a record."""
     if (
         value and create_revision and mod_revision and version and not lease
-    ):  # most records: the rest is this, part by part
+    ):  # fast path for the common case of the general encoding below
         body = b"\n%b%b\x10%b\x18%b\x20%b\x2a%b%b" % (
             varint(len(key)),
             key,
@@ -73,7 +73,7 @@ def key_value(
 
 
 def _value_bounds(record: KeyValue) -> tuple[int, int]:
-    """Return where in the wire the value begins and ends."""
+    """Return the start and end offsets of the value in the wire encoding."""
     wire = record.wire
     end = len(wire)
     if record.lease:

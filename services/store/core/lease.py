@@ -1,8 +1,7 @@
 """etcd leases: their keys expire unless the lease is kept alive. Pure.
 
-Time is the leader's monotonic clock, and it comes with each command. A new leader has another
-clock: it begins with `restart`, which gives every lease its whole time again, so that none ends
-early.
+Time is the leader's monotonic clock, passed in with each command. A new leader has a different
+clock, so it first calls `restart`, which resets every TTL so that no lease expires early.
 """
 
 from dataclasses import field
@@ -19,7 +18,7 @@ TTL_MAX_S = 9_000_000_000
 """As etcd."""
 
 SLACK = 1_000
-"""Deadlines of leases that are gone, not worth clearing away."""
+"""Number of stale heap entries tolerated before the heap is rebuilt."""
 
 
 @dataclass(slots=True)
@@ -30,24 +29,24 @@ class Lease:
     ttl_s: int
     deadline_ms: int
     keys: dict[bytes, None] = field(default_factory=dict)
-    """In the order in which they were attached: it must be the same everywhere."""
+    """In attachment order, which must be the same on every member."""
 
 
 class Leases:
-    """All leases, and which key hangs on which."""
+    """All leases and their attached keys."""
 
     def __init__(self) -> None:
         self._leases: dict[int, Lease] = {}
         self._of_key: dict[bytes, int] = {}
         self._deadlines: list[
             tuple[int, int]
-        ] = []  # a heap; a renewed lease stands there as it was
+        ] = []  # a heap; renewal does not update a lease's entry
 
     def __contains__(self, id: int) -> bool:
         return id in self._leases
 
     def grant(self, id: int, ttl_s: int, now_ms: int) -> Lease:
-        """Create a lease that ends `ttl_s` from now."""
+        """Create a lease that expires in `ttl_s` seconds."""
         if ttl_s > TTL_MAX_S:
             raise LeaseTtlTooLarge
         if id in self._leases:
@@ -58,7 +57,7 @@ class Leases:
         return lease
 
     def restore(self, id: int, ttl_s: int, deadline_ms: int) -> None:
-        """Put back a lease from a snapshot; its keys are attached afterwards."""
+        """Restore a lease from a snapshot; its keys are attached afterwards."""
         lease = self._leases[id] = Lease(id, ttl_s, deadline_ms)
         self._note(lease)
 
@@ -70,13 +69,13 @@ class Leases:
         return lease
 
     def renew(self, id: int, now_ms: int) -> Lease:
-        """Give a lease its whole time again."""
+        """Reset a lease's TTL."""
         lease = self.get(id)
         lease.deadline_ms = now_ms + lease.ttl_s * 1_000
         return lease
 
     def restart(self, now_ms: int) -> None:
-        """Give every lease its whole time again, by another clock."""
+        """Reset every lease's TTL on a new leader's clock."""
         for lease in self._leases.values():
             lease.deadline_ms = now_ms + lease.ttl_s * 1_000
         self._note_all()
@@ -91,7 +90,7 @@ class Leases:
         heapify(self._deadlines)
 
     def due(self, now_ms: int, limit: int) -> tuple[int, ...]:
-        """Return leases whose time is over, those that ended first in front."""
+        """Return the IDs of expired leases, earliest deadline first."""
         over: dict[int, int] = {}
         while self._deadlines and self._deadlines[0][0] <= now_ms and len(over) < limit:
             _, id = heappop(self._deadlines)
@@ -102,12 +101,13 @@ class Leases:
                 heappush(self._deadlines, (lease.deadline_ms, id))
             else:
                 over[id] = lease.deadline_ms
-        for id, deadline_ms in over.items():  # they are over until somebody removes them
+        # expired leases stay in the heap until they are removed
+        for id, deadline_ms in over.items():
             heappush(self._deadlines, (deadline_ms, id))
         return tuple(over)
 
     def remove(self, id: int) -> tuple[bytes, ...]:
-        """End a lease; return the keys that go with it, in key order."""
+        """Remove a lease and return its keys, sorted."""
         lease = self.get(id)
         del self._leases[id]
         for key in lease.keys:
@@ -115,7 +115,7 @@ class Leases:
         return tuple(sorted(lease.keys))
 
     def attach(self, key: bytes, id: int) -> None:
-        """Hang a key on a lease, off the one it hung on; 0: on none."""
+        """Attach a key to a lease, detaching it from its previous one; ID 0 only detaches."""
         before = self._of_key.get(key, 0)
         if before == id:
             return

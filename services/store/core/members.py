@@ -1,8 +1,7 @@
 """Cluster membership: replicated, and changed one member at a time. Pure.
 
-A change says what it wants; whether it may happen is judged here, in the same way on every
-member, by what is known when it is applied. What depends on who is alive is judged before that
-by the leader.
+A change is validated here when it is applied, against replicated state, so every member reaches the
+same result. Checks that depend on liveness are made earlier by the leader.
 """
 
 from collections.abc import Iterable
@@ -35,7 +34,7 @@ class Member(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Members:
-    """All members, and who is a member no more."""
+    """The current members, and the IDs of removed ones."""
 
     def __init__(self, members: Iterable[Member] = (), removed: Iterable[int] = ()) -> None:
         self._members = {member.id: member for member in members}
@@ -62,17 +61,17 @@ class Members:
         return self._members.get(id)
 
     def is_removed(self, id: int) -> bool:
-        """Say whether there was a member of this ID."""
+        """Return whether the member with this ID has been removed."""
         return id in self._removed
 
     def voters(self) -> tuple[Member, ...]:
-        """Return those who count."""
+        """Return the voting members."""
         return tuple(member for member in self.all() if not member.is_learner)
 
-    # Changes: each raises the StoreError with which it is refused, and then changes nothing.
+    # Mutations. A rejected change raises a StoreError and has no effect.
 
     def add(self, id: int, peer_urls: tuple[str, ...], *, is_learner: bool) -> None:
-        """Take in a member that will start later."""
+        """Add a member that will start later."""
         check_urls(peer_urls)
         if id in self._removed or id in self._members:
             raise MemberExists
@@ -85,7 +84,7 @@ class Members:
         self._put(Member(id, "", peer_urls, (), is_learner))
 
     def promote(self, id: int) -> None:
-        """Let a learner count."""
+        """Promote a learner to a voter."""
         member = self._known(id)
         if not member.is_learner:
             raise MemberNotLearner
@@ -93,14 +92,14 @@ class Members:
         self._put(msgspec.structs.replace(member, is_learner=False))
 
     def update(self, id: int, peer_urls: tuple[str, ...]) -> None:
-        """Let a member be reached elsewhere."""
+        """Change a member's peer URLs."""
         check_urls(peer_urls)
         member = self._known(id)
         self._refuse_used(peer_urls, id)
         self._put(msgspec.structs.replace(member, peer_urls=peer_urls))
 
     def remove(self, id: int) -> None:
-        """Let a member go, for good."""
+        """Remove a member permanently."""
         member = self._known(id)
         if not member.is_learner:
             self._refuse_without_quorum(-1, self._started() - bool(member.name))
@@ -109,7 +108,7 @@ class Members:
         self._all = self._sorted()
 
     def publish(self, id: int, name: str, client_urls: tuple[str, ...]) -> None:
-        """Note what a member says of itself; nothing if it was removed."""
+        """Record a member's name and client URLs, unless it has been removed."""
         member = self._members.get(id)
         if member is not None:
             self._put(msgspec.structs.replace(member, name=name, client_urls=client_urls))
@@ -129,7 +128,7 @@ class Members:
                 raise PeerUrlExists
 
     def _refuse_without_quorum(self, more: int, started: int) -> None:
-        """Refuse a change after which those that have ever started are no majority."""
+        """Reject a change after which the started members would not form a quorum."""
         voters = len(self.voters()) + more
         if more == 1 and (started, voters) == (1, 2):
             return  # the only way from one member to two
@@ -138,7 +137,7 @@ class Members:
 
 
 def check_urls(urls: tuple[str, ...]) -> None:
-    """Raise InvalidMemberUrls for what leads nowhere."""
+    """Raise InvalidMemberUrls if the URLs are missing or malformed."""
     if not urls:
         raise InvalidMemberUrls
     for url in urls:
@@ -152,5 +151,5 @@ def check_urls(urls: tuple[str, ...]) -> None:
 
 
 def address(member: Member) -> str:
-    """Return where a member's peers reach it, as host:port."""
+    """Return a member's peer address as host:port."""
     return urlsplit(member.peer_urls[0]).netloc

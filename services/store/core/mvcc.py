@@ -1,11 +1,11 @@
 """MVCC: the revisioned key space behind the etcd v3 API. Pure and deterministic.
 
-Every replica applies the same writes in the same order and must end with the same state, so
-nothing here reads a clock, a random number, or the iteration order of a set.
+Every replica applies the same writes in the same order and must end with the same state, so nothing
+here reads a clock, a random number, or the iteration order of a set.
 
 A key's versions are a list, oldest first. The history log holds every version from the compacted
-revision on, in order; `_base` holds what older versions are still alive there. Compaction only
-moves a border; `sweep` then forgets in small steps, so that no step is long.
+revision on, in order; `_base` holds the older versions that are still live at that revision.
+Compaction only sets the compacted revision; `sweep` then frees old versions in short steps.
 """
 
 from bisect import bisect_left
@@ -23,22 +23,22 @@ ALL_FROM = b"\0"
 """As the end of a range: every key from its start on."""
 
 _HISTORY_SLACK = 4_096
-"""Swept entries at the front of the history log that are worth keeping for a cheap pop."""
+"""Swept entries tolerated at the front of the history log, to amortize their removal."""
 
 _SWEPT = key_value(b"", b"", 0, 0, 0)
 
 
 class Mvcc:
-    """Keys, their versions, and the history of the whole."""
+    """All keys, their versions, and the history of writes."""
 
     def __init__(self) -> None:
         self.revision = FIRST_REVISION
         self.compact_revision = 0
         self.size_bytes = 0
-        self.puts = self.deletes = 0  # since this copy was made
+        self.puts = self.deletes = 0  # since this instance was created
         self._versions: dict[bytes, list[KeyValue]] = {}
         self._keys: SortedList = SortedList()
-        self._dead: SortedList = SortedList()  # those of them whose newest version is a tombstone
+        self._dead: SortedList = SortedList()  # keys whose newest version is a tombstone
         self._base: dict[bytes, KeyValue] = {}
         self._history: list[KeyValue] = []
         self._swept = 0  # entries at the front of _history that are in _base already
@@ -47,12 +47,12 @@ class Mvcc:
     # Writing. One revision may hold many writes: `begin`, then any number of them.
 
     def begin(self) -> int:
-        """Start the next revision: the writes that follow happen at it, together."""
+        """Start the next revision; the writes that follow all share it."""
         self.revision += 1
         return self.revision
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> KeyValue:
-        """Write a key at the present revision."""
+        """Write a key at the current revision."""
         now = self.revision
         versions = self._versions.get(key)
         if versions is None:
@@ -73,7 +73,7 @@ class Mvcc:
         return record
 
     def delete(self, key: bytes) -> KeyValue:
-        """Write a tombstone for a living key; return what stood there."""
+        """Write a tombstone for a live key and return the deleted version."""
         versions = self._versions[key]
         live = versions[-1]
         assert live.version, key
@@ -88,12 +88,12 @@ class Mvcc:
     # Reading.
 
     def get(self, key: bytes) -> KeyValue | None:
-        """Return the newest version of a living key."""
+        """Return the newest version of a live key."""
         versions = self._versions.get(key)
         return versions[-1] if versions and versions[-1].version else None
 
     def at(self, key: bytes, revision: int) -> KeyValue | None:
-        """Return a key as it stood at a revision."""
+        """Return a key's version as of a revision."""
         for record in reversed(self._versions.get(key, ())):
             if record.mod_revision <= revision:
                 return record if record.version else None
@@ -107,9 +107,10 @@ class Mvcc:
             raise Compacted
 
     def living(self, key: bytes, end: bytes, revision: int = 0) -> Iterator[KeyValue]:
-        """Yield the keys of a range as of a revision (0: now), in order. Write nothing meanwhile.
+        """Yield the live keys of a range as of a revision (0: current), in order.
 
-        An empty `end` means the one key; ALL_FROM every key from `key` on.
+        Do not write while iterating. An empty `end` selects one key; ALL_FROM every key from `key`
+        on.
         """
         now = revision <= 0 or revision == self.revision
         if not end:
@@ -124,9 +125,9 @@ class Mvcc:
         return (record for record in then if record is not None)
 
     def count(self, key: bytes, end: bytes, revision: int = 0) -> int:
-        """Return how many keys of a range live at a revision (0: now).
+        """Count the live keys of a range at a revision (0: current).
 
-        For the past this reads the range or the later writes, whichever is shorter.
+        For a past revision this scans the range or the later writes, whichever is shorter.
         """
         if not end:
             return sum(1 for _ in self.living(key, end, revision))
@@ -146,18 +147,20 @@ class Mvcc:
         return count
 
     def events(self, start: int) -> Iterator[KeyValue]:
-        """Yield every write from a revision on, in order; Compacted if they are forgotten."""
+        """Yield every write from a revision on, in order; raise Compacted if it is compacted."""
         if start < self.compact_revision:
             raise Compacted
         return self.since(start)
 
     def since(self, start: int) -> Iterator[KeyValue]:
-        """Yield every write from a revision on that is still known, in order."""
+        """Yield every retained write from a revision on, in order."""
         history = self._history
         return (history[at] for at in range(self._index(start), len(history)))
 
     def before(self, record: KeyValue) -> KeyValue | None:
-        """Return what a write replaced; None for nothing, or when that is forgotten."""
+        """Return the version that a write replaced, or None if there was none or it was
+        compacted.
+        """
         return self.at(record.key, record.mod_revision - 1)
 
     def _index(self, revision: int) -> int:
@@ -166,7 +169,7 @@ class Mvcc:
         )
 
     def leased(self) -> Iterator[tuple[bytes, int]]:
-        """Yield every living key that hangs on a lease, and that lease."""
+        """Yield (key, lease ID) for every live key that is attached to a lease."""
         for key, versions in self._versions.items():
             if versions[-1].lease and versions[-1].version:
                 yield key, versions[-1].lease
@@ -176,10 +179,10 @@ class Mvcc:
         """How many keys have a version, tombstones included."""
         return len(self._versions)
 
-    # Forgetting.
+    # Compaction.
 
     def compact(self, revision: int) -> None:
-        """Let go of what was overwritten before a revision; `sweep` then does it."""
+        """Mark versions superseded before a revision as compacted; `sweep` frees them."""
         if revision <= self.compact_revision:
             raise Compacted
         if revision > self.revision:
@@ -187,14 +190,14 @@ class Mvcc:
         self.compact_revision = revision
 
     def sweep(self, limit: int) -> bool:
-        """Forget up to `limit` writes that compaction let go; say whether there are more."""
+        """Free up to `limit` compacted writes; return whether more remain."""
         if self._holds:
             return False
         history, border = self._history, self.compact_revision
         at, stop = self._swept, min(self._swept + limit, len(history))
         while at < stop and history[at].mod_revision < border:
             self._settle(history[at])
-            history[at] = _SWEPT  # frees the value now; the slot goes later
+            history[at] = _SWEPT  # frees the value now; the slot is removed later
             at += 1
         self._swept = at
         if at > _HISTORY_SLACK and at * 2 > len(history):
@@ -204,17 +207,17 @@ class Mvcc:
 
     @property
     def is_compacting(self) -> bool:
-        """Something that compaction let go is still here."""
+        """Whether compacted writes remain to be swept."""
         at, history = self._swept, self._history
         return at < len(history) and history[at].mod_revision < self.compact_revision
 
     @property
     def has_garbage(self) -> bool:
-        """There is something that `sweep` would forget now."""
+        """Whether `sweep` would free anything now."""
         return self.is_compacting and not self._holds
 
     def _settle(self, record: KeyValue) -> None:
-        """Make a write that leaves the history the base of its key."""
+        """Move a swept write from the history into the base."""
         versions = self._versions[record.key]
         if versions[0] is not record:
             self.size_bytes -= len(versions.pop(0).wire)
@@ -231,9 +234,9 @@ class Mvcc:
     # Snapshots.
 
     def hold(self) -> tuple[Iterator[KeyValue], Iterator[KeyValue]]:
-        """Freeze the past: return its base and its history as of now, to be read in slices.
+        """Pin the current state: return iterators over the base and the history, to read in slices.
 
-        Writes may go on; sweeping waits for `release`.
+        Writes may continue; sweeping pauses until `release`.
         """
         self._holds += 1
         history = self._history
@@ -252,7 +255,7 @@ class Mvcc:
         base: Iterator[KeyValue],
         history: Iterator[KeyValue],
     ) -> "Mvcc":
-        """Rebuild a key space from what `hold` gave."""
+        """Rebuild a key space from the base and history that `hold` returned."""
         mvcc = cls()
         for record in base:
             mvcc._base[record.key] = record
@@ -272,7 +275,7 @@ class Mvcc:
 
 
 def covers(start: bytes, end: bytes, key: bytes) -> bool:
-    """Say whether a range, written as etcd does, contains a key."""
+    """Return whether an etcd key range contains a key."""
     if not end:
         return key == start
     return key >= start and (end == ALL_FROM or key < end)

@@ -10,7 +10,7 @@ from .mvcc import ALL_FROM
 
 
 class Permission(msgspec.Struct, frozen=True, array_like=True, order=True):
-    """To do something with a range of keys."""
+    """A permission on a key range."""
 
     key: bytes
     end: bytes
@@ -19,7 +19,7 @@ class Permission(msgspec.Struct, frozen=True, array_like=True, order=True):
 
 
 class Ranges:
-    """Some permissions' ranges, put together: what several allow in parts is allowed."""
+    """The union of the key ranges of several permissions."""
 
     def __init__(self, permissions: Iterable[Permission]) -> None:
         self._starts: list[bytes] = []
@@ -33,7 +33,7 @@ class Ranges:
                 self._ends.append(end)
 
     def cover(self, key: bytes, end: bytes) -> bool:
-        """Say whether all keys of a range lie within."""
+        """Return whether the union contains the whole range."""
         start, stop = _span(key, end)
         at = bisect_right(self._starts, start) - 1
         if at < 0:
@@ -45,7 +45,7 @@ class Ranges:
 
 
 def _span(key: bytes, end: bytes) -> tuple[bytes, bytes | None]:
-    """Return the first key of a range, and the first after it."""
+    """Return a range's start and exclusive end; None means unbounded."""
     if not end:
         return key, key + b"\0"
     return key, (None if end == ALL_FROM else end)
