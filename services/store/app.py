@@ -57,7 +57,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tasks.create_task(tokens.run())
     tasks.create_task(_notify_progress(hub, config.progress_s()))
     await rpc.start(is_serving=False)
-    tasks.create_task(_tell_health(store.node, rpc))
+    tasks.create_task(_report_health(store.node, rpc))
 
     async def drain() -> None:
         await replica.step_down()
@@ -67,13 +67,13 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     return Service(drain=drain)
 
 
-async def _notify_progress(hub: Hub, every_s: float) -> None:
+async def _notify_progress(hub: Hub, interval_s: float) -> None:
     while True:
-        await asyncio.sleep(every_s)
+        await asyncio.sleep(interval_s)
         hub.notify_progress()
 
 
-async def _tell_health(node: Node[Applied], rpc: RpcServer) -> None:
+async def _report_health(node: Node[Applied], rpc: RpcServer) -> None:
     """Report SERVING on the gRPC health service while the cluster has a leader."""
     while True:
         await node.leader_known()

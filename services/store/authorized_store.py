@@ -79,11 +79,11 @@ class Tokens:
 
     def sweep(self) -> None:
         """Delete expired tokens."""
-        known, now_s = self.auth.tokens, self._now_s()
-        deadlines = {token: self._deadlines.get(token, now_s + self._ttl_s) for token in known}
+        tokens, now_s = self.auth.tokens, self._now_s()
+        deadlines = {token: self._deadlines.get(token, now_s + self._ttl_s) for token in tokens}
         self._deadlines = {token: at for token, at in deadlines.items() if at > now_s}
-        for token in known.keys() - self._deadlines.keys():
-            del known[token]
+        for token in tokens.keys() - self._deadlines.keys():
+            del tokens[token]
 
     def _now_s(self) -> float:
         return self._store.node.now_ms() / 1_000

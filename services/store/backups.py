@@ -14,7 +14,7 @@ from pathlib import Path
 
 from pybernetes.machinery.dataclass import dataclass
 
-from .bootstrap import cluster_id, first_members
+from .bootstrap import cluster_id, initial_members
 from .core import snapshot
 from .core.hashing import hash_kv
 from .core.members import Members
@@ -26,7 +26,7 @@ from .raft.journal import FIRST_INDEX
 from .raft.membership import member_name
 from .snapshots import SnapshotFiles
 
-PIECE_BYTES = 64 << 10
+CHUNK_BYTES = 64 << 10
 """Size of one stream message; small enough for every client."""
 
 BLOCK_BYTES = 512
@@ -38,7 +38,7 @@ RESTORED_INDEX, RESTORED_TERM = FIRST_INDEX + 1, 1
 DIGEST_BYTES = sha256().digest_size
 
 
-class BrokenBackup(Exception):
+class CorruptBackup(Exception):
     """The file is not a backup, or is incomplete. The message gives the reason."""
 
 
@@ -52,7 +52,7 @@ class BackupStatus:
     bytes: int
 
 
-async def pieces(path: Path) -> AsyncIterator[tuple[bytes, int]]:
+async def chunks(path: Path) -> AsyncIterator[tuple[bytes, int]]:
     """Stream a snapshot file as a backup: yield each chunk and the bytes remaining.
 
     As in etcd, the trailing checksum is not counted in the remaining bytes.
@@ -62,33 +62,33 @@ async def pieces(path: Path) -> AsyncIterator[tuple[bytes, int]]:
     file = path.open("rb")  # the open file stays intact if a newer snapshot replaces it
     try:
         size = os.fstat(file.fileno()).st_size
-        left = size + -size % BLOCK_BYTES
-        while left:
-            piece = await run(None, _piece, file, min(PIECE_BYTES, left))
-            digest.update(piece)
-            left -= len(piece)
-            yield piece, left
+        remaining = size + -size % BLOCK_BYTES
+        while remaining:
+            chunk = await run(None, _read_chunk, file, min(CHUNK_BYTES, remaining))
+            digest.update(chunk)
+            remaining -= len(chunk)
+            yield chunk, remaining
     finally:
         file.close()
     yield digest.digest(), 0
 
 
-def _piece(file: BufferedReader, size: int) -> bytes:
+def _read_chunk(file: BufferedReader, size: int) -> bytes:
     return file.read(size).ljust(size, b"\0")
 
 
 def read(path: Path) -> tuple[Head, State]:
-    """Decode a backup; raise BrokenBackup if it is incomplete or corrupt."""
+    """Decode a backup; raise CorruptBackup if it is incomplete or corrupt."""
     data = memoryview(path.read_bytes())
     if len(data) % BLOCK_BYTES != DIGEST_BYTES:
-        raise BrokenBackup(f"{path}: not a complete backup: unexpected file size")
+        raise CorruptBackup(f"{path}: not a complete backup: unexpected file size")
     body, digest = data[:-DIGEST_BYTES], data[-DIGEST_BYTES:]
     if sha256(body).digest() != digest:
-        raise BrokenBackup(f"{path}: wrong checksum: it is damaged")
+        raise CorruptBackup(f"{path}: wrong checksum: it is damaged")
     try:
         return snapshot.decode(body)
     except CorruptSnapshot as error:
-        raise BrokenBackup(f"{path}: {error}") from None
+        raise CorruptBackup(f"{path}: {error}") from None
 
 
 def status(path: Path) -> BackupStatus:
@@ -121,41 +121,41 @@ class Restore:
     """Compact at the new revision, so that watchers of older revisions must relist."""
 
 
-async def restore(path: Path, wanted: Restore) -> int:
+async def restore(path: Path, options: Restore) -> int:
     """Create the data directory from a backup and return the new cluster's ID.
 
-    All members must restore the same backup. Raises BrokenBackup, or WrongDirectory if the
+    All members must restore the same backup. Raises CorruptBackup, or WrongDirectory if the
     directory exists.
     """
-    target = wanted.data_dir
+    target = options.data_dir
     if target.exists():
         raise WrongDirectory(f"{target} exists: a backup can only be restored into a new directory")
     _, state = read(path)
     with path.open("rb") as file:
         file.seek(-DIGEST_BYTES, os.SEEK_END)
-        token = wanted.token or f"restored-{file.read().hex()[:16]}"
+        token = options.token or f"restored-{file.read().hex()[:16]}"
     mvcc = state.mvcc
-    mvcc.revision += wanted.bump_revision
-    if wanted.mark_compacted and mvcc.revision > mvcc.compact_revision:
+    mvcc.revision += options.bump_revision
+    if options.mark_compacted and mvcc.revision > mvcc.compact_revision:
         mvcc.compact(mvcc.revision)
-    return await write_member(state, wanted, token)
+    return await write_member(state, options, token)
 
 
-async def write_member(state: State, wanted: Restore, token: str) -> int:
+async def write_member(state: State, options: Restore, token: str) -> int:
     """Create the data directory of a new cluster's member from a state; return the cluster's ID."""
-    target = wanted.data_dir
-    cluster = cluster_id(wanted.members, token)
-    members = first_members(cluster, wanted.members, is_tls=wanted.is_tls)
-    ours = next(member for member in members if member.name == wanted.name)
+    target = options.data_dir
+    cluster = cluster_id(options.members, token)
+    members = initial_members(cluster, options.members, is_tls=options.is_tls)
+    local_member = next(member for member in members if member.name == options.name)
     scratch = target.with_name(target.name + ".restoring")
     shutil.rmtree(scratch, ignore_errors=True)  # left by an interrupted restore
     disk = SystemDisk()
     with locked_directory(scratch) as directory:
-        owner = Owner(FORMAT, f"{cluster:x}", member_name(ours.id), wanted.name)
+        owner = Owner(FORMAT, f"{cluster:x}", member_name(local_member.id), options.name)
         files = SnapshotFiles(disk, directory / "snapshots")
         # Alarms are dropped: they refer to members of the old cluster.
-        begun = State(state.mvcc, state.leases, auth=state.auth, members=Members(members))
-        await files.write(begun, RESTORED_INDEX, RESTORED_TERM, is_urgent=lambda: True)
+        initial_state = State(state.mvcc, state.leases, auth=state.auth, members=Members(members))
+        await files.write(initial_state, RESTORED_INDEX, RESTORED_TERM, is_urgent=lambda: True)
         write_owner(disk, directory, owner)
     scratch.rename(target)
     disk.sync_directory(target.parent)

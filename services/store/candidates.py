@@ -63,7 +63,7 @@ class Candidates:
         self._store = store
         self._hub = hub
         self._rng = rng
-        self._leaving: dict[Compare, Candidates] = {}
+        self._pending_deletes: dict[Compare, Candidates] = {}
         self._wake = asyncio.Event()
 
     async def run(self) -> None:
@@ -71,10 +71,10 @@ class Candidates:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            while self._leaving:
-                condition = next(iter(self._leaving))
+            while self._pending_deletes:
+                condition = next(iter(self._pending_deletes))
                 try:
-                    candidates = self._leaving[condition]
+                    candidates = self._pending_deletes[condition]
                     await candidates._write(condition, (DeleteRange(condition.key),), ())
                 except StoreError as error:
                     log.warning(
@@ -82,9 +82,9 @@ class Candidates:
                         key=condition.key,
                         reason=str(error),
                     )
-                del self._leaving[condition]
+                del self._pending_deletes[condition]
 
-    def acting(self, store: Store) -> "Candidates":
+    def with_store(self, store: Store) -> "Candidates":
         """Return a copy that uses `store`, the authorized view of one caller."""
         candidates = copy(self)
         candidates._store = store
@@ -100,15 +100,15 @@ class Candidates:
         key = name + b"/%x" % lease
         before = self._store.machine.state.mvcc.revision
         try:
-            entered, revision = await self._write(
+            result, revision = await self._write(
                 _created(key, 0),
                 (Put(key, value, lease), _first(name)),
                 (Range(key), _first(name)),
             )
         except asyncio.CancelledError:
-            self._leave_soon(_created(key, before, CompareResult.GREATER))
+            self._schedule_delete(_created(key, before, CompareResult.GREATER))
             raise
-        own, first = entered.responses
+        own, first = result.responses
         assert isinstance(first, RangeResult)
         record = own.kvs[0] if isinstance(own, RangeResult) else None
         created = record.create_revision if record else revision
@@ -122,28 +122,28 @@ class Candidates:
             is_first=first.kvs[0].create_revision == created,
         )
 
-    async def reach_head(self, candidate: Candidate) -> int | None:
+    async def wait_until_first(self, candidate: Candidate) -> int | None:
         """Wait until all earlier candidates are deleted; return None if this one was deleted too.
 
         The candidate is removed if the wait is cancelled or fails.
         """
         try:
-            return await self._reach_head(candidate)
+            return await self._wait_until_first(candidate)
         except (asyncio.CancelledError, StoreError):
-            self._leave_soon(_created(candidate.key, candidate.created))
+            self._schedule_delete(_created(candidate.key, candidate.created))
             raise
 
-    async def _reach_head(self, candidate: Candidate) -> int | None:
+    async def _wait_until_first(self, candidate: Candidate) -> int | None:
         older = _newest_before(candidate)
         while True:
             found, revision = await self._store.range(older, is_serializable=False)
             if not found.kvs:
                 break
-            async with watch(self._hub, found.kvs[0].key, revision + 1) as next_answer:
-                await _deleted(next_answer)
+            async with watch(self._hub, found.kvs[0].key, revision + 1) as next_response:
+                await _wait_for_delete(next_response)
         found, revision = await self._store.range(Range(candidate.key), is_serializable=False)
-        is_there = found.kvs and found.kvs[0].create_revision == candidate.created
-        return revision if is_there else None
+        exists = found.kvs and found.kvs[0].create_revision == candidate.created
+        return revision if exists else None
 
     async def first(self, name: bytes) -> tuple[KeyValue | None, int]:
         """Return the current holder's key-value and the store's revision."""
@@ -152,16 +152,16 @@ class Candidates:
 
     async def change(self, key: bytes, created: int, value: bytes, lease: int) -> int | None:
         """Update a candidate's value; return None if the candidate no longer exists."""
-        done, revision = await self._write(_created(key, created), (Put(key, value, lease),), ())
-        return revision if done.succeeded else None
+        result, revision = await self._write(_created(key, created), (Put(key, value, lease),), ())
+        return revision if result.succeeded else None
 
     async def leave(self, key: bytes, created: int) -> int:
         """Delete a candidate if it still exists; return the store's revision."""
         _, revision = await self._write(_created(key, created), (DeleteRange(key),), ())
         return revision
 
-    def _leave_soon(self, condition: Compare) -> None:
-        self._leaving[condition] = self
+    def _schedule_delete(self, condition: Compare) -> None:
+        self._pending_deletes[condition] = self
         self._wake.set()
 
     async def _write(
@@ -200,29 +200,31 @@ def _newest_before(candidate: Candidate) -> Range:
     )
 
 
-Answers = Callable[[], Awaitable[pb.WatchResponse | None]]
+NextResponse = Callable[[], Awaitable[pb.WatchResponse | None]]
 
 
 @asynccontextmanager
-async def watch(hub: Hub, key: bytes, revision: int, end: bytes = b"") -> AsyncIterator[Answers]:
+async def watch(
+    hub: Hub, key: bytes, revision: int, end: bytes = b""
+) -> AsyncIterator[NextResponse]:
     """Open an internal watch and yield a function that awaits the next response.
 
     That function returns None if the required history was compacted; the caller must read again.
     """
     stream = hub.open(lambda message: False)
 
-    async def next_answer() -> pb.WatchResponse | None:
-        answer = pb.WatchResponse.FromString(await stream.next())
-        return None if answer.canceled else answer
+    async def next_response() -> pb.WatchResponse | None:
+        response = pb.WatchResponse.FromString(await stream.next())
+        return None if response.canceled else response
 
     try:
         stream.create(pb.WatchCreateRequest(key=key, range_end=end, start_revision=revision))
-        yield next_answer
+        yield next_response
     finally:
         hub.close(stream)
 
 
-async def _deleted(next_answer: Answers) -> None:
-    while answer := await next_answer():
-        if any(event.type == kv_pb2.Event.DELETE for event in answer.events):
+async def _wait_for_delete(next_response: NextResponse) -> None:
+    while response := await next_response():
+        if any(event.type == kv_pb2.Event.DELETE for event in response.events):
             return

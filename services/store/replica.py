@@ -80,13 +80,13 @@ class Replica:
         self.machine = Machine(state)
         self.peers = peers
         peers.configured = config.members()
-        peers.meet(origin.met)
+        peers.meet(origin.known_members)
         peers.accepts = self._has_space_for
         self.node = Node(
             owner.id, peers, (), self.journal, self.machine, clock, rng=rng, applied=head.index
         )
         self.node.engine.may_have_forgotten = origin.may_have_forgotten
-        if origin.met:
+        if origin.known_members:
             self.node.engine.configure((), ())  # until we have learned who counts, we do not
         self.node.membership.on_members = self._on_members
         self.node.membership.begin(self.journal)

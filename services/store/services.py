@@ -68,10 +68,10 @@ def register(
         lambda store: auth.Auth(store, tokens), store, tokens, admin=auth.ADMIN, free=auth.FREE
     )
     rpc_auth_pb2_grpc.add_AuthServicer_to_server(servicer, rpc.server)
-    servicer = Guarded(lambda store: lock.Lock(store, candidates.acting(store)), store, tokens)
+    servicer = Guarded(lambda store: lock.Lock(store, candidates.with_store(store)), store, tokens)
     lock_pb2_grpc.add_LockServicer_to_server(servicer, rpc.server)
     servicer = Guarded(
-        lambda store: election.Election(store, hub, candidates.acting(store)), store, tokens
+        lambda store: election.Election(store, hub, candidates.with_store(store)), store, tokens
     )
     election_pb2_grpc.add_ElectionServicer_to_server(servicer, rpc.server)
     for name in NAMES:

@@ -19,7 +19,7 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc
 
 from . import backups
-from .backups import BrokenBackup, Restore
+from .backups import CorruptBackup, Restore
 from .config import members
 from .directory import WrongDirectory
 from .disk import DiskFailed
@@ -34,7 +34,7 @@ def main(argv: Sequence[str]) -> int:
     arguments = build_parser().parse_args(argv)
     try:
         text: str = arguments.run(arguments)
-    except (BrokenBackup, WrongDirectory, DiskFailed, OSError, ValueError) as error:
+    except (CorruptBackup, WrongDirectory, DiskFailed, OSError, ValueError) as error:
         sys.stderr.write(f"{PROGRAM}: {error}\n")
         return 1
     except grpc.RpcError as error:

@@ -127,7 +127,7 @@ async def _copy_live(spec: ClusterSpec, content: _Content) -> None:
 def _copy_state(state: State, content: _Content) -> None:
     keys = (
         KeyValue(key=it.key, value=it.value, mod_revision=it.mod_revision, lease=it.lease)
-        for it in state.mvcc.living(*etcd.EVERYTHING)
+        for it in state.mvcc.live_records(*etcd.EVERYTHING)
     )
     with content.at(state.mvcc.revision) as writer:
         for page in _pages(keys):

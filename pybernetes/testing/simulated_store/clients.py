@@ -261,7 +261,7 @@ class Client:
         mvcc = self._truth.state.mvcc
         if revision > mvcc.revision:
             self._truth.fail(f"{self._name} reads revision {revision}, which did not happen")
-        if _wires(found.kvs) != _wires(list(mvcc.living(key, end, revision))):
+        if _wires(found.kvs) != _wires(list(mvcc.live_records(key, end, revision))):
             self._truth.fail(f"I1: {self._name} reads {key!r} wrongly at revision {revision}")
 
 

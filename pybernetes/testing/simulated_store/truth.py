@@ -226,7 +226,7 @@ def digest(state: State, since: int = 0) -> int:
     first = max(since, mvcc.compact_revision, FIRST_REVISION + 1)
     told = (
         mvcc.revision,
-        [record.wire for record in mvcc.living(b"\0", ALL_FROM)],
+        [record.wire for record in mvcc.live_records(b"\0", ALL_FROM)],
         [record.wire for record in mvcc.since(first)],
         [
             (lease.id, lease.ttl_s, lease.deadline_ms, *sorted(lease.keys))

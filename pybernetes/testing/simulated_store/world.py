@@ -8,7 +8,7 @@ from contextvars import Context
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from pybernetes.services.store.bootstrap import CannotJoin, cluster_id, first_members
+from pybernetes.services.store.bootstrap import CannotJoin, cluster_id, initial_members
 from pybernetes.services.store.config import Config
 from pybernetes.services.store.core.members import Members
 from pybernetes.services.store.core.state import State
@@ -72,7 +72,7 @@ class World:
         self.tcp = loop.tcp = Tcp(self.draw("network"), loop)
         self._first_names = tuple(self.names)
         addresses = {name: _peer_address(name) for name in self.names}
-        first = first_members(cluster_id(addresses, ""), addresses, is_tls=False)
+        first = initial_members(cluster_id(addresses, ""), addresses, is_tls=False)
         self._name_of = {member_name(member.id): member.name for member in first}
         self.members = {
             it.name: Member(it.name, Medium(self.draw(f"disk of {it.name}")), member_name(it.id))

@@ -57,16 +57,16 @@ class Alarms:
 
     def change(self, request: Alarm) -> tuple[RaisedAlarm, ...]:
         """Apply an alarm command and return the affected alarms."""
-        wanted = RaisedAlarm(request.member, request.alarm)
+        alarm = RaisedAlarm(request.member, request.alarm)
         match request.action:
             case AlarmAction.GET:
                 return self.all(request.alarm)
             case AlarmAction.ACTIVATE if request.alarm is not AlarmType.NONE:
-                self._raised[wanted] = None
-                return (wanted,)
-            case AlarmAction.DEACTIVATE if wanted in self._raised:
-                del self._raised[wanted]
-                return (wanted,)
+                self._raised[alarm] = None
+                return (alarm,)
+            case AlarmAction.DEACTIVATE if alarm in self._raised:
+                del self._raised[alarm]
+                return (alarm,)
         return ()
 
     @property

@@ -107,7 +107,7 @@ class Auth:
         return user.password
 
     def check(
-        self, user: str, revision: int, key: bytes, end: bytes, wanted: PermissionType
+        self, user: str, revision: int, key: bytes, end: bytes, required: PermissionType
     ) -> None:
         """Raise unless a user may read or write all of a range."""
         if not self.is_enabled:
@@ -122,7 +122,7 @@ class Auth:
         if ROOT in found.roles:
             return
         reads, writes = self._ranges_of(found)
-        allowed = reads if wanted is PermissionType.READ else writes
+        allowed = reads if required is PermissionType.READ else writes
         if not allowed.cover(key, end):
             raise errors.PermissionDenied
 
@@ -136,19 +136,19 @@ class Auth:
             raise errors.PermissionDenied
 
     def _ranges_of(self, user: User) -> tuple[Ranges, Ranges]:
-        known = self._ranges.get(user.name)
-        if known is None:
+        ranges = self._ranges.get(user.name)
+        if ranges is None:
             granted = [
                 permission
                 for name in user.roles
                 if name in self._roles
                 for permission in self._roles[name].permissions
             ]
-            known = self._ranges[user.name] = (
-                Ranges(one for one in granted if one.allowed is not PermissionType.WRITE),
-                Ranges(one for one in granted if one.allowed is not PermissionType.READ),
+            ranges = self._ranges[user.name] = (
+                Ranges(grant for grant in granted if grant.allowed is not PermissionType.WRITE),
+                Ranges(grant for grant in granted if grant.allowed is not PermissionType.READ),
             )
-        return known
+        return ranges
 
     # Mutations. Every change except enabling auth increments the revision.
 
@@ -208,12 +208,12 @@ class Auth:
                     raise errors.InvalidAuthMgmt
                 self.user(name)
                 del self._users[name]
-                self._forget_tokens(name)
+                self._invalidate_tokens(name)
             case UserChangePassword():
                 user = self.user(name)
                 password = b"" if user.no_password else command.password
                 self._put_user(user, password=password)
-                self._forget_tokens(name)
+                self._invalidate_tokens(name)
             case UserGrantRole():
                 user = self.user(name)
                 if command.role != ROOT:
@@ -225,7 +225,7 @@ class Auth:
                 user = self.user(name)
                 if command.role not in user.roles:
                     raise errors.RoleNotGranted
-                self._take_role(user, command.role)
+                self._revoke_role(user, command.role)
 
     def _change_role(
         self, command: RoleAdd | RoleDelete | RoleGrantPermission | RoleRevokePermission
@@ -244,7 +244,7 @@ class Auth:
                 self.role(name)
                 del self._roles[name]
                 for user in list(self._users.values()):
-                    self._take_role(user, name)
+                    self._revoke_role(user, name)
             case RoleGrantPermission():
                 granted = Permission(command.key, command.end, command.allowed)
                 if not _is_range(granted.key, granted.end):
@@ -257,7 +257,7 @@ class Auth:
                     raise errors.PermissionNotGranted
                 self._roles[name] = Role(name, others)
 
-    def _take_role(self, user: User, role: str) -> None:
+    def _revoke_role(self, user: User, role: str) -> None:
         self._put_user(user, roles=tuple(name for name in user.roles if name != role))
 
     def _put_user(
@@ -270,13 +270,17 @@ class Auth:
             user.roles if roles is None else roles,
         )
 
-    def _forget_tokens(self, name: str) -> None:
+    def _invalidate_tokens(self, name: str) -> None:
         for token in [token for token, user in self.tokens.items() if user == name]:
             del self.tokens[token]
 
 
 def _without(role: Role, key: bytes, end: bytes) -> tuple[Permission, ...]:
-    return tuple(one for one in role.permissions if (one.key, one.end) != (key, end))
+    return tuple(
+        permission
+        for permission in role.permissions
+        if (permission.key, permission.end) != (key, end)
+    )
 
 
 def _is_range(key: bytes, end: bytes) -> bool:

@@ -52,26 +52,26 @@ class Caller:
     def _check_operation(self, operation: Operation) -> None:
         match operation:
             case Range():
-                self._may(operation.key, operation.end, PermissionType.READ)
+                self._check_range(operation.key, operation.end, PermissionType.READ)
             case Put():
-                self._may(operation.key, b"", PermissionType.WRITE)
+                self._check_range(operation.key, b"", PermissionType.WRITE)
                 self._check_lease(operation.lease, PermissionType.WRITE)
                 if operation.prev_kv:
-                    self._may(operation.key, b"", PermissionType.READ)
+                    self._check_range(operation.key, b"", PermissionType.READ)
             case DeleteRange():
-                self._may(operation.key, operation.end, PermissionType.WRITE)
+                self._check_range(operation.key, operation.end, PermissionType.WRITE)
                 if operation.prev_kv:
-                    self._may(operation.key, operation.end, PermissionType.READ)
+                    self._check_range(operation.key, operation.end, PermissionType.READ)
             case Txn():
                 for comparison in operation.compare:
-                    self._may(comparison.key, comparison.end, PermissionType.READ)
+                    self._check_range(comparison.key, comparison.end, PermissionType.READ)
                 for inner in (*operation.success, *operation.failure):
                     self._check_operation(inner)
 
-    def _check_lease(self, id: int, wanted: PermissionType) -> None:
+    def _check_lease(self, id: int, required: PermissionType) -> None:
         if id in self._leases:
             for key in self._leases.get(id).keys:
-                self._may(key, b"", wanted)
+                self._check_range(key, b"", required)
 
-    def _may(self, key: bytes, end: bytes, wanted: PermissionType) -> None:
-        self._auth.check(self._user, self._revision, key, end, wanted)
+    def _check_range(self, key: bytes, end: bytes, required: PermissionType) -> None:
+        self._auth.check(self._user, self._revision, key, end, required)

@@ -43,7 +43,7 @@ def check(operation: Operation, *, operations_max: int = TXN_OPERATIONS_MAX) -> 
         _check_txn(operation, operations_max)
         for branch in (operation.success, operation.failure):
             if len(branch) > 1 or (branch and isinstance(branch[0], Txn)):
-                _written(branch)
+                _write_set(branch)
         return
     if not operation.key:
         raise EmptyKey
@@ -67,7 +67,7 @@ def _check_txn(txn: Txn, operations_max: int) -> None:
             check(operation)
 
 
-def _written(operations: Iterable[Operation]) -> tuple[list[bytes], list[DeleteRange]]:
+def _write_set(operations: Iterable[Operation]) -> tuple[list[bytes], list[DeleteRange]]:
     """Return the keys that are put (sorted) and the ranges that are deleted.
 
     Raises DuplicateKey if a key is put twice, or put and deleted, on any path. Two branches of a
@@ -79,41 +79,41 @@ def _written(operations: Iterable[Operation]) -> tuple[list[bytes], list[DeleteR
     for operation in operations:
         if not isinstance(operation, Txn):
             continue
-        success_puts, success_deletes = _written(operation.success)
-        failure_puts, failure_deletes = _written(operation.failure)
-        _refuse_overlap(puts, deletes, success_puts, success_deletes)
-        _refuse_overlap(puts, deletes, failure_puts, failure_deletes)
+        success_puts, success_deletes = _write_set(operation.success)
+        failure_puts, failure_deletes = _write_set(operation.failure)
+        _reject_overlap(puts, deletes, success_puts, success_deletes)
+        _reject_overlap(puts, deletes, failure_puts, failure_deletes)
         puts = sorted({*puts, *success_puts, *failure_puts})
         deletes += success_deletes + failure_deletes
     own = [operation.key for operation in operations if isinstance(operation, Put)]
     if len(set(own)) < len(own):
         raise DuplicateKey
-    _refuse_overlap(puts, deletes, own, [])
+    _reject_overlap(puts, deletes, own, [])
     return sorted({*puts, *own}), deletes
 
 
-def _refuse_overlap(
+def _reject_overlap(
     puts: list[bytes],
     deletes: list[DeleteRange],
     more_puts: list[bytes],
     more_deletes: list[DeleteRange],
 ) -> None:
-    known = set(puts)
+    put_keys = set(puts)
     for key in more_puts:
-        if key in known or any(covers(gone.key, gone.end, key) for gone in deletes):
+        if key in put_keys or any(covers(delete.key, delete.end, key) for delete in deletes):
             raise DuplicateKey
-    for gone in more_deletes:
-        if _any_within(puts, gone):
+    for delete in more_deletes:
+        if _any_within(puts, delete):
             raise DuplicateKey
 
 
-def _any_within(keys: list[bytes], gone: DeleteRange) -> bool:
+def _any_within(keys: list[bytes], delete: DeleteRange) -> bool:
     """Return whether a sorted list has a key in the deleted range."""
-    if not gone.end:
-        at = bisect_left(keys, gone.key)
-        return bisect_right(keys, gone.key) > at
-    at = bisect_left(keys, gone.key)
-    return at < len(keys) and covers(gone.key, gone.end, keys[at])
+    if not delete.end:
+        at = bisect_left(keys, delete.key)
+        return bisect_right(keys, delete.key) > at
+    at = bisect_left(keys, delete.key)
+    return at < len(keys) and covers(delete.key, delete.end, keys[at])
 
 
 def is_write(operation: Operation) -> bool:

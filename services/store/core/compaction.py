@@ -8,10 +8,10 @@ from typing import Protocol
 
 from .durations import parse_duration
 
-LOOK_S = 300.0
+REVISION_INTERVAL_S = 300.0
 """Interval of revision-based compaction, as in etcd."""
 
-LOOKS = 10
+SAMPLES_PER_INTERVAL = 10
 """Revision samples per retention period, or per hour if that is shorter."""
 
 HOUR_S = 3_600.0
@@ -49,13 +49,13 @@ class KeepRevisions:
         """Record the newest revision."""
         self._newest = revision
         if self._next_s is None:
-            self._next_s = now_s + LOOK_S
+            self._next_s = now_s + REVISION_INTERVAL_S
 
     def due(self, now_s: float) -> int:
         """Return a revision to compact at every five minutes, otherwise 0."""
         if self._next_s is None or now_s < self._next_s:
             return 0
-        self._next_s = now_s + LOOK_S
+        self._next_s = now_s + REVISION_INTERVAL_S
         return max(0, self._newest - self._keep)
 
 
@@ -66,24 +66,24 @@ class KeepTime:
     """
 
     def __init__(self, keep_s: float) -> None:
-        self._every_s = min(keep_s, HOUR_S)
-        self._look_s = self._every_s / LOOKS
-        self._noted: deque[int] = deque(maxlen=int(keep_s / self._look_s) + 1)
-        self._next_look_s = float("-inf")
+        self._interval_s = min(keep_s, HOUR_S)
+        self._sample_interval_s = self._interval_s / SAMPLES_PER_INTERVAL
+        self._samples: deque[int] = deque(maxlen=int(keep_s / self._sample_interval_s) + 1)
+        self._next_sample_s = float("-inf")
         self._next_s = float("-inf")
 
     def observe(self, now_s: float, revision: int) -> None:
         """Sample the revision periodically."""
-        if now_s >= self._next_look_s:
-            self._next_look_s = now_s + self._look_s
-            self._noted.append(revision)
+        if now_s >= self._next_sample_s:
+            self._next_sample_s = now_s + self._sample_interval_s
+            self._samples.append(revision)
 
     def due(self, now_s: float) -> int:
         """Return a revision to compact at every hour, or every retention period if shorter."""
-        if len(self._noted) < (self._noted.maxlen or 0) or now_s < self._next_s:
+        if len(self._samples) < (self._samples.maxlen or 0) or now_s < self._next_s:
             return 0
-        self._next_s = now_s + self._every_s
-        return self._noted[0]
+        self._next_s = now_s + self._interval_s
+        return self._samples[0]
 
 
 def compaction(mode: str, retention: str) -> Compaction:

@@ -133,7 +133,7 @@ class NotElected(StoreError):
     text = "election: not leader"
 
 
-class NobodyElected(StoreError):
+class NoElectionLeader(StoreError):
     """An election has no leader now."""
 
     text = "election: no leader"

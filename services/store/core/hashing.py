@@ -28,18 +28,20 @@ def hash_kv(mvcc: Mvcc, revision: int = 0) -> Generator[None, None, tuple[int, i
         value = 0
         start = b"\0"
         while compacted:
-            found = list(islice(mvcc.living(start, ALL_FROM, compacted), SLICE_RECORDS))
-            value = _add(value, found)
-            if len(found) < SLICE_RECORDS:
+            records = list(islice(mvcc.live_records(start, ALL_FROM, compacted), SLICE_RECORDS))
+            value = _add(value, records)
+            if len(records) < SLICE_RECORDS:
                 break
-            start = found[-1].key + b"\0"
+            start = records[-1].key + b"\0"
             yield
         history = mvcc.since(compacted + 1)
-        while found := list(islice(history, SLICE_RECORDS)):
-            if found[-1].mod_revision > revision:
-                value = _add(value, [one for one in found if one.mod_revision <= revision])
+        while records := list(islice(history, SLICE_RECORDS)):
+            if records[-1].mod_revision > revision:
+                value = _add(
+                    value, [record for record in records if record.mod_revision <= revision]
+                )
                 break
-            value = _add(value, found)
+            value = _add(value, records)
             yield
         return value, compacted, revision
     finally:

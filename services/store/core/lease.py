@@ -37,7 +37,7 @@ class Leases:
 
     def __init__(self) -> None:
         self._leases: dict[int, Lease] = {}
-        self._of_key: dict[bytes, int] = {}
+        self._lease_by_key: dict[bytes, int] = {}
         self._deadlines: list[
             tuple[int, int]
         ] = []  # a heap; renewal does not update a lease's entry
@@ -53,13 +53,13 @@ class Leases:
             raise LeaseExists
         ttl_s = max(ttl_s, TTL_MIN_S)
         lease = self._leases[id] = Lease(id, ttl_s, now_ms + ttl_s * 1_000)
-        self._note(lease)
+        self._push_deadline(lease)
         return lease
 
     def restore(self, id: int, ttl_s: int, deadline_ms: int) -> None:
         """Restore a lease from a snapshot; its keys are attached afterwards."""
         lease = self._leases[id] = Lease(id, ttl_s, deadline_ms)
-        self._note(lease)
+        self._push_deadline(lease)
 
     def get(self, id: int) -> Lease:
         """Return a lease, or raise LeaseNotFound."""
@@ -78,53 +78,53 @@ class Leases:
         """Reset every lease's TTL on a new leader's clock."""
         for lease in self._leases.values():
             lease.deadline_ms = now_ms + lease.ttl_s * 1_000
-        self._note_all()
+        self._rebuild_heap()
 
-    def _note(self, lease: Lease) -> None:
+    def _push_deadline(self, lease: Lease) -> None:
         heappush(self._deadlines, (lease.deadline_ms, lease.id))
         if len(self._deadlines) > 2 * len(self._leases) + SLACK:
-            self._note_all()
+            self._rebuild_heap()
 
-    def _note_all(self) -> None:
+    def _rebuild_heap(self) -> None:
         self._deadlines = [(lease.deadline_ms, lease.id) for lease in self._leases.values()]
         heapify(self._deadlines)
 
     def due(self, now_ms: int, limit: int) -> tuple[int, ...]:
         """Return the IDs of expired leases, earliest deadline first."""
-        over: dict[int, int] = {}
-        while self._deadlines and self._deadlines[0][0] <= now_ms and len(over) < limit:
+        expired: dict[int, int] = {}
+        while self._deadlines and self._deadlines[0][0] <= now_ms and len(expired) < limit:
             _, id = heappop(self._deadlines)
             lease = self._leases.get(id)
-            if lease is None or id in over:
+            if lease is None or id in expired:
                 continue
             if lease.deadline_ms > now_ms:
                 heappush(self._deadlines, (lease.deadline_ms, id))
             else:
-                over[id] = lease.deadline_ms
+                expired[id] = lease.deadline_ms
         # expired leases stay in the heap until they are removed
-        for id, deadline_ms in over.items():
+        for id, deadline_ms in expired.items():
             heappush(self._deadlines, (deadline_ms, id))
-        return tuple(over)
+        return tuple(expired)
 
     def remove(self, id: int) -> tuple[bytes, ...]:
         """Remove a lease and return its keys, sorted."""
         lease = self.get(id)
         del self._leases[id]
         for key in lease.keys:
-            del self._of_key[key]
+            del self._lease_by_key[key]
         return tuple(sorted(lease.keys))
 
     def attach(self, key: bytes, id: int) -> None:
         """Attach a key to a lease, detaching it from its previous one; ID 0 only detaches."""
-        before = self._of_key.get(key, 0)
-        if before == id:
+        previous = self._lease_by_key.get(key, 0)
+        if previous == id:
             return
-        if before:
-            del self._leases[before].keys[key]
-            del self._of_key[key]
+        if previous:
+            del self._leases[previous].keys[key]
+            del self._lease_by_key[key]
         if id:
             self._leases[id].keys[key] = None
-            self._of_key[key] = id
+            self._lease_by_key[key] = id
 
     def all(self) -> tuple[Lease, ...]:
         """Return every lease, by ID."""

@@ -75,34 +75,34 @@ class Members:
         check_urls(peer_urls)
         if id in self._removed or id in self._members:
             raise MemberExists
-        self._refuse_used(peer_urls, 0)
+        self._check_urls_unused(peer_urls, 0)
         if is_learner:
             if sum(member.is_learner for member in self._members.values()) >= LEARNERS_MAX:
                 raise TooManyLearners
         else:
-            self._refuse_without_quorum(1, self._started())
+            self._check_quorum(1, self._started())
         self._put(Member(id, "", peer_urls, (), is_learner))
 
     def promote(self, id: int) -> None:
         """Promote a learner to a voter."""
-        member = self._known(id)
+        member = self._require(id)
         if not member.is_learner:
             raise MemberNotLearner
-        self._refuse_without_quorum(1, self._started() + bool(member.name))
+        self._check_quorum(1, self._started() + bool(member.name))
         self._put(msgspec.structs.replace(member, is_learner=False))
 
     def update(self, id: int, peer_urls: tuple[str, ...]) -> None:
         """Change a member's peer URLs."""
         check_urls(peer_urls)
-        member = self._known(id)
-        self._refuse_used(peer_urls, id)
+        member = self._require(id)
+        self._check_urls_unused(peer_urls, id)
         self._put(msgspec.structs.replace(member, peer_urls=peer_urls))
 
     def remove(self, id: int) -> None:
         """Remove a member permanently."""
-        member = self._known(id)
+        member = self._require(id)
         if not member.is_learner:
-            self._refuse_without_quorum(-1, self._started() - bool(member.name))
+            self._check_quorum(-1, self._started() - bool(member.name))
         del self._members[id]
         self._removed[id] = None
         self._all = self._sorted()
@@ -113,7 +113,7 @@ class Members:
         if member is not None:
             self._put(msgspec.structs.replace(member, name=name, client_urls=client_urls))
 
-    def _known(self, id: int) -> Member:
+    def _require(self, id: int) -> Member:
         member = self._members.get(id)
         if member is None:
             raise MemberNotFound
@@ -122,15 +122,15 @@ class Members:
     def _started(self) -> int:
         return sum(bool(member.name) for member in self.voters())
 
-    def _refuse_used(self, peer_urls: tuple[str, ...], but: int) -> None:
+    def _check_urls_unused(self, peer_urls: tuple[str, ...], except_id: int) -> None:
         for member in self._members.values():
-            if member.id != but and set(member.peer_urls) & set(peer_urls):
+            if member.id != except_id and set(member.peer_urls) & set(peer_urls):
                 raise PeerUrlExists
 
-    def _refuse_without_quorum(self, more: int, started: int) -> None:
+    def _check_quorum(self, voter_delta: int, started: int) -> None:
         """Reject a change after which the started members would not form a quorum."""
-        voters = len(self.voters()) + more
-        if more == 1 and (started, voters) == (1, 2):
+        voters = len(self.voters()) + voter_delta
+        if voter_delta == 1 and (started, voters) == (1, 2):
             return  # the only way from one member to two
         if started < voters // 2 + 1:
             raise NotEnoughStarted
@@ -143,10 +143,10 @@ def check_urls(urls: tuple[str, ...]) -> None:
     for url in urls:
         try:
             parts = urlsplit(url)
-            is_good = parts.scheme in ("http", "https") and parts.hostname and parts.port
+            is_valid = parts.scheme in ("http", "https") and parts.hostname and parts.port
         except ValueError:
-            is_good = False
-        if not is_good or parts.path:
+            is_valid = False
+        if not is_valid or parts.path:
             raise InvalidMemberUrls
 
 

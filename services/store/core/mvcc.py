@@ -53,18 +53,20 @@ class Mvcc:
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> KeyValue:
         """Write a key at the current revision."""
-        now = self.revision
+        is_current = self.revision
         versions = self._versions.get(key)
         if versions is None:
-            record = key_value(key, value, now, now, 1, lease)
+            record = key_value(key, value, is_current, is_current, 1, lease)
             self._versions[key] = [record]
             self._keys.add(key)
         else:
             live = versions[-1]
             if live.version:
-                record = key_value(key, value, live.create_revision, now, live.version + 1, lease)
+                record = key_value(
+                    key, value, live.create_revision, is_current, live.version + 1, lease
+                )
             else:
-                record = key_value(key, value, now, now, 1, lease)
+                record = key_value(key, value, is_current, is_current, 1, lease)
                 self._dead.remove(key)
             versions.append(record)
         self._history.append(record)
@@ -106,23 +108,23 @@ class Mvcc:
         if 0 < revision < self.compact_revision:
             raise Compacted
 
-    def living(self, key: bytes, end: bytes, revision: int = 0) -> Iterator[KeyValue]:
+    def live_records(self, key: bytes, end: bytes, revision: int = 0) -> Iterator[KeyValue]:
         """Yield the live keys of a range as of a revision (0: current), in order.
 
         Do not write while iterating. An empty `end` selects one key; ALL_FROM every key from `key`
         on.
         """
-        now = revision <= 0 or revision == self.revision
+        is_current = revision <= 0 or revision == self.revision
         if not end:
-            record = self.get(key) if now else self.at(key, revision)
+            record = self.get(key) if is_current else self.at(key, revision)
             return iter(()) if record is None else iter((record,))
         names = self._keys.irange(key, _last(end), inclusive=(True, False))
-        if now:
+        if is_current:
             versions = self._versions
             newest = (versions[name][-1] for name in names)
             return (record for record in newest if record.version)
-        then = (self.at(name, revision) for name in names)
-        return (record for record in then if record is not None)
+        past = (self.at(name, revision) for name in names)
+        return (record for record in past if record is not None)
 
     def count(self, key: bytes, end: bytes, revision: int = 0) -> int:
         """Count the live keys of a range at a revision (0: current).
@@ -130,17 +132,17 @@ class Mvcc:
         For a past revision this scans the range or the later writes, whichever is shorter.
         """
         if not end:
-            return sum(1 for _ in self.living(key, end, revision))
+            return sum(1 for _ in self.live_records(key, end, revision))
         last = _last(end)
         if last is not None and last <= key:
             return 0
-        known = _between(self._keys, key, last)
-        count = known - _between(self._dead, key, last)
+        total = _between(self._keys, key, last)
+        count = total - _between(self._dead, key, last)
         if not 0 < revision < self.revision:
             return count
         later = self._index(revision + 1)
-        if known < len(self._history) - later:
-            return sum(1 for _ in self.living(key, end, revision))
+        if total < len(self._history) - later:
+            return sum(1 for _ in self.live_records(key, end, revision))
         for record in self._history[later:]:
             if record.version <= 1 and covers(key, end, record.key):
                 count += -1 if record.version else 1  # undo a creation or a deletion
@@ -193,10 +195,10 @@ class Mvcc:
         """Free up to `limit` compacted writes; return whether more remain."""
         if self._holds:
             return False
-        history, border = self._history, self.compact_revision
+        history, compacted = self._history, self.compact_revision
         at, stop = self._swept, min(self._swept + limit, len(history))
-        while at < stop and history[at].mod_revision < border:
-            self._settle(history[at])
+        while at < stop and history[at].mod_revision < compacted:
+            self._move_to_base(history[at])
             history[at] = _SWEPT  # frees the value now; the slot is removed later
             at += 1
         self._swept = at
@@ -216,7 +218,7 @@ class Mvcc:
         """Whether `sweep` would free anything now."""
         return self.is_compacting and not self._holds
 
-    def _settle(self, record: KeyValue) -> None:
+    def _move_to_base(self, record: KeyValue) -> None:
         """Move a swept write from the history into the base."""
         versions = self._versions[record.key]
         if versions[0] is not record:

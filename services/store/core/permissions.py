@@ -24,7 +24,7 @@ class Ranges:
     def __init__(self, permissions: Iterable[Permission]) -> None:
         self._starts: list[bytes] = []
         self._ends: list[bytes | None] = []  # None: no end
-        spans = [_span(one.key, one.end) for one in permissions]
+        spans = [_span(permission.key, permission.end) for permission in permissions]
         for start, end in sorted(spans, key=lambda span: span[0]):
             if self._starts and _reaches(self._ends[-1], start):
                 self._ends[-1] = _later(self._ends[-1], end)

@@ -153,7 +153,7 @@ class State:
         self.ranges += 1
         mvcc = self.mvcc
         mvcc.check(request.revision)
-        living = mvcc.living(request.key, request.end, request.revision)
+        living = mvcc.live_records(request.key, request.end, request.revision)
         count = mvcc.count(request.key, request.end, request.revision)
         if request.count_only or not count:
             return RangeResult([], count, more=False)
@@ -179,7 +179,7 @@ class State:
         return self._do_put(request)
 
     def _delete(self, request: DeleteRange, now_ms: int) -> DeleteResult:
-        records = list(self.mvcc.living(request.key, request.end))
+        records = list(self.mvcc.live_records(request.key, request.end))
         if records:
             self.mvcc.begin()
         return self._do_delete(request, records)
@@ -301,7 +301,7 @@ class State:
                 return self._do_put(operation)
             case DeleteRange():
                 return self._do_delete(
-                    operation, list(self.mvcc.living(operation.key, operation.end))
+                    operation, list(self.mvcc.live_records(operation.key, operation.end))
                 )
             case Txn():
                 return self._do_txn(operation, path)
@@ -320,7 +320,7 @@ class State:
     def _holds(self, comparison: Compare) -> bool:
         records: list[KeyValue | None]
         if comparison.end:
-            records = list(self.mvcc.living(comparison.key, comparison.end))
+            records = list(self.mvcc.live_records(comparison.key, comparison.end))
         else:
             record = self.mvcc.get(comparison.key)
             if record is not None:
@@ -348,7 +348,7 @@ class State:
             if isinstance(operation, Put):
                 return True
             if isinstance(operation, DeleteRange) and any(
-                self.mvcc.living(operation.key, operation.end)
+                self.mvcc.live_records(operation.key, operation.end)
             ):
                 return True
         return False

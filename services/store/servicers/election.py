@@ -8,7 +8,7 @@ from pybernetes.rpc.etcd import election_pb2_grpc, kv_pb2
 from pybernetes.rpc.etcd.rpc_pb2 import ResponseHeader
 
 from ..candidates import Candidates, prefix, watch
-from ..core.errors import LeaseNotFound, MissingLeaderKey, NobodyElected, NotElected, StoreError
+from ..core.errors import LeaseNotFound, MissingLeaderKey, NoElectionLeader, NotElected, StoreError
 from ..core.key_value import KeyValue
 from ..store import Store
 from ..watching import Hub
@@ -35,7 +35,7 @@ class Election(election_pb2_grpc.ElectionServicer):
                 candidate.key, candidate.created, request.value, candidate.lease
             )
         if revision is not None and not candidate.is_first:
-            revision = await self._candidates.reach_head(candidate)
+            revision = await self._candidates.wait_until_first(candidate)
         if revision is None:
             raise LeaseNotFound
         return pb.CampaignResponse(
@@ -64,7 +64,7 @@ class Election(election_pb2_grpc.ElectionServicer):
         """Say who leads."""
         record, revision = await self._candidates.first(request.name)
         if record is None:
-            raise NobodyElected
+            raise NoElectionLeader
         return pb.LeaderResponse(header=self._store.header(revision), kv=_key_value(record))
 
     async def Observe(

@@ -34,7 +34,7 @@ CODES: dict[type[errors.StoreError], grpc.StatusCode] = {
     errors.CorruptCluster: grpc.StatusCode.DATA_LOSS,
     errors.SessionExpired: grpc.StatusCode.UNKNOWN,
     errors.NotElected: grpc.StatusCode.UNKNOWN,
-    errors.NobodyElected: grpc.StatusCode.UNKNOWN,
+    errors.NoElectionLeader: grpc.StatusCode.UNKNOWN,
     errors.MissingLeaderKey: grpc.StatusCode.UNKNOWN,
     errors.RootUserNotExist: grpc.StatusCode.FAILED_PRECONDITION,
     errors.RootRoleNotExist: grpc.StatusCode.FAILED_PRECONDITION,

@@ -26,7 +26,7 @@ class Lock(lock_pb2_grpc.LockServicer):
         candidate = await self._candidates.enter(request.name, request.lease, b"")
         revision: int | None = candidate.revision
         if not candidate.is_first:
-            revision = await self._candidates.reach_head(candidate)
+            revision = await self._candidates.wait_until_first(candidate)
         if revision is None:
             raise SessionExpired
         return pb.LockResponse(header=self._store.header(revision), key=candidate.key)

@@ -12,7 +12,7 @@ import msgspec
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc
 
-from ..backups import pieces
+from ..backups import chunks
 from ..core.alarms import RaisedAlarm
 from ..core.command import Alarm, AlarmAction, AlarmType
 from ..core.errors import BadTransferee, NotLeader, StoreError
@@ -116,7 +116,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
             snapshot = await self._transfers.take()
         except StoreError as error:
             await abort(context, error)
-        async for blob, remaining in pieces(snapshot.path):
+        async for blob, remaining in chunks(snapshot.path):
             yield pb.SnapshotResponse(
                 header=self._store.header(),
                 remaining_bytes=remaining,

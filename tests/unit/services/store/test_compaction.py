@@ -2,7 +2,7 @@ import pytest
 
 from pybernetes.services.store.core.compaction import (
     HOUR_S,
-    LOOK_S,
+    REVISION_INTERVAL_S,
     KeepAll,
     KeepRevisions,
     KeepTime,
@@ -15,18 +15,18 @@ def test_by_revisions_the_newest_ones_are_kept() -> None:
     policy = KeepRevisions(1_000)
     policy.observe(0, 5_000)
     assert policy.due(1) == 0
-    policy.observe(LOOK_S, 6_000)
-    assert policy.due(LOOK_S) == 5_000
-    assert policy.due(LOOK_S + 1) == 0
-    policy.observe(LOOK_S * 2, 6_500)
-    assert policy.due(LOOK_S * 2) == 5_500
+    policy.observe(REVISION_INTERVAL_S, 6_000)
+    assert policy.due(REVISION_INTERVAL_S) == 5_000
+    assert policy.due(REVISION_INTERVAL_S + 1) == 0
+    policy.observe(REVISION_INTERVAL_S * 2, 6_500)
+    assert policy.due(REVISION_INTERVAL_S * 2) == 5_500
 
 
 def test_a_young_store_has_nothing_to_forget() -> None:
     policy = KeepRevisions(1_000)
     policy.observe(0, 1)
-    policy.observe(LOOK_S, 500)
-    assert policy.due(LOOK_S) == 0
+    policy.observe(REVISION_INTERVAL_S, 500)
+    assert policy.due(REVISION_INTERVAL_S) == 0
 
 
 @pytest.mark.parametrize("keep_s", [100.0, HOUR_S, 5 * HOUR_S])

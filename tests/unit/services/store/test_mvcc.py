@@ -18,7 +18,7 @@ def delete(mvcc: Mvcc, key: bytes) -> KeyValue:
 
 
 def names(mvcc: Mvcc, key: bytes, end: bytes, revision: int = 0) -> list[bytes]:
-    return [record.key for record in mvcc.living(key, end, revision)]
+    return [record.key for record in mvcc.live_records(key, end, revision)]
 
 
 def swept(mvcc: Mvcc, revision: int) -> None:

@@ -124,7 +124,7 @@ class MvccAgainstModel(RuleBasedStateMachine):
     def the_present_is_right(self) -> None:
         mvcc = self.state.mvcc
         assert mvcc.revision == self.revision
-        everything = list(mvcc.living(b"\0", ALL_FROM))
+        everything = list(mvcc.live_records(b"\0", ALL_FROM))
         assert everything == self.found(b"\0", ALL_FROM, self.revision)
 
     @invariant()
