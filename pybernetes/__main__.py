@@ -9,7 +9,7 @@ from pybernetes.cluster import bytecode
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command; return its exit code."""
     bytecode.cache_if_missing()
-    from pybernetes.cluster import cli
+    from pybernetes.cli import main as cli
 
     gc.freeze()  # so that Python does not search the modules for garbage when it exits
     return cli.main(argv)

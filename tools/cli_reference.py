@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster import cli
-from pybernetes.cluster.kind import cli as kind_cli
+from pybernetes.cli import kind as kind_cli
+from pybernetes.cli import main
 from pybernetes.component import config
 from pybernetes.pytest import plugin
 from pybernetes.services.store import snapshot_cli
@@ -42,7 +42,7 @@ class _PytestOptions(argparse.ArgumentParser):
 
 def parsers() -> Iterator[argparse.ArgumentParser]:
     """Yield the parser of every program."""
-    yield cli.build_parser()
+    yield main.build_parser()
     options: Any = _PytestOptions(prog="pytest")
     plugin.pytest_addoption(options)
     yield options

@@ -1,1 +1,1 @@
-"""Local clusters: plans the processes, creates certificates, supervises and tears down."""
+"""A local cluster: its spec, the plan of its processes, its PKI and its supervisor."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from pybernetes.component.netlink import Netlink
 from pybernetes.machinery.host_restrictions import Restriction
 
-from . import networks, places
+from . import data_dirs, networks
 from .spec import ClusterSpec
 
 FIREWALL_REPORT = "proxy/firewall.json"
@@ -73,10 +73,10 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
 
 def free_cidrs(*, privileged: bool) -> tuple[str, str]:
     """Return the pod and Service CIDRs that a new cluster would get. Raises ClusterError."""
-    others = [each.spec for each in places.find() if each.spec is not None]
+    others = [each.spec for each in data_dirs.find() if each.spec is not None]
     kept = [cidr for other in others for cidr in (other.pod_cidr, other.service_cidr)]
     new = ClusterSpec(Path(), privileged=privileged)
-    spec, held = networks.choose(new, (), kept, places.networks_last_used())
+    spec, held = networks.choose(new, (), kept, data_dirs.networks_last_used())
     for each in held:
         each.close()
     return spec.pod_cidr, spec.service_cidr

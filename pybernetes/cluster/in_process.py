@@ -24,7 +24,7 @@ from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 from pybernetes.transport.log import write_to
 
-from . import networks, places, ports
+from . import data_dirs, networks, ports
 from .children import STOP_ORDER
 from .kubeconfig import render
 from .listeners import Listeners
@@ -106,7 +106,7 @@ class _Crashes:
 
 def _place(shape: ClusterSpec, held: ExitStack) -> ClusterSpec:
     rootless = replace(shape, privileged=False)
-    spec, reserved = networks.choose(rootless, (), (), places.networks_last_used())
+    spec, reserved = networks.choose(rootless, (), (), data_dirs.networks_last_used())
     for each in reserved:
         held.enter_context(each)
     return replace(spec, ports=ports.choose(spec), api_port=free_port())
@@ -121,7 +121,7 @@ def _secure(spec: ClusterSpec, keys: Path) -> None:
         if not (shared / each.authority / f"{each.file_name}.crt").exists()
     ]
     if missing:
-        from .pki import issue, make_ca, make_signing_key  # takes a while to load
+        from .pki.issuer import issue, make_ca, make_signing_key  # takes a while to load
 
         for each in missing:
             directory = shared / each.authority

@@ -15,8 +15,8 @@ from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json
 from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
 
-from .certificates import require_cas
-from .rotation import disk, phases
+from .pki import phases, rotation_state
+from .pki.certificates import require_cas
 from .spec import ClusterSpec
 
 ADMIN = "kubernetes-admin"
@@ -66,7 +66,7 @@ def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
 
 
 def _proxy_certificate(spec: ClusterSpec, token_id: str) -> dict[str, str]:
-    from .pki import issue, make_ca  # takes a while to load
+    from .pki.issuer import issue, make_ca  # takes a while to load
 
     require_cas(spec, is_running=True)
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
@@ -97,7 +97,7 @@ def _tree(spec: ClusterSpec, name: str, user: Mapping[str, str]) -> Json:
 
 def _trusted(spec: ClusterSpec) -> bytes:
     """Return the CAs for a kubeconfig: one that is handed out must not trust a replaced CA."""
-    bundle, state = (spec.pki / "ca.crt").read_text(), disk.load(spec)
+    bundle, state = (spec.pki / "ca.crt").read_text(), rotation_state.load(spec)
     is_replaced = state.phase == phases.SIGN and phases.CA in state.keys
     return (phases.blocks(bundle)[0] if is_replaced else bundle).encode()
 

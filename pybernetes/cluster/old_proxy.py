@@ -12,7 +12,7 @@ from typing import Final
 from pybernetes.component.files import socket_address
 from pybernetes.component.pids import thread_states
 
-from . import leftovers
+from . import run_dir
 from .children import CHECK_INTERVAL_S, HUNG_IDLE_CHECKS
 from .plan import HANDOVER_SOCKET
 from .spec import ClusterSpec
@@ -38,12 +38,12 @@ def begin_handover(spec: ClusterSpec) -> socket.socket | None:
             print(f"{PROXY}: no handover ({error}); open connections break", flush=True)
         else:
             return connection
-    leftovers.end(living, 0)
+    run_dir.end(living, 0)
     return None
 
 
 def _living(spec: ClusterSpec) -> set[int]:
-    return {pid for name in NAMES if (pid := leftovers.pid_of(spec.run, name))}
+    return {pid for name in NAMES if (pid := run_dir.pid_of(spec.run, name))}
 
 
 def _ask(spec: ClusterSpec, connection: socket.socket, living: set[int]) -> None:
@@ -53,8 +53,8 @@ def _ask(spec: ClusterSpec, connection: socket.socket, living: set[int]) -> None
         connection.connect(address)
     peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size)
     pid, _, _ = UCRED.unpack(peer)
-    leftovers.end(living - {pid}, 0)  # it has not taken over yet, or is draining
-    leftovers.remember(spec.run, OLD_PROXY, pid)
+    run_dir.end(living - {pid}, 0)  # it has not taken over yet, or is draining
+    run_dir.remember(spec.run, OLD_PROXY, pid)
     _wait_for_response(connection, pid)
     if not connection.recv(1, socket.MSG_PEEK):
         raise ConnectionResetError("it has exited")
@@ -75,5 +75,5 @@ def _wait_for_response(connection: socket.socket, pid: int) -> None:
 
 def kill(spec: ClusterSpec) -> None:
     """Kill every proxy that is left, also one that is draining."""
-    leftovers.end(_living(spec), 0)
-    leftovers.forget(spec.run, OLD_PROXY)
+    run_dir.end(_living(spec), 0)
+    run_dir.forget(spec.run, OLD_PROXY)

@@ -21,8 +21,8 @@ MODULES = {
 } | {"pybernetes-simulated-nodes": "pybernetes.services.nodeagent.simulated.__main__"}
 """The same as the console scripts of pyproject.toml."""
 ON_DEMAND = {
-    "pybernetes-kind-node": "pybernetes.cluster.kind.node",
-    "pybernetes-machine": "pybernetes.cluster.machines.agent",
+    "pybernetes-kind-node": "pybernetes.operations.kind.node",
+    "pybernetes-machine": "pybernetes.operations.machines.agent",
 }
 """Programs that only the clusters that run them load."""
 

@@ -13,7 +13,7 @@ from pybernetes.component.files import replace_file
 from pybernetes.component.process_title import set_process_title
 from pybernetes.component.rootless_network import FAILURE, SOCKET, failure
 
-from . import forks, leftovers, programs
+from . import forks, programs, run_dir
 from .plan import NETWORK
 from .spec import ClusterSpec
 
@@ -47,7 +47,7 @@ def start(spec: ClusterSpec, let_go: Callable[[], None]) -> int | None:
     None: the kernel does not allow its namespaces, and the run directory says why. `let_go` closes
     in a fork what this process has open.
     """
-    if pid := leftovers.pid_of(spec.run, NETWORK):
+    if pid := run_dir.pid_of(spec.run, NETWORK):
         return pid
     ours, theirs = os.pipe2(os.O_CLOEXEC)
     with open(ours, "rb") as pipe:
@@ -58,12 +58,12 @@ def start(spec: ClusterSpec, let_go: Callable[[], None]) -> int | None:
             os.close(theirs)
         said = pipe.read()
     if said == READY:
-        leftovers.remove_marker(spec.run / FAILURE)
+        run_dir.remove_marker(spec.run / FAILURE)
         return pid
     code = forks.wait(pid)
     if not said:  # it crashed or was killed, which is no reason to fall back
         raise ChildProcessError(0, programs.last_words(spec.logs / f"{NETWORK}.log", code))
-    leftovers.forget(spec.run, NETWORK)
+    run_dir.forget(spec.run, NETWORK)
     replace_file(spec.run / FAILURE, said)
     return None
 
@@ -71,7 +71,7 @@ def start(spec: ClusterSpec, let_go: Callable[[], None]) -> int | None:
 def _hold(spec: ClusterSpec, let_go: Callable[[], None], supervisor: int) -> int:
     from pybernetes.services.nodeagent.runtime.process import network_holder
 
-    leftovers.remember(spec.run, NETWORK, os.getpid())
+    run_dir.remember(spec.run, NETWORK, os.getpid())
     let_go()
     programs.detach(spec.data_dir, spec.logs / f"{NETWORK}.log")
     set_process_title(NETWORK, f"pybernetes-network {spec.data_dir}")
@@ -94,9 +94,9 @@ def reap(pid: int) -> None:
 
 def stop(spec: ClusterSpec) -> None:
     """End the holder, and with it the pod network."""
-    if pid := leftovers.pid_of(spec.run, NETWORK):
-        leftovers.end([pid], 0)
+    if pid := run_dir.pid_of(spec.run, NETWORK):
+        run_dir.end([pid], 0)
         reap(pid)
     for name in (SOCKET, FAILURE):
-        leftovers.remove_marker(spec.run / name)
-    leftovers.forget(spec.run, NETWORK)
+        run_dir.remove_marker(spec.run / name)
+    run_dir.forget(spec.run, NETWORK)

@@ -6,8 +6,8 @@ supervisor deletes each when its member is ready. Any other member without data 
 
 from pathlib import Path
 
-from .leftovers import remove_marker
 from .plan import Process
+from .run_dir import remove_marker
 from .spec import ClusterError, ClusterSpec
 
 MEMBER_FILE = "member.json"

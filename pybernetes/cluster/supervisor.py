@@ -26,20 +26,20 @@ from typing import TYPE_CHECKING
 
 from pybernetes.component import crashes, unused_memory
 from pybernetes.component.pids import pidfd_open, thread_states
+from pybernetes.operations.systemd.service import notify_started
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 
-from . import cleaning, forks, leftovers, old_proxy, programs, rootless, shared, store_data
-from .certificates import Issuing
+from . import cleanup, forks, old_proxy, preload, programs, rootless, run_dir, store_data
 from .children import CHECK_INTERVAL_S, Child, Processes
 from .listeners import Listeners
+from .pki.certificates import Issuing
+from .pki.renewal import Renewal
 from .plan import NETWORK, processes, uses_network
-from .renewal import Renewal
 from .spec import ClusterError, ClusterSpec, load
-from .systemd.service import notify_started
 
 if TYPE_CHECKING:
-    from .backup.schedule import Schedule
+    from pybernetes.operations.backup.schedule import Schedule
 
 STOP_GRACE_S = 8.0
 """Between SIGTERM and SIGKILL; longer than a service's own drain."""
@@ -79,7 +79,7 @@ class Supervisor:
         """
         gc.disable()  # while modules are loaded: nothing of them is garbage
         self._listen_to_signals()  # first: who finds the lock may send one
-        leftovers.lock(self._spec.run)
+        run_dir.lock(self._spec.run)
         notify_started()
         crashes.report_through(self._spec.run / crashes.LINK)
         if owner is not None:
@@ -92,9 +92,9 @@ class Supervisor:
         count = max(self._spec.stores, 2)
         early, rest = others[:count], others[count:]
         for group, loaded in ((early, early), (rest, self._processes.children.values())):
-            shared.load(child.plan.program for child in loaded)
+            preload.load(child.plan.program for child in loaded)
             issuing.wait_for_services()
-            shared.prepare_fork(self._spec.pki / "ca.crt")
+            preload.prepare_fork(self._spec.pki / "ca.crt")
             for child in group:
                 self._start(child)
                 self._turn(0)
@@ -138,7 +138,7 @@ class Supervisor:
 
     def _poll_backups(self) -> None:
         if self._backups is None and self._spec.backup_to:
-            from .backup.schedule import Schedule
+            from pybernetes.operations.backup.schedule import Schedule
 
             self._backups = Schedule()
         if self._backups is not None:
@@ -151,7 +151,7 @@ class Supervisor:
             if not child.pid or child.is_leaving:
                 continue
             states = thread_states(child.pid) if child.silent_checks or child.is_paused else set()
-            is_held = "T" in states and leftovers.pause_marker(self._spec.run, name).exists()
+            is_held = "T" in states and run_dir.pause_marker(self._spec.run, name).exists()
             child.check(is_busy=bool(states & {"R", "D"}), is_paused=is_held or "t" in states)
             if child.is_hung:
                 os.kill(child.pid, signal.SIGKILL)
@@ -199,13 +199,13 @@ class Supervisor:
             with predecessor:
                 self._fork(child, {activation.PREDECESSOR: predecessor})
             return
-        if previous := leftovers.pid_of(self._spec.run, child.plan.name):
-            leftovers.end([previous], 0)
+        if previous := run_dir.pid_of(self._spec.run, child.plan.name):
+            run_dir.end([previous], 0)
         self._fork(child, {})
 
     def _fork(self, child: Child, connections: dict[str, socket.socket]) -> None:
         plan = child.plan
-        leftovers.remove_marker(leftovers.pause_marker(self._spec.run, plan.name))
+        run_dir.remove_marker(run_dir.pause_marker(self._spec.run, plan.name))
         try:
             sockets = self._listeners.of(plan)
         except ClusterError as error:  # somebody took a port while it was closed
@@ -236,7 +236,7 @@ class Supervisor:
 
     def _start_network(self) -> None:
         """Start or adopt the holder of a rootless cluster's namespaces. Raises ClusterError."""
-        if not leftovers.pid_of(self._spec.run, NETWORK):
+        if not run_dir.pid_of(self._spec.run, NETWORK):
             old_proxy.kill(self._spec)  # its sockets are in a network that no pod will have
         try:
             pid = rootless.start(self._spec, lambda: self._let_go(""))
@@ -262,7 +262,7 @@ class Supervisor:
     def _become(self, child: Child, given: Activation) -> int:
         spec, plan = self._spec, child.plan
         try:  # while this fork still shares the lock, so the next supervisor finds every process
-            leftovers.remember(spec.run, plan.name, os.getpid())
+            run_dir.remember(spec.run, plan.name, os.getpid())
         except OSError as error:
             print(f"{plan.name}: cannot write its pid file: {error.strerror}")
         self._let_go(plan.name)
@@ -280,7 +280,7 @@ class Supervisor:
         for each in (*self._held, *self._watchers):
             each.close()
         self._listeners.close_others(name)
-        leftovers.let_go()
+        run_dir.let_go()
 
     def _hear(self, child: Child) -> None:
         """Learn how a service is."""
@@ -307,7 +307,7 @@ class Supervisor:
             self._close(self._pipes.pop(name))
         self._processes.nodes_ready.discard(name)
         if child.is_leaving or self._processes.stopping:
-            leftovers.forget(self._spec.run, name)
+            run_dir.forget(self._spec.run, name)
             child.pid, child.state, child.is_paused = 0, "stopped", False
             return
         code = os.waitstatus_to_exitcode(status)
@@ -362,7 +362,7 @@ class Supervisor:
             self._stop(group)
         old_proxy.kill(self._spec)
         try:
-            cleaning.clean(self._spec, lambda: self._let_go(""))
+            cleanup.clean(self._spec, lambda: self._let_go(""))
         finally:
             rootless.stop(self._spec)
 

@@ -42,7 +42,7 @@ async def of_service_account(
 
 
 def _certified(authority: Path, directory: Path, name: str, namespace: str) -> Json:
-    from pybernetes.cluster.pki import issue, make_ca  # takes a while to load
+    from pybernetes.cluster.pki.issuer import issue, make_ca  # takes a while to load
 
     files = issue(
         make_ca(authority),

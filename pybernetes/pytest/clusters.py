@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 import pytest
 
-from pybernetes.cluster import faults, places
+from pybernetes.cluster import data_dirs
 from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import (
     CONTEXT,
@@ -24,6 +24,7 @@ from pybernetes.cluster.spec import (
     load,
 )
 from pybernetes.machinery.errors import AlreadyExists, ApiError
+from pybernetes.operations import faults
 
 from . import in_docker
 from .access import Access
@@ -306,7 +307,7 @@ class Clusters:
         root too. Raises ClusterError with the output of `pybernetes up`.
         """
         _require_linux()
-        data_dir = places.directory_of(keep) if keep else self._next_directory()
+        data_dir = data_dirs.directory_of(keep) if keep else self._next_directory()
         where = f"--name={keep}" if keep else f"--data-dir={data_dir}"
         more = [] if keep else [f"--owner={os.getpid()}"]
         if not (data_dir / "cluster.json").exists():
@@ -331,8 +332,8 @@ class Clusters:
     def existing(self, kubeconfig: Path) -> Cluster:
         """Return the cluster that a kubeconfig names; it stays up."""
         home = kubeconfig.parent
-        if places.is_in_docker(home):
-            from pybernetes.cluster.in_docker import container
+        if data_dirs.is_in_docker(home):
+            from pybernetes.operations.in_docker import container
 
             name = container.of(home).name
             return self._keep(

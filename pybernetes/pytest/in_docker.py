@@ -65,12 +65,12 @@ def _relay(host: str, port: int) -> None:
 
 
 async def _settle(timeout_s: float) -> None:
-    from pybernetes.cluster import places
+    from pybernetes.cluster import data_dirs
     from pybernetes.cluster.spec import load
 
     from . import settling
 
-    spec = load(places.home())
+    spec = load(data_dirs.home())
     assert spec is not None
     async with AsyncExitStack() as held:
         await settling.settle(await settling.components_of(spec, held), timeout_s)

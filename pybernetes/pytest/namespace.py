@@ -128,7 +128,7 @@ class Namespace:
 
     async def _diagnose(self, resource: Resource, name: str) -> str:
         """Return the findings of `pybernetes why` for an object, or "" if there are none."""
-        from pybernetes.cluster.why_report import addresses_of  # only a failed wait loads the rules
+        from pybernetes.cli.why.report import addresses_of  # only a failed wait loads the rules
         from pybernetes.diagnosis import report
 
         connection = (await self.cluster.access()).connection

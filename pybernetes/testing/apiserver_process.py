@@ -18,7 +18,7 @@ from typing import Any
 import orjson
 import yaml
 
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.component.tls import TlsFiles, client_ssl_context
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.testing.forked import Forked
@@ -53,7 +53,7 @@ class ApiServerProcess:
         self.store_port, self.peer_port = free_port(), free_port()
         self.port, self.grpc_port = free_port(), free_port()
         self.pki = self.directory / "pki"
-        authority = pki.make_ca(self.pki)
+        authority = issuer.make_ca(self.pki)
         hosts = ["127.0.0.1", "localhost"]
         for name, groups, sans in (
             ("kube-apiserver", ["system:masters"], hosts),
@@ -61,7 +61,7 @@ class ApiServerProcess:
             (BOB, ["dev"], []),
             ("system:node:node-1", ["system:nodes"], hosts),
         ):
-            self.certificates[name] = pki.issue(authority, name, groups, sans, self.pki)
+            self.certificates[name] = issuer.issue(authority, name, groups, sans, self.pki)
         self.tokens = self.directory / "tokens.csv"
         self.tokens.write_text(f'{BOB_TOKEN},bob,uid-1,"dev,ops"\n')
 

@@ -13,10 +13,11 @@ from pathlib import Path
 from typing import Any, Self
 
 from pybernetes.client.settle import Components, components
-from pybernetes.cluster import faults, leftovers, plan
+from pybernetes.cluster import plan, run_dir
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.operations import faults
 from pybernetes.testing.ports import free_port
 
 PYBERNETES = Path(sys.executable).with_name("pybernetes")
@@ -124,7 +125,7 @@ class LocalCluster:
     def memory_mib(self) -> dict[str, float]:
         """Return what each process takes, the supervisor included; shared pages count once."""
         pids = {name: process["pid"] for name, process in self.processes().items()}
-        pids["supervisor"] = leftovers.locked_by(self.data_dir / "run")
+        pids["supervisor"] = run_dir.locked_by(self.data_dir / "run")
         return {name: memory_mib(pid) for name, pid in pids.items()}
 
     def kill(self, name: str, number: int = signal.SIGKILL) -> int:
@@ -135,7 +136,7 @@ class LocalCluster:
         if number == signal.SIGSTOP:
             return faults.pause(self.spec, name)
         faults.wait_running(self.spec, name)
-        pid = leftovers.pid_of(self.spec.run, name)
+        pid = run_dir.pid_of(self.spec.run, name)
         assert pid, f"{name} does not run"
         os.kill(pid, number)
         return pid

@@ -12,7 +12,7 @@ from typing import Any
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.tls import TlsFiles, channel_credentials
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb

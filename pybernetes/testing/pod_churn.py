@@ -22,11 +22,12 @@ from pathlib import Path
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Service
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster import faults, plan
+from pybernetes.cluster import plan
 from pybernetes.component import config as configuration
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.operations import faults
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.node.heartbeat import LEASE_NAMESPACE
 

@@ -16,8 +16,8 @@ from typing import Any, Final
 
 import yaml
 
-from pybernetes.cluster.monitoring import configuration
 from pybernetes.machinery.resource import Json
+from pybernetes.operations.monitoring import configuration
 
 from .requirements import require
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.tls import server_ssl_context
 
 from .http_server import Handler, HttpServer

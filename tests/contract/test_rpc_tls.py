@@ -7,7 +7,7 @@ from typing import Any
 import grpc
 import pytest
 
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.tls import TlsFiles
 from pybernetes.testing.grpc_pairs import SERVICE, Pairing
 

@@ -13,7 +13,7 @@ import grpc
 import pytest
 import yaml
 
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.component.clock import FakeClock
 from pybernetes.component.rpc_channel import dial
 from pybernetes.rpc.objects import v1_pb2 as pb
@@ -42,7 +42,7 @@ WHO = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 @pytest.fixture(scope="module")
 def provider(tmp_path_factory: pytest.TempPathFactory) -> Iterator[IdentityProvider]:
     directory = tmp_path_factory.mktemp("provider")
-    files = pki.issue(pki.make_ca(directory), "provider", [], ["127.0.0.1"], directory)
+    files = issuer.issue(issuer.make_ca(directory), "provider", [], ["127.0.0.1"], directory)
     with identity_provider(files) as found:
         found.known["opaque"] = {
             "authenticated": True,
@@ -94,13 +94,13 @@ def server(
 
 def _add_certificates(server: ApiServerProcess, directory: Path) -> None:
     """Issue certificates of clients that are late, foreign, or a proxy's."""
-    ours = pki.make_ca(server.pki)
+    ours = issuer.make_ca(server.pki)
     past = FakeClock(datetime(2020, 1, 1, tzinfo=UTC))
-    server.certificates["late"] = pki.issue(ours, "late", [], [], server.pki, clock=past)
+    server.certificates["late"] = issuer.issue(ours, "late", [], [], server.pki, clock=past)
     for name in ("foreign", "proxy", "stray"):
         where = directory / ("proxy" if name == "stray" else name)
-        authority = pki.make_ca(where)
-        server.certificates[name] = pki.issue(authority, name, ["system:masters"], [], where)
+        authority = issuer.make_ca(where)
+        server.certificates[name] = issuer.issue(authority, name, ["system:masters"], [], where)
     for name in ("foreign", "proxy", "stray"):  # as a client, each trusts our server all the same
         files = server.certificates[name]
         trusted = shutil.copy(server.pki / "ca.crt", directory / f"{name}.trusted")

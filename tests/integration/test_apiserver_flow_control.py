@@ -10,7 +10,7 @@ import pytest
 
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client import ObjectsClient
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.component.rpc_channel import dial
 from pybernetes.testing.apiserver_process import ApiServerProcess
 from pybernetes.testing.scrapes import Scrape
@@ -61,8 +61,8 @@ TIGHT = [
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
     found = ApiServerProcess(tmp_path_factory.mktemp("flow"), "pybernetes")
     found.flags = ("--enable-priority-and-fairness",)
-    authority = pki.make_ca(found.pki)
-    found.certificates[FLOODER] = pki.issue(authority, FLOODER, [], [], found.pki)
+    authority = issuer.make_ca(found.pki)
+    found.certificates[FLOODER] = issuer.issue(authority, FLOODER, [], [], found.pki)
     try:
         found.start_store()
         found.start_apiserver()

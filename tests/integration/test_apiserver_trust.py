@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
 
 CONFIG_MAPS = "/api/v1/namespaces/kube-system/configmaps"
@@ -47,7 +47,7 @@ def test_authorities_and_headers_are_published_and_kept(
     assert api.request("DELETE", PATH)[0] == 200
     assert until(api, bool) == published
 
-    other = pki.make_ca(tmp_path).file.read_text()
+    other = issuer.make_ca(tmp_path).file.read_text()
     patch = {"data": {"client-ca-file": other, "requestheader-group-headers": "nonsense"}}
     headers = {"Content-Type": "application/merge-patch+json"}
     assert api.request("PATCH", PATH, patch, headers=headers)[0] == 200

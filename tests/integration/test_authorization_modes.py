@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.testing.apiserver_process import BOB, ApiServerProcess
 from pybernetes.testing.identity_provider import IdentityProvider, identity_provider
 
@@ -17,7 +17,7 @@ REVIEWS = "/apis/authorization.k8s.io/v1"
 @pytest.fixture(scope="module")
 def webhook(tmp_path_factory: pytest.TempPathFactory) -> Iterator[IdentityProvider]:
     directory = tmp_path_factory.mktemp("webhook")
-    files = pki.issue(pki.make_ca(directory), "webhook", [], ["127.0.0.1"], directory)
+    files = issuer.issue(issuer.make_ca(directory), "webhook", [], ["127.0.0.1"], directory)
     with identity_provider(files) as found:
         found.directory = directory
         cluster = {"server": f"{found.url}/review", "certificate-authority": str(files.ca)}

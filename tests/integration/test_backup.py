@@ -14,8 +14,8 @@ from dataclasses import replace
 
 import pytest
 
-from pybernetes.cluster import leftovers
-from pybernetes.cluster.backup import history
+from pybernetes.cluster import run_dir
+from pybernetes.operations.backup import history
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from pybernetes.testing.ports import free_port
 from pybernetes.testing.small_disk import small_disk
@@ -217,7 +217,7 @@ def test_a_failing_schedule_is_shown_and_a_restart_does_not_repeat_a_backup(tmp_
         pybernetes(cluster, "up", f"--backup-to={place}")
         until(lambda: history.read(cluster.spec).scheduled_time)
         (first,) = place.iterdir()
-        leftovers.end([leftovers.locked_by(cluster.spec.run)], 0)
+        run_dir.end([run_dir.locked_by(cluster.spec.run)], 0)
         cluster.up()
         assert f"{first}\nBackups:      every 12h to {place}" in pybernetes(cluster, "status")
         shutil.rmtree(place)
@@ -243,7 +243,7 @@ def test_a_schedule_that_cannot_work_is_refused_by_up(tmp_path):
         assert message in refused(cluster, "up", *flags)
     without_boto3 = (
         "import sys; sys.modules['boto3'] = None;"
-        "from pybernetes.cluster.cli import main; main(sys.argv[1:])"
+        "from pybernetes.cli.main import main; main(sys.argv[1:])"
     )
     up = ("up", f"--data-dir={cluster.data_dir}", "--backup-to=s3://bucket")
     done = subprocess.run(

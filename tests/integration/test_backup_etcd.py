@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster import pki
-from pybernetes.cluster.backup import etcd
+from pybernetes.cluster.pki import issuer
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component.rpc_channel import dial
+from pybernetes.operations.backup import etcd
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
@@ -49,10 +49,10 @@ async def test_keys_are_loaded_into_an_empty_etcd_and_read_at_one_revision(tmp_p
 @contextmanager
 def etcd_with_tls(directory):
     """Yield its URL. The client's files have the names that docs/backup.md uses."""
-    ca = pki.make_ca(directory / "ca")
+    ca = issuer.make_ca(directory / "ca")
     shutil.copy(ca.file, directory / "etcd-ca.crt")
-    client = pki.issue(ca, "etcd-client", (), (), directory)
-    files = pki.issue(ca, "etcd", (), ("127.0.0.1",), directory)
+    client = issuer.issue(ca, "etcd-client", (), (), directory)
+    files = issuer.issue(ca, "etcd", (), ("127.0.0.1",), directory)
     url = f"https://127.0.0.1:{free_port()}"
     flags = (
         *(f"--listen-client-urls={url}", f"--advertise-client-urls={url}"),

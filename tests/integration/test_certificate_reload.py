@@ -11,7 +11,7 @@ import grpc
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.files import replace_file
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_pair import Pair

@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster import leftovers, renewal
+from pybernetes.cluster import run_dir
+from pybernetes.cluster.pki import renewal
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
@@ -40,7 +41,7 @@ def test_certificates_are_renewed_even_after_they_have_expired(tmp_path: Path) -
         run(*cluster.up_command, "--certificate-lifetime=20s")
         spec = cluster.spec
         start_pod(cluster, "first")
-        supervisor = leftovers.locked_by(spec.run)
+        supervisor = run_dir.locked_by(spec.run)
         pids = {name: each["pid"] for name, each in cluster.processes().items()}
         os.kill(supervisor, signal.SIGSTOP)  # as on a suspended machine, nothing is renewed
         try:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.cli import main
+from pybernetes.cli.main import main
 from pybernetes.cluster.spec import ClusterSpec, save
 from pybernetes.testing.local_cluster import PYBERNETES
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pybernetes.cluster.cli import build_parser
+from pybernetes.cli.main import build_parser
 from pybernetes.testing import base_image
 from pybernetes.testing.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive
 from pybernetes.testing.machines.endpoints import until

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.testing.apiserver_process import ApiServerProcess
 from pybernetes.testing.custom_resources import GROUP, define, resource, version
 from pybernetes.testing.ports import free_port

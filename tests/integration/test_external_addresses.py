@@ -12,7 +12,7 @@ from contextlib import ExitStack
 import pytest
 import yaml
 
-from pybernetes.cluster.leftovers import pause_marker
+from pybernetes.cluster.run_dir import pause_marker
 
 from .test_pod_egress import SEEN_AS, SERVER, pod
 from .test_two_machines import REACHED, WAIT, machines

@@ -12,7 +12,7 @@ from typing import Any
 import grpc
 import pytest
 
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.component.rpc_server import STATUS_METADATA_KEY
 from pybernetes.component.tls import TlsFiles
 from pybernetes.rpc.etcd import rpc_pb2, rpc_pb2_grpc
@@ -240,7 +240,9 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     directory = tmp_path_factory.mktemp("protocols")
     server = ApiServerProcess(directory, "pybernetes")
     for user in (EVERYWHERE, TENANT, STREAMER):
-        server.certificates[user] = pki.issue(pki.make_ca(server.pki), user, [], [], server.pki)
+        server.certificates[user] = issuer.issue(
+            issuer.make_ca(server.pki), user, [], [], server.pki
+        )
     (directory / "policy.json").write_text(json.dumps(POLICY))
     server.flags = (
         f"--audit-policy-file={directory}/policy.json",
@@ -360,7 +362,7 @@ def test_a_ref_that_no_path_can_express_is_refused(world: World, call: Call, cod
 
 
 def test_a_certificate_of_another_ca_is_refused_on_both_ports(world: World, tmp_path: Path) -> None:
-    files = pki.issue(pki.make_ca(tmp_path), "mallory", ["system:masters"], [], tmp_path)
+    files = issuer.issue(issuer.make_ca(tmp_path), "mallory", ["system:masters"], [], tmp_path)
     files = replace(files, ca=world.server.certificates[ADMIN].ca)
     request = pb.ListRequest(ref=pb.ResourceRef(version="v1", resource="secrets"))
     for port in (world.server.port, world.server.grpc_port):

@@ -14,7 +14,7 @@ import aiohttp
 import grpc
 import pytest
 
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.tls import (
     TlsFiles,
@@ -76,10 +76,10 @@ def grpc_server() -> Server:
 @pytest.fixture(scope="module")
 def files(tmp_path_factory: pytest.TempPathFactory) -> dict[str, TlsFiles]:
     directory = tmp_path_factory.mktemp("pki")
-    authority = pki.make_ca(directory)
+    authority = issuer.make_ca(directory)
     return {
-        "server": pki.issue(authority, "server", [], ["127.0.0.1"], directory),
-        "bob": pki.issue(authority, "bob", ["dev"], [], directory),
+        "server": issuer.issue(authority, "server", [], ["127.0.0.1"], directory),
+        "bob": issuer.issue(authority, "bob", ["dev"], [], directory),
     }
 
 
@@ -227,7 +227,7 @@ async def test_grpc_has_the_same_port(served: Served) -> None:
 async def test_a_certificate_of_another_authority_ends_the_handshake(
     files: dict[str, TlsFiles], tmp_path: Path
 ) -> None:
-    stranger = pki.issue(pki.make_ca(tmp_path), "bob", ["dev"], [], tmp_path)
+    stranger = issuer.issue(issuer.make_ca(tmp_path), "bob", ["dev"], [], tmp_path)
     context = ssl.create_default_context(cafile=str(files["server"].ca))
     context.load_cert_chain(stranger.cert, stranger.key)
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.cli import main
+from pybernetes.cli.main import main
 from pybernetes.cluster.spec import ClusterSpec, save
 from pybernetes.services.nodeagent.images.store import Store
 from pybernetes.testing.image_layers import (

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pybernetes.api.core_v1 import ContainerStatus, Event, Pod
-from pybernetes.cluster.loading import load_image
 from pybernetes.component.clock import SystemClock
+from pybernetes.operations.images import load_image
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig

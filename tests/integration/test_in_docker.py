@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster import leftovers
-from pybernetes.cluster.in_docker import container
+from pybernetes.cluster import run_dir
+from pybernetes.operations.in_docker import container
 from pybernetes.testing import base_image
 from pybernetes.testing.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive
 from pybernetes.testing.machines.endpoints import until
@@ -165,7 +165,7 @@ def check_commands(host):
     host.run("rotate", "finish", "--force")
     until(lambda: machine.attempt("kubectl", "get", "nodes").returncode, 0)
 
-    machine.kill(leftovers.locked_by(machine.data_dir / "run"))
+    machine.kill(run_dir.locked_by(machine.data_dir / "run"))
     until(lambda: json.loads(host.run("list", "--json"))[0]["state"], "unsupervised")
     assert "ports are not forwarded" in host.attempt("status").stdout
     host.run("up", "--nodes=2")

@@ -17,10 +17,10 @@ import pytest
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress
 from pybernetes.client.informer import Informers
-from pybernetes.cluster import status
 from pybernetes.cluster.ports import free_port
 from pybernetes.machinery.ingress_ports import LOCALHOST_PORTS
 from pybernetes.machinery.resource import Json
+from pybernetes.operations import status
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.services.proxy.core.routes.addresses import localhost_ports
 from pybernetes.services.proxy.core.routes.objects import GROUP

@@ -13,12 +13,12 @@ from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.api.core_v1 import Node, Pod, Taint
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster.joining import invite
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.config import ConfigError
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.run import serve
 from pybernetes.machinery.errors import NotFound
+from pybernetes.operations.joining import invite
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config

@@ -16,10 +16,11 @@ import pytest
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster.rotation import disk, keys, phases
+from pybernetes.cluster.pki import phases, rotation_state
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import Unauthorized, Unavailable
+from pybernetes.operations.rotation import keys
 from pybernetes.testing import token_user
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 
@@ -181,8 +182,8 @@ def test_an_interrupted_rotation_survives_a_backup_and_a_restore(tmp_path: Path)
     with running(LocalCluster(tmp_path / "c")) as cluster:
         assert "no rotation is in progress" in refusal(cluster, "finish")
         spec, old = cluster.spec, shutil.copy(cluster.kubeconfig, tmp_path / "old")
-        first = keys.begin(spec, disk.with_files(spec), ("ca",))
-        disk.save(spec, first)  # as after a crash: only one of its files is written
+        first = keys.begin(spec, rotation_state.with_files(spec), ("ca",))
+        rotation_state.save(spec, first)  # as after a crash: only one of its files is written
         (spec.pki / "ca.key").write_text(first.files["ca.key"])
         run(PYBERNETES, "backup", archive, f"--data-dir={cluster.data_dir}")
     try:

@@ -9,10 +9,10 @@ import time
 import pytest
 import yaml
 
-from pybernetes.cluster import pki
-from pybernetes.cluster.machines import client as calls
-from pybernetes.cluster.machines import local
+from pybernetes.cluster.pki import issuer
 from pybernetes.machinery.errors import ApiError
+from pybernetes.operations.machines import client as calls
+from pybernetes.operations.machines import local
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.testing.machines.clusters import RUNTIME, form_cluster, join, wait_until_ready
 
@@ -142,7 +142,7 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
 
     while (worker.spec.pki / "node-1.crt").read_bytes() == first:  # at half of its lifetime
         time.sleep(0.1)
-    assert pki.is_issued_by(worker.spec.pki / "node-1.crt", server.spec.pki / "ca.crt")
+    assert issuer.is_issued_by(worker.spec.pki / "node-1.crt", server.spec.pki / "ca.crt")
     worker.power_off()
     server.pybernetes("remove", "worker")
     worker.boot()

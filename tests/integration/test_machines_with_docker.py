@@ -36,7 +36,7 @@ spec: {{selector: {{node: {node}}}, ports: [{{port: 80}}]}}
 """
 AS_USER = """
 import os, sys
-from pybernetes.cluster.cli import main
+from pybernetes.cli.main import main
 os.setuid(65534)
 sys.exit(main(sys.argv[1:]))
 """

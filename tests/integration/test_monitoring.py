@@ -14,10 +14,10 @@ import pytest
 import yaml
 
 from pybernetes.cluster import plan
-from pybernetes.cluster.monitoring import account
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.tls import TlsFiles, server_ssl_context
 from pybernetes.machinery import node_agents
+from pybernetes.operations.monitoring import account
 from pybernetes.testing.http_server import Handler, HttpServer
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from pybernetes.testing.machines.clusters import form_cluster, join

@@ -17,8 +17,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.cluster import faults
 from pybernetes.component.tls import TlsFiles, client_ssl_context
+from pybernetes.operations import faults
 from pybernetes.testing import shop
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, run, running
 from pybernetes.testing.planted_faults import deploy_storefront, planted

@@ -12,10 +12,10 @@ from contextlib import contextmanager
 import pytest
 import yaml
 
-from pybernetes.cluster import faults
+from pybernetes.cli.why.connection import Question, explain
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.cluster.why_connection import Question, explain
 from pybernetes.machinery import policy_table
+from pybernetes.operations import faults
 from pybernetes.pytest import accounts
 from pybernetes.services.nodeagent.runtime.localhost import socket_inside
 from pybernetes.services.proxy.firewall import is_bridge_filtered

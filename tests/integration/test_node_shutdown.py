@@ -10,10 +10,10 @@ import pytest
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster.joining import invite
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.run import serve
 from pybernetes.machinery.resource import Json
+from pybernetes.operations.joining import invite
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config

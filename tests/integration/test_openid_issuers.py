@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.component.clock import FakeClock, SystemClock
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.services.apiserver.auth.authn import Authenticators
@@ -25,7 +25,7 @@ US = "https://kubernetes.default.svc"
 @pytest.fixture(scope="module")
 def providers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[IdentityProvider]]:
     directory = tmp_path_factory.mktemp("issuers")
-    files = pki.issue(pki.make_ca(directory), "issuer", [], ["127.0.0.1"], directory)
+    files = issuer.issue(issuer.make_ca(directory), "issuer", [], ["127.0.0.1"], directory)
     with identity_provider(files) as first, identity_provider(files) as second:
         first.directory = directory
         yield [first, second]

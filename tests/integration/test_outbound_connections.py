@@ -17,7 +17,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer as pki
 from pybernetes.component import rpc_channel
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.remote import Remote, RemoteError

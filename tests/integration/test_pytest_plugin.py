@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster import leftovers
-from pybernetes.cluster.in_docker.container import Container
+from pybernetes.cluster import run_dir
+from pybernetes.operations.in_docker.container import Container
 
 pytest_plugins = "pytester"
 
@@ -159,11 +159,11 @@ def test_a_killed_run_leaves_no_process(pytester: pytest.Pytester) -> None:
     ) as run:
         assert run.stdout is not None
         directory = Path(next(line for line in run.stdout if line.startswith("/")).strip())
-        supervisor = leftovers.locked_by(directory)
+        supervisor = run_dir.locked_by(directory)
         run.send_signal(signal.SIGKILL)
     assert supervisor is not None
-    assert leftovers.wait_gone(supervisor, 20)
-    assert leftovers.living(directory) == {}
+    assert run_dir.wait_gone(supervisor, 20)
+    assert run_dir.living(directory) == {}
 
 
 def test_a_marker_that_makes_no_sense_is_explained(pytester: pytest.Pytester) -> None:

@@ -13,10 +13,11 @@ from urllib.request import urlopen
 
 import pytest
 
-from pybernetes.cluster import faults, leftovers
+from pybernetes.cluster import run_dir
 from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
+from pybernetes.operations import faults
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.services.proxy.firewall import is_bridge_filtered
 from pybernetes.testing.local_cluster import PYBERNETES, run
@@ -239,11 +240,11 @@ def test_pods_keep_their_network_when_services_are_killed(rootless: Rootless) ->
         faults.kill(rootless.spec, name)
     rootless.run("up")
     rootless.assert_pods_are_connected()
-    old_proxy = leftovers.living(rootless.spec.run)["proxy"]
+    old_proxy = run_dir.living(rootless.spec.run)["proxy"]
     faults.kill(rootless.spec, "supervisor")
     rootless.run("up")
     assert 'event="took over" unclaimed=0' in (rootless.spec.logs / "proxy.log").read_text()
-    assert leftovers.wait_gone(old_proxy, WAIT_S)
+    assert run_dir.wait_gone(old_proxy, WAIT_S)
     rootless.assert_pods_are_connected()
     assert before == [
         pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()
@@ -255,7 +256,7 @@ def test_pods_are_restarted_when_their_network_is_killed(rootless: Rootless) -> 
         (status,) = pod["status"]["containerStatuses"]
         return bool(status["restartCount"] and status["ready"])
 
-    leftovers.end([leftovers.living(rootless.spec.run)["network"]], 0)
+    run_dir.end([run_dir.living(rootless.spec.run)["network"]], 0)
     for name in "ab":
         rootless.pyb.wait("pod", name, is_back, timeout_s=WAIT_S)
     rootless.run("up")  # waits for the proxy
@@ -269,11 +270,11 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
         except OSError:  # it has exited, or is another user's
             return ""
 
-    ours = users_of(Path("/proc", str(leftovers.living(rootless.spec.run)["network"])))
+    ours = users_of(Path("/proc", str(run_dir.living(rootless.spec.run)["network"])))
     inside = [int(each.name) for each in Path("/proc").glob("[0-9]*") if users_of(each) == ours]
     assert len(inside) >= 5  # the holder, and each pod's shim and server
     rootless.run("down")
-    assert [pid for pid in inside if not leftovers.wait_gone(pid, WAIT_S)] == []
+    assert [pid for pid in inside if not run_dir.wait_gone(pid, WAIT_S)] == []
     assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []
 
 

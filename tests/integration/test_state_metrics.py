@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from pybernetes.cluster import faults
+from pybernetes.operations import faults
 from pybernetes.services.controller.core.state_metrics.catalogue import TABLES
 from pybernetes.testing.local_cluster import LocalCluster, run
 

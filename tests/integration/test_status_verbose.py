@@ -10,9 +10,10 @@ import pytest
 from pybernetes.api.apps_v1 import ReplicaSet
 from pybernetes.api.rbac_v1 import ClusterRole, ClusterRoleBinding
 from pybernetes.client.connect import connect
-from pybernetes.cluster import control, faults
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster import control
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.rpc_channel import dial
+from pybernetes.operations import faults
 from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest

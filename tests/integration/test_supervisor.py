@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 import pybernetes
-from pybernetes.cluster import control, faults, launch, leftovers
+from pybernetes.cluster import control, launch, run_dir
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.operations import faults
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from pybernetes.testing.ports import free_port
 from pybernetes.testing.small_disk import small_disk
@@ -80,7 +81,7 @@ def test_services_that_die_together_are_all_heard_from_again(shared):
 
 
 def test_polling_the_status_leaks_no_descriptors(shared):
-    descriptors = f"/proc/{leftovers.locked_by(shared.spec.run)}/fd"
+    descriptors = f"/proc/{run_dir.locked_by(shared.spec.run)}/fd"
     before = len(os.listdir(descriptors))
     for _ in range(100):
         next(control.statuses(shared.spec, 30))
@@ -125,12 +126,12 @@ def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_setting
             "scheduler": ("stopped", 0),
         }
         cluster.up()
-        assert leftovers.wait_gone(before["proxy"]["pid"], 60)  # once it has drained
-        assert all(leftovers.wait_gone(each["pid"], 0) for each in before.values())
+        assert run_dir.wait_gone(before["proxy"]["pid"], 60)  # once it has drained
+        assert all(run_dir.wait_gone(each["pid"], 0) for each in before.values())
         assert container_of(cluster) == container
         tried = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
         assert "volumes" not in tried["spec"]  # no token: the plugin is still disabled
-        leftovers.end([leftovers.locked_by(cluster.spec.run)], 60)  # as a reboot does
+        run_dir.end([run_dir.locked_by(cluster.spec.run)], 60)  # as a reboot does
         cluster.up()
         tried = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
         assert "volumes" not in tried["spec"]
@@ -172,7 +173,7 @@ def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
         running(LocalCluster(disk / "c", runtime="fake")) as cluster,
     ):
         cluster.kubectl("create", "configmap", "kept")
-        supervisor = leftovers.locked_by(cluster.spec.run)
+        supervisor = run_dir.locked_by(cluster.spec.run)
         with faults.DiskFiller(disk) as filler:
             filler.fill()
             for log in cluster.spec.logs.iterdir():  # not even the rest of a block is left
@@ -185,7 +186,7 @@ def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
             launch.forget(cluster.spec)  # as if an earlier release had started it
             filler.fill()
             assert "No space left on device" in failing("up", f"--data-dir={cluster.data_dir}")
-        assert leftovers.locked_by(cluster.spec.run) == supervisor
+        assert run_dir.locked_by(cluster.spec.run) == supervisor
         for name in cluster.processes():
             until(cluster, name, state="ready")
         cluster.kubectl("create", "configmap", "again")

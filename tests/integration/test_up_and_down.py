@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster import leftovers
+from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError, save
-from pybernetes.cluster.up import bring_up
+from pybernetes.operations.up import bring_up
 from pybernetes.testing.local_cluster import (
     PYBERNETES,
     LocalCluster,
@@ -75,10 +75,10 @@ def test_up_finds_a_cluster_that_is_up_and_a_killed_supervisor_is_replaced(tmp_p
         first = pids_of(cluster)
         cluster.up()
         assert pids_of(cluster) == first
-        supervisor = leftovers.locked_by(cluster.data_dir / "run")
+        supervisor = run_dir.locked_by(cluster.data_dir / "run")
         assert supervisor is not None
         os.kill(supervisor, signal.SIGKILL)
-        assert leftovers.wait_gone(supervisor, 10)
+        assert run_dir.wait_gone(supervisor, 10)
         with pytest.raises(ClusterError, match=r"--api-address.*run `pybernetes down`"):
             bring_up(cluster.data_dir, "", {"api_address": "127.0.0.2"}, 60)
         cluster.up()
@@ -86,7 +86,7 @@ def test_up_finds_a_cluster_that_is_up_and_a_killed_supervisor_is_replaced(tmp_p
         assert set(again) == set(first)
         assert not set(again.values()) & set(first.values())
         for pid in first.values():
-            assert leftovers.wait_gone(pid, 10)
+            assert run_dir.wait_gone(pid, 10)
     finally:
         cluster.down(purge=True)
 
@@ -177,11 +177,11 @@ def test_a_cluster_ends_with_its_owner(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     with subprocess.Popen(["sleep", "900"]) as owner:
         run(*cluster.up_command, f"--owner={owner.pid}")
-        supervisor = leftovers.locked_by(cluster.data_dir / "run")
+        supervisor = run_dir.locked_by(cluster.data_dir / "run")
         assert supervisor is not None
         owner.kill()
-    assert leftovers.wait_gone(supervisor, 30)
-    assert leftovers.living(cluster.data_dir / "run") == {}
+    assert run_dir.wait_gone(supervisor, 30)
+    assert run_dir.living(cluster.data_dir / "run") == {}
     assert "there is no such process" in failing(
         "up", f"--data-dir={cluster.data_dir}", "--owner=-1"
     )
@@ -218,7 +218,7 @@ def test_a_process_that_cannot_start_is_named_with_its_reason(tmp_path: Path) ->
             file.write_bytes(b"\xff" * file.stat().st_size)
     message = failing("up", f"--data-dir={cluster.data_dir}", "--timeout=60")
     assert "store-1 failed to start: exited with 1" in message
-    assert leftovers.locked_by(cluster.data_dir / "run") is None
+    assert run_dir.locked_by(cluster.data_dir / "run") is None
 
 
 def test_nodes_that_only_pretend_need_no_network(tmp_path: Path) -> None:

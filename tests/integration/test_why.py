@@ -14,12 +14,13 @@ from pathlib import Path
 import pytest
 import yaml
 
+from pybernetes.cli import main
+from pybernetes.cli.why.report import addresses_of
 from pybernetes.client import connect
 from pybernetes.client.connection import open_connection
-from pybernetes.cluster import cli, faults
-from pybernetes.cluster.why_report import addresses_of
 from pybernetes.diagnosis import evidence
 from pybernetes.diagnosis.core.snapshot import Snapshot
+from pybernetes.operations import faults
 from pybernetes.pytest import accounts
 from pybernetes.testing import shop
 from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, run, running
@@ -54,7 +55,7 @@ CAUSES = {
 def command(*arguments: str) -> tuple[int, str]:
     """Run the command in this process, which saves the imports."""
     with redirect_stdout(io.StringIO()) as output, redirect_stderr(output):
-        return cli.main(["why", *arguments]), output.getvalue()
+        return main.main(["why", *arguments]), output.getvalue()
 
 
 def why(*arguments: str) -> str:

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.api.core_v1 import ConfigMap, Secret, ServiceAccount
 from pybernetes.api.rbac_v1 import ClusterRole
-from pybernetes.cluster.pki import make_ca
+from pybernetes.cluster.pki.issuer import make_ca
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery import timestamps
 from pybernetes.services.controller.core.actions import Action

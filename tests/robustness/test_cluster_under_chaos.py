@@ -2,7 +2,7 @@
 
 import pytest
 
-from pybernetes.cluster.chaos.schedule import KINDS
+from pybernetes.operations.chaos.schedule import KINDS
 from pybernetes.testing.chaos.check import CHECKERS, violations
 from pybernetes.testing.chaos.run import Plan, run
 

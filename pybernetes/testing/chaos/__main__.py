@@ -8,11 +8,11 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pybernetes.cluster.chaos.report import format_table
-from pybernetes.cluster.chaos.schedule import DISK, KILL
-from pybernetes.cluster.faults import SUPERVISOR
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component import crashes
+from pybernetes.operations.chaos.report import format_table
+from pybernetes.operations.chaos.schedule import DISK, KILL
+from pybernetes.operations.faults import SUPERVISOR
 from pybernetes.testing.requirements import remedy, unmet
 from pybernetes.testing.robustness.__main__ import parse_seeds
 

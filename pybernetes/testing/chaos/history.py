@@ -2,9 +2,9 @@
 
 from dataclasses import field
 
-from pybernetes.cluster.chaos.report import Request
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.operations.chaos.report import Request
 
 
 @dataclass(frozen=True, slots=True)

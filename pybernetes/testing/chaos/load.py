@@ -14,10 +14,10 @@ from pybernetes.api.apps_v1 import Deployment, StatefulSet
 from pybernetes.api.batch_v1 import Job
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster.chaos.load import fetch, repeat
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.operations.chaos.load import fetch, repeat
 
 from . import workload
 from .check import is_settled

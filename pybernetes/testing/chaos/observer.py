@@ -15,13 +15,14 @@ from pybernetes.api.batch_v1 import Job
 from pybernetes.api.core_v1 import ConfigMap, Node, Pod, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster import control, plan, status
-from pybernetes.cluster.chaos.load import TIMEOUT_S, fetch
+from pybernetes.cluster import control, plan
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import ApiError, Gone
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.operations import status
+from pybernetes.operations.chaos.load import TIMEOUT_S, fetch
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import MaintenanceStub
 

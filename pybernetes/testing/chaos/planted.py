@@ -11,7 +11,7 @@ from inspect import iscoroutinefunction
 from itertools import count
 from typing import Any
 
-from pybernetes.cluster import cli
+from pybernetes.cli import main as cli
 from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 
 Function = Callable[..., Any]

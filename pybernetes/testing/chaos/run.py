@@ -14,14 +14,14 @@ from typing import Any
 
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.cluster import faults
-from pybernetes.cluster.chaos.injector import Injector
-from pybernetes.cluster.chaos.load import session
-from pybernetes.cluster.chaos.report import Outcome
-from pybernetes.cluster.chaos.schedule import DISK, KINDS, schedule
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
+from pybernetes.operations import faults
+from pybernetes.operations.chaos.injector import Injector
+from pybernetes.operations.chaos.load import session
+from pybernetes.operations.chaos.report import Outcome
+from pybernetes.operations.chaos.schedule import DISK, KINDS, schedule
 from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.testing.python_image import ensure_python_image
 from pybernetes.testing.small_disk import small_disk

@@ -10,8 +10,8 @@ from typing import Any
 
 import orjson
 
-from pybernetes.cluster import faults
 from pybernetes.machinery.resource import Json
+from pybernetes.operations import faults
 from pybernetes.testing.local_cluster import LocalCluster, run
 
 from . import manifests

@@ -14,9 +14,9 @@ from functools import partial
 from itertools import cycle
 from pathlib import Path
 
-from pybernetes.cluster import faults
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.operations import faults
 from pybernetes.testing import local_cluster
 from pybernetes.testing.local_cluster import LocalCluster
 

@@ -4,9 +4,10 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from pybernetes.cluster import faults, leftovers
+from pybernetes.cluster import run_dir
 from pybernetes.cluster.log_file import SIZE_BYTES_MAX
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.operations import faults
 
 from .judge import DESCRIPTORS, DISK, MEMORY
 
@@ -17,9 +18,9 @@ def pids(spec: ClusterSpec) -> dict[str, int]:
     """Return the pid of each process; 0 for one that is down."""
     return {
         name: (
-            leftovers.locked_by(spec.run)
+            run_dir.locked_by(spec.run)
             if name == faults.SUPERVISOR
-            else leftovers.pid_of(spec.run, name)
+            else run_dir.pid_of(spec.run, name)
         )
         or 0
         for name in faults.targets(spec)

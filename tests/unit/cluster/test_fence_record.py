@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from pybernetes.cluster.machines import local
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save, save_fence
+from pybernetes.operations.machines import local
 
 
 def test_a_fence_on_a_full_disk_holds_until_the_machine_rejoins(tmp_path):

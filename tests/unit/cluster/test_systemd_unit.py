@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.cluster.systemd.unit import format_unit
+from pybernetes.operations.systemd.unit import format_unit
 
 
 def test_paths_stay_text() -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 import aiohttp
 
-from pybernetes.cluster.chaos.load import repeat
+from pybernetes.operations.chaos.load import repeat
 from pybernetes.testing.chaos import history
 from pybernetes.testing.chaos.check import is_settled
 from pybernetes.testing.chaos.workload import STATEFULSET

@@ -6,9 +6,9 @@ from hashlib import sha256
 
 import pytest
 
-from pybernetes.cluster.backup import archive
-from pybernetes.cluster.backup.archive import Backup, Manifest
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.operations.backup import archive
+from pybernetes.operations.backup.archive import Backup, Manifest
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
 MANIFEST = Manifest(version="1.0", time="2026-01-02T03:04:05Z", machine="m1", revision=7)

@@ -1,8 +1,8 @@
 from pathlib import Path
 
-from pybernetes.cluster.backup import history, replacing, retention
-from pybernetes.cluster.backup.history import History
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.operations.backup import history, replacing, retention
+from pybernetes.operations.backup.history import History
 
 PREFIX = "pybernetes-m1-0123456789ab-"
 

@@ -3,10 +3,10 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.backup import takeover
-from pybernetes.cluster.machines import core
-from pybernetes.cluster.machines.core import Machine, Report
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.operations.backup import takeover
+from pybernetes.operations.machines import core
+from pybernetes.operations.machines.core import Machine, Report
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
 SPEC = ClusterSpec(Path("/c"), machine="a", api_address="10.0.0.1")

@@ -3,8 +3,8 @@
 import math
 from itertools import pairwise
 
-from pybernetes.cluster.chaos.report import Outcome, Request, format_table
-from pybernetes.cluster.chaos.schedule import KINDS, Fault, schedule
+from pybernetes.operations.chaos.report import Outcome, Request, format_table
+from pybernetes.operations.chaos.schedule import KINDS, Fault, schedule
 
 TARGETS = ("store-1", "store-2", "apiserver", "proxy", "supervisor")
 

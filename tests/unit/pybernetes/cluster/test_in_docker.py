@@ -4,10 +4,10 @@ import socket
 
 import pytest
 
-from pybernetes.cluster import cli
-from pybernetes.cluster.in_docker import agent, container, engine, ports, starting
-from pybernetes.cluster.in_docker.commands import without_selection
+from pybernetes.cli import in_docker_up, main
+from pybernetes.cli.in_docker import without_selection
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+from pybernetes.operations.in_docker import agent, container, engine, ports
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def error(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("PATH", "")
 
     def run(command):
-        assert cli.main(command.split()) == 1
+        assert main.main(command.split()) == 1
         return capsys.readouterr().err
 
     return run
@@ -67,8 +67,8 @@ def test_the_data_directory_is_not_mistaken_for_an_ordinary_one(tmp_path):
 
 def test_the_flags_for_the_container_mean_what_the_user_gave():
     flags = ["--nodes=2", "--tls-san=a,b", "--no-load-balancer", "--scheduler-config="]
-    given = starting.given_fields(cli.build_parser().parse_args(["up", "--in-docker", *flags]))
-    assert sorted(starting.flags(given)) == sorted(flags)
+    given = in_docker_up.given_fields(main.build_parser().parse_args(["up", "--in-docker", *flags]))
+    assert sorted(in_docker_up.flags(given)) == sorted(flags)
     command = ["why", "pod", "--data", "d", "-n", "ns", "web", "--name=two", "--namespace=x"]
     assert without_selection(command) == ["why", "pod", "-n", "ns", "web", "--namespace=x"]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster import leftovers
+from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component import pids
 
@@ -26,12 +26,12 @@ def test_every_remembered_process_is_ended(tmp_path: Path) -> None:
     ):
         assert stubborn.stdout is not None
         stubborn.stdout.readline()
-        leftovers.remember(tmp_path, "store-1", process.pid)
-        leftovers.remember(tmp_path, "store-2", stubborn.pid)
-        assert leftovers.living(tmp_path) == {"store-1": process.pid, "store-2": stubborn.pid}
-        leftovers.end_all(tmp_path, 0.2)
+        run_dir.remember(tmp_path, "store-1", process.pid)
+        run_dir.remember(tmp_path, "store-2", stubborn.pid)
+        assert run_dir.living(tmp_path) == {"store-1": process.pid, "store-2": stubborn.pid}
+        run_dir.end_all(tmp_path, 0.2)
         assert (process.wait(), stubborn.wait()) == (-15, -9)
-    assert leftovers.living(tmp_path) == {}
+    assert run_dir.living(tmp_path) == {}
     assert list(tmp_path.iterdir()) == []
 
 
@@ -47,7 +47,7 @@ def test_a_pid_that_is_used_again_is_not_ours(tmp_path: Path) -> None:
     process = subprocess.Popen(SLEEPER)
     try:
         (tmp_path / "store-1.pid").write_text(f"{process.pid} 1\n")
-        assert leftovers.living(tmp_path) == {}
+        assert run_dir.living(tmp_path) == {}
     finally:
         process.kill()
         process.wait()
@@ -61,16 +61,16 @@ def test_a_cluster_is_supervised_once(tmp_path: Path) -> None:
         "leftovers.lock(pathlib.Path(sys.argv[1])); print(flush=True); time.sleep(600)",
         str(tmp_path),
     ]
-    assert leftovers.locked_by(tmp_path) is None
+    assert run_dir.locked_by(tmp_path) is None
     with subprocess.Popen(holder, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
-        assert leftovers.locked_by(tmp_path) == process.pid
+        assert run_dir.locked_by(tmp_path) == process.pid
         with pytest.raises(ClusterError, match="is already running"):
-            leftovers.lock(tmp_path)
+            run_dir.lock(tmp_path)
         process.kill()
-        assert leftovers.wait_gone(process.pid, 5)
-    assert leftovers.locked_by(tmp_path) is None
+        assert run_dir.wait_gone(process.pid, 5)
+    assert run_dir.locked_by(tmp_path) is None
 
 
 def test_whoever_only_looks_is_not_in_the_way(tmp_path: Path) -> None:
@@ -78,14 +78,14 @@ def test_whoever_only_looks_is_not_in_the_way(tmp_path: Path) -> None:
 
     def look() -> None:
         while not ended.is_set():
-            leftovers.locked_by(tmp_path)
+            run_dir.locked_by(tmp_path)
 
     looking = threading.Thread(target=look)
     looking.start()
     try:
         for _ in range(500):
-            leftovers.lock(tmp_path)
-            leftovers.let_go()
+            run_dir.lock(tmp_path)
+            run_dir.let_go()
     finally:
         ended.set()
         looking.join()

@@ -7,10 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from pybernetes.cluster import plan, ports
-from pybernetes.cluster.machines import core, local, token_text
-from pybernetes.cluster.machines.core import Machine, Report
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load, save, validate
 from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
+from pybernetes.operations.machines import core, local, token_text
+from pybernetes.operations.machines.core import Machine, Report
 
 
 def worker(name, host, **fields):

@@ -7,7 +7,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from pybernetes.cluster.pki import CERTIFICATE_VALIDITY, RENEW_BEFORE, issue, make_ca
+from pybernetes.cluster.pki.issuer import CERTIFICATE_VALIDITY, RENEW_BEFORE, issue, make_ca
 from pybernetes.component.clock import FakeClock
 
 

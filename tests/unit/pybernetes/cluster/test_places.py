@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster import places
+from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
 
 
@@ -15,23 +15,23 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_a_name_is_a_directory_below_home(home: Path) -> None:
-    assert places.directory_of("default") == home
-    assert places.directory_of("ci-7") == home / "clusters" / "ci-7"
+    assert data_dirs.directory_of("default") == home
+    assert data_dirs.directory_of("ci-7") == home / "clusters" / "ci-7"
 
 
 @pytest.mark.parametrize("name", ["", "CI", "../x", "-a", "a" * 64])
 def test_what_is_no_name_is_refused(home: Path, name: str) -> None:
     with pytest.raises(ClusterError, match="--name: Invalid value"):
-        places.directory_of(name)
+        data_dirs.directory_of(name)
 
 
 def test_all_clusters_are_found_damaged_ones_too(home: Path) -> None:
     for name in ("default", "ci-7"):
-        save(ClusterSpec(data_dir=places.directory_of(name)))
+        save(ClusterSpec(data_dir=data_dirs.directory_of(name)))
     damaged = home / "clusters" / "bad"
     damaged.mkdir()
     (damaged / "cluster.json").write_text("{")
-    found = [each for each in places.find() if each.name]
+    found = [each for each in data_dirs.find() if each.name]
     assert [(each.name, each.spec is not None, each.supervisor) for each in found] == [
         ("default", True, None),
         ("bad", False, None),
@@ -40,14 +40,14 @@ def test_all_clusters_are_found_damaged_ones_too(home: Path) -> None:
 
 
 def test_named_clusters_are_no_strangers_to_the_home_directory(home: Path) -> None:
-    save(ClusterSpec(data_dir=places.directory_of("ci-7")))
+    save(ClusterSpec(data_dir=data_dirs.directory_of("ci-7")))
     assert load(home) is None
 
 
 def test_every_directory_has_its_own_context_name(home: Path) -> None:
-    assert places.context_of(home) == "pybernetes"
-    assert places.context_of(places.directory_of("ci-7")) == "pybernetes-ci-7"
-    assert places.context_of(Path("/a/ci-7")) != places.context_of(Path("/b/ci-7"))
+    assert data_dirs.context_of(home) == "pybernetes"
+    assert data_dirs.context_of(data_dirs.directory_of("ci-7")) == "pybernetes-ci-7"
+    assert data_dirs.context_of(Path("/a/ci-7")) != data_dirs.context_of(Path("/b/ci-7"))
 
 
 def test_a_cluster_of_an_earlier_release_keeps_its_context_name(home: Path) -> None:

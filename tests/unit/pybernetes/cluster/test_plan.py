@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from pybernetes.cluster.joining import free_cidr
 from pybernetes.cluster.plan import (
     certificates,
     listeners,
@@ -13,6 +12,7 @@ from pybernetes.cluster.plan import (
     store_metrics_addresses,
 )
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.operations.joining import free_cidr
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import grpc_tools
 import pytest
 from grpc_tools import protoc
 
-from pybernetes.cluster.cli import main
+from pybernetes.cli.main import main
 
 
 def test_protoc_compiles_the_written_files(tmp_path: Path) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pybernetes.cluster.machines.quorum import would_lose_quorum
+from pybernetes.operations.machines.quorum import would_lose_quorum
 
 
 @pytest.mark.parametrize(

@@ -10,12 +10,13 @@ import pytest
 from cryptography import x509
 
 from pybernetes.api.core_v1 import Node, Pod, Secret
-from pybernetes.cluster import pki, plan
-from pybernetes.cluster.machines import worker_certificates
-from pybernetes.cluster.rotation import dependents, disk, keys, phases, sealing
-from pybernetes.cluster.rotation.phases import State
+from pybernetes.cluster import plan
+from pybernetes.cluster.pki import issuer, phases, rotation_state
+from pybernetes.cluster.pki.phases import State
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery import local_volumes, node_agents, timestamps
+from pybernetes.operations.machines import worker_certificates
+from pybernetes.operations.rotation import dependents, keys, sealing
 from pybernetes.services.apiserver.auth.signing import Signer
 
 NOW = "2030-01-01T00:00:00Z"
@@ -25,25 +26,25 @@ NOW = "2030-01-01T00:00:00Z"
 def spec(tmp_path: Path) -> ClusterSpec:
     made = ClusterSpec(tmp_path)
     for directory, name in plan.AUTHORITIES.items():
-        pki.make_ca(made.pki / directory, name=name)
-    pki.make_signing_key(made.pki / plan.SIGNING_KEY)
+        issuer.make_ca(made.pki / directory, name=name)
+    issuer.make_signing_key(made.pki / plan.SIGNING_KEY)
     return made
 
 
 def rotation(spec: ClusterSpec) -> list[State]:
     """Return the state before a rotation, and its four phases."""
-    states = [disk.with_files(spec)]
-    states.append(keys.begin(spec, states[0], disk.keys_of(spec)))
+    states = [rotation_state.with_files(spec)]
+    states.append(keys.begin(spec, states[0], rotation_state.keys_of(spec)))
     while states[-1].phase != phases.DONE:
         states.append(phases.advance(states[-1], NOW))
     return states
 
 
 def write(spec: ClusterSpec, state: State) -> None:
-    disk.save(spec, state)
-    with disk.installing(spec):
-        assert disk.installed(spec) == state.serial - 1
-    assert disk.installed(spec) == state.serial
+    rotation_state.save(spec, state)
+    with rotation_state.installing(spec):
+        assert rotation_state.installed(spec) == state.serial - 1
+    assert rotation_state.installed(spec) == state.serial
 
 
 def test_the_signing_ca_has_its_key_after_every_write(spec: ClusterSpec) -> None:
@@ -52,10 +53,10 @@ def test_the_signing_ca_has_its_key_after_every_write(spec: ClusterSpec) -> None
         for name in phases.FILES[phases.CA]:
             if state.files[name]:
                 (spec.pki / name).write_text(state.files[name])
-            ca = pki.make_ca(spec.pki)
+            ca = issuer.make_ca(spec.pki)
             assert ca.key.public_key() == ca.certificate.public_key()
         write(spec, state)
-        assert bool(pki.make_ca(spec.pki).chain) == (state.phase == phases.SIGN)
+        assert bool(issuer.make_ca(spec.pki).chain) == (state.phase == phases.SIGN)
     left = "".join(file.read_text() for file in spec.pki.rglob("*") if file.is_file())
     assert [name for name, pem in before.files.items() if pem and pem in left] == []
 
@@ -81,12 +82,12 @@ def test_the_ca_of_an_external_etcd_is_left_alone(spec: ClusterSpec) -> None:
 def test_a_damaged_state_is_named(spec: ClusterSpec) -> None:
     (spec.pki / plan.ROTATION).write_text("[]")
     with pytest.raises(ClusterError, match=r"rotation\.json is damaged"):
-        disk.load(spec)
+        rotation_state.load(spec)
 
 
 def test_a_worker_needs_new_keys_and_never_goes_back(spec: ClusterSpec, tmp_path: Path) -> None:
     _, trust, sign, *_ = rotation(spec)
-    worker, key = replace(spec, machine="w"), pki.public_key(tmp_path / "key")
+    worker, key = replace(spec, machine="w"), issuer.public_key(tmp_path / "key")
     public = {"node-1.crt": key, "proxy.crt": key}
     write(spec, trust)
     files = worker_certificates.renew(worker, "id", {**public, plan.ROTATION: b""})
@@ -95,7 +96,7 @@ def test_a_worker_needs_new_keys_and_never_goes_back(spec: ClusterSpec, tmp_path
     asked = worker_certificates.renew(worker, "id", files)
     assert asked == {"ca.crt": sign.files["ca.crt"].encode(), "node-1.crt": b"", "proxy.crt": b""}
     files |= worker_certificates.renew(worker, "id", files | public)
-    assert disk.decode(files[plan.ROTATION]).phase == phases.SIGN
+    assert rotation_state.decode(files[plan.ROTATION]).phase == phases.SIGN
     write(spec, trust)  # as on a control-plane machine that is behind
     assert worker_certificates.renew(worker, "id", files) == {}
 

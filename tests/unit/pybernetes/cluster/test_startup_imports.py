@@ -6,7 +6,7 @@ import sys
 import pytest
 
 CLI = "from pybernetes.cluster import cli, places; places.networks_last_used()"
-CERTIFICATES = "import pybernetes.cluster.pki, pybernetes.cluster.kubeconfig"
+CERTIFICATES = "import pybernetes.cluster.pki.issuer, pybernetes.cluster.kubeconfig"
 SUPERVISOR = "from pybernetes.cluster import programs, shared; shared.load(programs.MODULES)"
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from pybernetes.cluster import control, launch, plan
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.cluster.up import ATTEMPTS_MAX, _wait_ready
+from pybernetes.operations.up import ATTEMPTS_MAX, _wait_ready
 
 
 def crash_loop(listener: socket.socket) -> None:

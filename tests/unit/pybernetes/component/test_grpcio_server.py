@@ -8,7 +8,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.rpc_pair import Pair
 from pybernetes.component.rpc_server import RpcServer, peer_identity

@@ -8,7 +8,7 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 from pybernetes.component.rpc_server import STATUS_METADATA_KEY, RpcServer, peer_identity

@@ -5,7 +5,7 @@ import socket
 import grpc
 import pytest
 
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.rpc_channel import dial, fail_over
 from pybernetes.component.rpc_pair import Pair
 from pybernetes.component.rpc_server import RpcServer

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from pybernetes.cluster.pki import make_ca
+from pybernetes.cluster.pki.issuer import make_ca
 from pybernetes.services.controller.loops.certificates.cluster_ca import ClusterCa
 from pybernetes.transport.ca_bundles import ca_bundle
 

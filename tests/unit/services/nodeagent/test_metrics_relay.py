@@ -8,7 +8,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from pybernetes.cluster.pki import make_ca
+from pybernetes.cluster.pki.issuer import make_ca
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.metrics_targets import Target
 from pybernetes.services.nodeagent.http.relay import Relay

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.up import purge
+from pybernetes.operations.up import purge
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.node import private_dirs
 

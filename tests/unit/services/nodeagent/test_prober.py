@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from pybernetes.api.core_v1 import Container, Probe
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.machinery.resource import Json
@@ -113,7 +113,7 @@ async def test_an_answer_that_is_on_its_way_is_waited_for() -> None:
 
 
 async def test_any_certificate_will_do(tmp_path: Path) -> None:
-    files = pki.issue(pki.make_ca(tmp_path), "somebody", [], ["elsewhere"], tmp_path)
+    files = issuer.issue(issuer.make_ca(tmp_path), "somebody", [], ["elsewhere"], tmp_path)
     secure = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     secure.load_cert_chain(files.cert, files.key)
     async with answering(b"HTTP/1.1 200 OK\r\n" + EMPTY, tls=secure) as (port, _):

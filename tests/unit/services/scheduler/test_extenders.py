@@ -13,7 +13,7 @@ import pytest
 from aiohttp import web
 
 from pybernetes.api.core_v1 import Event, Node, Pod
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.run import serve
 from pybernetes.component.tls import server_ssl_context
 from pybernetes.services.scheduler import app

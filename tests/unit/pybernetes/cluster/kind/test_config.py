@@ -1,7 +1,7 @@
 import pytest
 
-from pybernetes.cluster.kind import config, create
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.operations.kind import config, create
 from pybernetes.services.nodeagent.core.node.report import VERSION
 
 HEAD = "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n"

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from pybernetes.cluster.kind import config, create
+from pybernetes.operations.kind import config, create
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.kind import kubeconfigs
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.operations.kind import kubeconfigs
 
 
 def entries(name: str, **more: object) -> dict:

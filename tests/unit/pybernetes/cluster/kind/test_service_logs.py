@@ -1,7 +1,7 @@
 from contextlib import aclosing
 from pathlib import Path
 
-from pybernetes.cluster.kind.service_logs import read
+from pybernetes.operations.kind.service_logs import read
 
 
 async def test_a_log_is_followed_from_its_tail_across_a_rotation(tmp_path: Path) -> None:

@@ -3,8 +3,8 @@ from pathlib import Path
 
 import yaml
 
-from pybernetes.cluster.monitoring import configuration
 from pybernetes.machinery.metrics_targets import Target
+from pybernetes.operations.monitoring import configuration
 from pybernetes.testing.prometheus import alert_rules, dashboards
 
 APISERVER = Target("apiserver", "apiserver", "https", "127.0.0.1:6443")

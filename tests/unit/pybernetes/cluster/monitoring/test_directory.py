@@ -3,8 +3,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.monitoring.directory import RECORD, Directory, check_path
 from pybernetes.cluster.spec import ClusterError
+from pybernetes.operations.monitoring.directory import RECORD, Directory, check_path
 
 
 def write(path: Path, content: bytes) -> list[Path]:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.tls import TlsFiles, client_ssl_context, server_ssl_context
 from pybernetes.transport import Server
 from pybernetes.transport.limits import Limits

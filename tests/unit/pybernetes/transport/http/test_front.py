@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.component.clock import FakeClock
 from pybernetes.component.tls import TlsFiles, client_ssl_context, server_ssl_context
 from pybernetes.transport.http.front import Front
@@ -147,10 +147,10 @@ async def test_an_address_that_is_taken_is_named(serve: Any, echo: Any) -> None:
 @pytest.fixture(scope="module")
 def files(tmp_path_factory: pytest.TempPathFactory) -> dict[str, TlsFiles]:
     directory = tmp_path_factory.mktemp("pki")
-    authority = pki.make_ca(directory)
+    authority = issuer.make_ca(directory)
     return {
-        "server": pki.issue(authority, "server", [], ["127.0.0.1"], directory),
-        "bob": pki.issue(authority, "bob", ["dev"], [], directory),
+        "server": issuer.issue(authority, "server", [], ["127.0.0.1"], directory),
+        "bob": issuer.issue(authority, "bob", ["dev"], [], directory),
     }
 
 

@@ -6,7 +6,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from pybernetes.cluster.pki import make_signing_key
+from pybernetes.cluster.pki.issuer import make_signing_key
 from pybernetes.services.apiserver.auth.signing import Signer
 
 

@@ -10,7 +10,7 @@ import pytest
 from cryptography import x509
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
-from pybernetes.cluster.pki import issue, make_ca
+from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery import signers
 from pybernetes.services.controller.core.actions import Action, Delete, Patch, RecheckAt

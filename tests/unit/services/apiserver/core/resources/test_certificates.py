@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.cluster import pki
+from pybernetes.cluster.pki import issuer
 from pybernetes.testing.sample_kinds import certificate_request
 
 from .conftest import Judge
@@ -77,7 +77,7 @@ def test_an_approval_decides_and_a_status_brings_the_certificate(
     approved = judge.updated(asked, decision, "approval")
     assert approved["status"] == {"conditions": [APPROVED | DATED]}
     assert approved["spec"] == asked["spec"]
-    chain = base64.b64encode(pki.make_ca(tmp_path).file.read_bytes()).decode()
+    chain = base64.b64encode(issuer.make_ca(tmp_path).file.read_bytes()).decode()
     issued = judge.updated(approved, {"status.certificate": chain}, "status")
     assert issued["status"] == {"conditions": [APPROVED | DATED], "certificate": chain}
 

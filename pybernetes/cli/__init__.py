@@ -1,0 +1,1 @@
+"""The `pybernetes` command line: one module for each command."""

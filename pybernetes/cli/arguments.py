@@ -1,0 +1,140 @@
+"""What the subcommands of `pybernetes` share: registration, flag types, choosing the cluster.
+
+Every command's parser is built for every run, so commands import their implementation on demand.
+"""
+
+import argparse
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from pybernetes.cluster import data_dirs, run_dir
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
+
+UP_TIMEOUT_S = 120
+UP_TIMEOUT_MAX_S = 10**9
+
+Run = Callable[[argparse.Namespace], int]
+"""Runs a command, and returns the exit code. Raises ClusterError."""
+
+
+class Commands:
+    """The subcommands of a parser."""
+
+    def __init__(self, parser: argparse.ArgumentParser, *, required: bool = True) -> None:
+        self._parsers = parser.add_subparsers(required=required, metavar="COMMAND")
+
+    def add(self, name: str, run: Run, help: str) -> argparse.ArgumentParser:
+        """Add a command; return its parser."""
+        parser = self._parsers.add_parser(name, help=help, description=help)
+        parser.set_defaults(command=run)
+        return parser
+
+    def add_for_cluster(
+        self, name: str, run: Run, help: str, *, is_nested: bool = False
+    ) -> argparse.ArgumentParser:
+        """Add a command with --name and --data-dir. `is_nested`: its parent has them too."""
+        parser = self.add(name, run, help)
+        default = argparse.SUPPRESS if is_nested else None
+        which = parser.add_mutually_exclusive_group()
+        which.add_argument("--name", default=default, help='cluster name (default "default")')
+        which.add_argument(
+            "--data-dir",
+            default=default,
+            metavar="DIR",
+            help="cluster data directory (default $PYBERNETES_DATA_DIR or ~/.pybernetes)",
+        )
+        return parser
+
+
+class CommaSeparated(argparse.Action):
+    """Joins the values of a repeated flag."""
+
+    def __call__(self, parser: object, given: object, value: object, flag: object = None) -> None:
+        """Append the value."""
+        earlier = getattr(given, self.dest)
+        setattr(given, self.dest, f"{earlier},{value}" if earlier else value)
+
+
+def add_timeout(parser: argparse.ArgumentParser) -> None:
+    """Add the flag --timeout of a command that starts a cluster."""
+    parser.add_argument(
+        "--timeout",
+        type=seconds,
+        default=UP_TIMEOUT_S,
+        metavar="SECONDS",
+        help=f"how long to wait until the cluster is ready (default {UP_TIMEOUT_S})",
+    )
+
+
+def seconds(text: str) -> float:
+    """Parse a flag that is a number of seconds."""
+    with suppress(ValueError):
+        if float(text) >= 0:
+            return min(float(text), UP_TIMEOUT_MAX_S)
+    raise argparse.ArgumentTypeError(f"must be a number of seconds, 0 or more: {text!r}")
+
+
+def absolute_path(text: str) -> str:
+    """Parse a flag that names a file; empty stays empty."""
+    return text and str(data_dirs.resolve(text))
+
+
+def data_dir(arguments: argparse.Namespace) -> Path:
+    """Return the data directory that --name or --data-dir selects."""
+    if arguments.data_dir is not None:
+        return data_dirs.resolve(arguments.data_dir)
+    return data_dirs.directory_of(arguments.name or data_dirs.DEFAULT)
+
+
+def existing(arguments: argparse.Namespace) -> ClusterSpec:
+    """Return the selected cluster, and use its transport. Raises ClusterError."""
+    directory = data_dir(arguments)
+    spec = data_dirs.cluster_in(directory)
+    if spec is None:
+        raise ClusterError(
+            f"there is no cluster in {directory}; create one with `pybernetes up`"
+            + other_users_cluster(arguments)
+        )
+    if spec.transport != Pair.H2:  # our own calls too: ngh2 may not be installed
+        os.environ.setdefault(VARIABLE, spec.transport)
+    try:
+        chosen_pair()
+    except ValueError as error:
+        raise ClusterError(str(error)) from error
+    return spec
+
+
+def other_users_cluster(arguments: argparse.Namespace) -> str:
+    """Return a further line of a message, for a user who may have forgotten sudo; or nothing."""
+    for directory in sorted(run_dir.supervised()) if arguments.data_dir is None else ():
+        try:
+            os.path.getsize(directory / "cluster.json")
+        except PermissionError:
+            return f"\nAnother user's cluster runs in {directory}. To manage that one, use sudo."
+        except OSError:  # it has just ended, or runs in a container
+            continue
+    return ""
+
+
+def control_plane(arguments: argparse.Namespace) -> ClusterSpec:
+    """Return the selected cluster if it is up, and this is no worker. Raises ClusterError."""
+    require_control_plane(existing(arguments))
+    return running(arguments)
+
+
+def require_control_plane(spec: ClusterSpec) -> ClusterSpec:
+    """Return a cluster. Raises ClusterError on a worker, which has no admin credentials."""
+    if spec.worker:
+        raise ClusterError(f"{spec.machine} is a worker; run this on a control-plane machine")
+    return spec
+
+
+def running(arguments: argparse.Namespace) -> ClusterSpec:
+    """Return the selected cluster if it is up. Raises ClusterError."""
+    spec = existing(arguments)
+    if run_dir.locked_by(spec.run) is None and not run_dir.living(spec.run):
+        raise ClusterError(f"{spec.data_dir}: this cluster is down; start it with `pybernetes up`")
+    return spec

@@ -1,0 +1,79 @@
+"""The command `pybernetes console`."""
+
+import argparse
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pybernetes.cluster import data_dirs
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+
+from .arguments import Commands, control_plane
+
+if TYPE_CHECKING:
+    from pybernetes.client.kubeconfig import Access
+
+DEFAULT_PORT = 7780
+PORT_MAX = 65535
+
+
+def add_commands(commands: Commands) -> None:
+    """Add the command and its flags."""
+    help = "Open a web console for a cluster, on 127.0.0.1."
+    add = commands.add_for_cluster("console", _console, help).add_argument
+    add("--kubeconfig", metavar="FILE", help="use this file's cluster and user, not the admin")
+    add("--context", default="", metavar="NAME", help="with --kubeconfig: the context to use")
+    add("--port", type=_port, help=f"0 is any free port (default {DEFAULT_PORT} if it is free)")
+    add("--no-browser", action="store_true", help="only print the login link")
+
+
+def _port(text: str) -> int:
+    with suppress(ValueError):
+        if 0 <= int(text) <= PORT_MAX:
+            return int(text)
+    raise argparse.ArgumentTypeError(f"must be a number from 0 to {PORT_MAX}: {text!r}")
+
+
+def _console(arguments: argparse.Namespace) -> int:
+    credentials: Path | Access
+    spec = None
+    if arguments.kubeconfig is None:
+        if arguments.context:
+            raise ClusterError("--context needs --kubeconfig")
+        credentials = _admin(spec := control_plane(arguments))
+    elif arguments.name is not None or arguments.data_dir is not None:
+        raise ClusterError("--kubeconfig cannot be combined with --name or --data-dir")
+    else:
+        credentials = data_dirs.expand(arguments.kubeconfig)
+    from pybernetes.console import app
+
+    from .why.report import addresses_of, local_cluster
+
+    ports = (DEFAULT_PORT, 0) if arguments.port is None else (arguments.port,)
+    options = app.Options(
+        credentials,
+        arguments.context,
+        ports,
+        not arguments.no_browser,
+        lambda access: addresses_of(spec or local_cluster(access)),
+    )
+    try:
+        app.run(options, partial(print, flush=True))
+    except app.ConsoleError as error:
+        raise ClusterError(str(error)) from None
+    return 0
+
+
+def _admin(spec: ClusterSpec) -> "Access":
+    """Use the files in pki/, not the kubeconfig's copies: clients reload them after a renewal."""
+    from tempfile import TemporaryDirectory
+
+    from pybernetes.client.kubeconfig import Access, KubeconfigError, load
+
+    from .why.scheduling import admin_files
+
+    namespace = "default"
+    with TemporaryDirectory() as scratch, suppress(KubeconfigError):  # the user may have edited it
+        namespace = load(Path(scratch), spec.kubeconfig, spec.context).namespace
+    return Access(f"{spec.api_address}:{spec.api_port}", admin_files(spec), namespace)

@@ -1,0 +1,29 @@
+"""The command line of `pybernetes doctor`."""
+
+import argparse
+
+from .arguments import Commands
+
+PORT_MAX = 65535
+
+
+def add_commands(commands: Commands) -> None:
+    """Add the command."""
+    help = "Check what this host allows, and test a running cluster from a pod."
+    add = commands.add_for_cluster("doctor", _doctor, help).add_argument
+    add("--json", action="store_true", help="print JSON")
+    help = "also test egress: connect from the pod to this address"
+    add("--outside", metavar="HOST:PORT", type=_address, help=help)
+
+
+def _address(text: str) -> tuple[str, int]:
+    host, _, port = text.rpartition(":")
+    if not (host and port.isascii() and port.isdigit() and 0 < int(port) <= PORT_MAX):
+        raise argparse.ArgumentTypeError(f"must be HOST:PORT, such as example.com:443: {text!r}")
+    return host, int(port)
+
+
+def _doctor(arguments: argparse.Namespace) -> int:
+    from pybernetes.operations.doctor.report import run
+
+    return run(arguments)

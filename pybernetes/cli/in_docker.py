@@ -1,0 +1,166 @@
+"""Runs each command of `pybernetes` for a cluster in Docker, or refuses it."""
+
+import argparse
+import json
+import os
+import tarfile
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryFile
+
+from pybernetes.cluster import data_dirs, run_dir
+from pybernetes.cluster.spec import LOOPBACK, ClusterError, load
+from pybernetes.operations.backup import settings
+from pybernetes.operations.in_docker import container as containers
+from pybernetes.operations.in_docker import engine, image, ports
+from pybernetes.operations.in_docker.container import DATA_VARIABLE, HOST_FILES, Container, Failed
+from pybernetes.operations.up import purge
+
+from . import backup as backup_commands
+from . import in_docker_up
+from .arguments import data_dir, existing
+
+ON_HOST = ("env", "kubeconfig", "console")
+"""They need only the copies in the host's data directory, and the forwarded ports."""
+NO_FORWARDER = "The cluster's ports are not forwarded to this machine; run `pybernetes up`."
+
+
+def run(given: Sequence[str], arguments: argparse.Namespace) -> int:
+    """Run the command that was parsed from `given`; return its exit code. Raises ClusterError."""
+    name, directory = given[0], data_dir(arguments)
+    if not data_dirs.is_in_docker(directory) and load(directory) is not None:
+        raise ClusterError(
+            f"--in-docker: the cluster in {directory} does not run in Docker; create another with"
+            " --name, or delete this one with `pybernetes down --purge`"
+        )
+    if name == "env" and arguments.store:
+        raise ClusterError("--store is not supported for a cluster in Docker")
+    is_as_user = name == "why" and (arguments.kubeconfig is not None or arguments.context)
+    container = containers.of(directory)
+    try:
+        if name in ON_HOST or is_as_user:
+            return int(arguments.command(arguments))
+        if name in ("up", "restore"):
+            (in_docker_up.up if name == "up" else in_docker_up.restore)(container, arguments)
+            return 0
+        if name not in HANDLERS:
+            raise ClusterError(f"`pybernetes {name}` is not supported for a cluster in Docker")
+        engine.require()
+        return HANDLERS[name](container, arguments, without_selection(given)) or 0
+    except Failed as failure:
+        return failure.code
+
+
+def without_selection(given: Sequence[str]) -> list[str]:
+    """Return a command without --name and --data-dir: a container has one cluster."""
+    parser = argparse.ArgumentParser(add_help=False)
+    for flag in ("--name", "--data-dir"):
+        parser.add_argument(flag)
+    return parser.parse_known_args(given)[1]
+
+
+def _inside(container: Container, _: argparse.Namespace, command: list[str]) -> None:
+    with container.started():
+        container.run(command)
+
+
+def _doctor(container: Container, arguments: argparse.Namespace, command: list[str]) -> int:
+    if not container.is_running():  # check only the host, as if it had no cluster
+        os.environ[DATA_VARIABLE] = str(container.directory / "run" / "none")
+        arguments.name = arguments.data_dir = None
+        return int(arguments.command(arguments))
+    container.run(command)
+    if not run_dir.locked_by(container.directory / "run"):
+        raise ClusterError(NO_FORWARDER)
+    return 0
+
+
+def _status(container: Container, arguments: argparse.Namespace, command: list[str]) -> int:
+    if not container.is_running():
+        print("The cluster is down.")
+        return 1
+    output, code = "", 0
+    try:
+        for line in container.lines(command):
+            output += line
+    except Failed as failure:
+        code = failure.code
+    is_forwarding = run_dir.locked_by(container.directory / "run") is not None
+    moved = ports.moved(container.directory) if is_forwarding else {}
+    if arguments.json and output.startswith("{"):
+        docker = {"container": container.name, "forwarding": is_forwarding, "moved_ports": moved}
+        print(json.dumps({**json.loads(output), "docker": docker}))
+    else:
+        print(f"{output}Container:    {container.name}")
+        for port, other in moved.items():
+            print(f"Port {port} is not available on this machine; use {LOOPBACK}:{other}.")
+        if not is_forwarding:
+            print(NO_FORWARDER)
+    return code or int(not is_forwarding)
+
+
+def _down(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
+    directory = container.directory
+    if arguments.purge:
+        if container.inspect() is not None:
+            engine.docker("container", "rm", "--force", container.name)
+        engine.docker("volume", "rm", "--force", container.name)
+        image.remove_unused(image.all_images())
+        in_docker_up.stop_forwarder(directory)
+        purge(directory)
+        print("The cluster is down.")
+        return
+    if container.is_running():
+        try:
+            list(container.lines(["down"]))
+        finally:
+            container.stop()
+        container.save_logs()
+    in_docker_up.stop_forwarder(directory)
+    print(f"The cluster is down. Its data is in the Docker volume {container.name}.")
+
+
+def _load(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
+    with container.started():
+        for source in arguments.sources:
+            path = data_dirs.resolve(source)
+            with path.open("rb") if path.is_file() else TemporaryFile() as archive:
+                if path.is_dir():
+                    with tarfile.open(fileobj=archive, mode="w") as tar:
+                        tar.add(path, ".")
+                elif not path.is_file():
+                    if not engine.has("image", source):
+                        raise ClusterError(f"{source} is neither a file nor an image of Docker")
+                    engine.docker("image", "save", "--", source, stdout=archive)
+                archive.seek(0)
+                with container.temporary(HOST_FILES + str(path)) as copy:
+                    container.write(str(path), archive)
+                    container.run(["load", f"--as={arguments.tag}", copy])
+
+
+def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -> None:
+    from pybernetes.operations.backup.destinations import Directory
+
+    spec = replace(existing(arguments), name=containers.name_of(container.directory))
+    location, name = backup_commands.place_of(spec, arguments.destination or os.curdir)
+    if location.startswith(settings.S3):
+        raise ClusterError("a cluster in Docker cannot write to S3; name a directory")
+    with (
+        container.started(),
+        container.temporary(HOST_FILES + str(Path(location, name))) as archive,
+        Directory(Path(location)).create(name) as file,
+    ):
+        output = "".join(container.lines(["backup", archive]))
+        engine.docker("exec", container.name, "cat", archive, stdout=file)
+    print(output, end="")
+
+
+HANDLERS: dict[str, Callable[[Container, argparse.Namespace, list[str]], int | None]] = {
+    **dict.fromkeys(("why", "images", "rotate"), _inside),
+    "doctor": _doctor,
+    "status": _status,
+    "down": _down,
+    "load": _load,
+    "backup": _backup,
+}

@@ -1,0 +1,252 @@
+"""`up` and `restore` of a cluster in Docker."""
+
+import argparse
+import fcntl
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from pybernetes.cluster import data_dirs, launch, run_dir
+from pybernetes.cluster.log_file import last_line
+from pybernetes.cluster.spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpec, validate
+from pybernetes.machinery import ingress_ports
+from pybernetes.operations import external_etcd
+from pybernetes.operations.backup import settings
+from pybernetes.operations.in_docker import engine, image, ports, tunnel
+from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
+from pybernetes.operations.up import flag_of
+
+from . import up as up_command
+
+FIXED = {
+    "runtime": "process",
+    "images": "always",
+    "api_address": LOOPBACK,
+    "rootless_network": ISOLATED,
+}
+FILES = ("scheduler_config", "simulated_config")
+SHAPE = (
+    *("stores", "nodes", "simulated_nodes", "api_port", "pod_cidr", "service_cidr", "ingress"),
+    *("load_balancer", "load_balancer_cidr", "certificate_lifetime", "transport", "context"),
+    *("tls_sans", "cloud_provider", "provider_id", *FILES),
+)
+"""The fields of ClusterSpec that `up` passes on."""
+HANDLED = (
+    *("command", "name", "data_dir", "in_docker", "base_image", "full", "timeout", "archive"),
+    "copy",
+)
+"""Any other argument is refused, so that none is ignored."""
+SPELLED = {"machine": "--machine-name", **external_etcd.FLAGS}
+"""The flags that `flag_of` does not know."""
+
+
+def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the fields of ClusterSpec that flags set. Raises ClusterError for unusable flags."""
+    given = {}
+    for name, value in vars(arguments).items():
+        flag = SPELLED.get(name) or flag_of(name)
+        if name in SHAPE and value is not None:
+            given[name] = value
+        elif name in FIXED and value not in (None, FIXED[name]):
+            raise ClusterError(f"{flag}: a cluster in Docker always uses {FIXED[name]}")
+        elif name not in (*FIXED, *HANDLED) and value is not None and value is not False:
+            raise ClusterError(f"{flag} is not supported for a cluster in Docker")
+    for name, value in launch.settings_of(os.environ).items():
+        is_path = os.path.isabs(value) and os.path.exists(value) and not os.path.isfile(value)
+        if is_path or (name.endswith("_LOG_PATH") and os.path.isabs(value)):
+            raise ClusterError(
+                f"{name}: a cluster in Docker cannot use {value} on the host; it only gets copies"
+                " of regular files. A relative path is in the container's data directory"
+            )
+    return given
+
+
+def up(container: Container, arguments: argparse.Namespace) -> None:
+    """Create, upgrade or start a cluster. Raises ClusterError, Failed."""
+    started_s, directory = time.monotonic(), container.directory
+    given, saved = given_fields(arguments), data_dirs.mirrored(directory)
+    validate(replace(saved or ClusterSpec(directory), **given))  # before the slow build
+    engine.require()
+    if saved is not None and not engine.has("volume", container.name):
+        raise ClusterError(
+            f"Docker has no volume {container.name}, which held this cluster's data; switch to its"
+            " `docker context`, or start over with `pybernetes down --purge`"
+        )
+    if arguments.base_image is not None:
+        container = replace(container, base_image=arguments.base_image)
+    wanted = image.ensure(container.base_image)
+    container.save()
+    container.replace(wanted)
+    if saved is None:
+        container.stop()  # if an earlier attempt was interrupted
+        given.setdefault("context", data_dirs.context_of(directory))
+    ingress = given.get("ingress", container.ingress)
+    was_down = not container.is_running()
+    if was_down:
+        stop_forwarder(directory)
+        given |= FIXED | _host_ports(directory, saved, given.get("api_port"), ingress)
+    elif ingress == container.ingress == "auto":
+        given.pop("ingress", None)
+    with _starting(container, was_down=was_down):
+        given |= _copy_files(container, saved, given)
+        _run(container, ["up", f"--timeout={arguments.timeout}", *flags(given)])
+        replace(container, ingress=ingress).save()
+        spec = _forward(container, has_changed=bool(given.keys() & {"api_port", "context"}))
+    up_command.announce(spec, started_s)
+
+
+def _copy_files(
+    container: Container, saved: ClusterSpec | None, given: dict[str, Any]
+) -> dict[str, str]:
+    """Copy the files that flags name, now or earlier; return the new paths of the `given` ones."""
+    for name in FILES:
+        earlier = getattr(saved, name, "")
+        if earlier.startswith(HOST_FILES) and name not in given:
+            with suppress(FileNotFoundError):  # the last copy stays in use
+                container.copy(earlier.removeprefix(HOST_FILES))
+    return {name: container.copy(given[name]) for name in FILES if given.get(name)}
+
+
+def restore(container: Container, arguments: argparse.Namespace) -> None:
+    """Restore a backup into a stopped cluster, and start it. Raises ClusterError, Failed."""
+    started_s, directory = time.monotonic(), container.directory
+    given, location = given_fields(arguments), settings.location(arguments.archive)
+    if location.startswith(settings.S3):
+        raise ClusterError("a cluster in Docker cannot read from S3; download the archive first")
+    engine.require()
+    if container.is_running():
+        raise ClusterError(
+            f"{directory}: this cluster is running; stop it with `pybernetes down` first"
+        )
+    stop_forwarder(directory)
+    chosen = _host_ports(directory, data_dirs.mirrored(directory), given.get("api_port"), "off")
+    given |= {"api_port": chosen["api_port"], "api_address": LOOPBACK, "runtime": FIXED["runtime"]}
+    options = [f"--timeout={arguments.timeout}", *flags(given), *["--copy"] * arguments.copy]
+    with _starting(container, was_down=True):
+        with container.temporary(container.copy(location)) as archive:
+            _run(container, ["restore", archive, *options])
+        spec = _forward(container, has_changed=True)
+    up_command.announce(spec, started_s)
+
+
+def flags(fields: dict[str, Any]) -> list[str]:
+    """Return the flags that set fields of ClusterSpec."""
+    return [
+        f"{flag_of(name)}={value}"
+        if not isinstance(value, bool)
+        else flag_of(name if value else f"no_{name}")
+        for name, value in fields.items()
+    ]
+
+
+def _host_ports(
+    directory: Path, saved: ClusterSpec | None, api_port: int | None, ingress: str
+) -> dict[str, Any]:
+    """Return the API and Ingress ports of a cluster that is down. Raises ClusterError."""
+    others = (each.spec for each in data_dirs.find() if each.directory != directory)
+    taken = {port for other in others for port in ports.fixed(other)}
+    if api_port is None:
+        usual = ClusterSpec(directory).api_port
+        api_port = saved.api_port if saved else ports.choose(usual, None, taken)
+    chosen = ingress_ports.parse(ingress)
+    for flag, port in (("--api-port", api_port), *(("--ingress", it) for it in chosen.values())):
+        if not ports.is_free(port):
+            raise _busy(flag, port)
+    if ingress == "auto":
+        earlier = ingress_ports.parse(saved.ingress) if saved else {}
+        taken.add(api_port)
+        ingress = ",".join(str(ports.choose(it, earlier.get(it), taken)) for it in (80, 443))
+    return {"api_port": api_port, "ingress": ingress}
+
+
+def _busy(flag: str, port: int) -> ClusterError:
+    return ClusterError(
+        f"{flag}: cannot listen on {LOOPBACK}:{port}, which is in use or needs root; use a"
+        f" different {flag}"
+    )
+
+
+@contextmanager
+def _starting(container: Container, *, was_down: bool) -> Iterator[None]:
+    """Start the container; if the block fails, leave it as it was, and its logs on the host."""
+    container.start()
+    try:
+        yield
+    except (Failed, ClusterError, OSError):
+        container.save_logs()
+        if was_down:
+            container.stop()
+        raise
+
+
+def _run(container: Container, command: Sequence[str]) -> None:
+    """Show a command's output until it says that the cluster is up, which it is only inside."""
+    is_shown = True
+    for line in container.lines(command):
+        if is_shown := is_shown and not line.startswith(up_command.IS_UP):
+            print(line, end="", flush=True)
+
+
+def _forward(container: Container, *, has_changed: bool) -> ClusterSpec:
+    """Make the cluster reachable from the host, with a current kubeconfig; return it."""
+    directory = container.directory
+    if has_changed or not run_dir.locked_by(directory / "run"):
+        stop_forwarder(directory)
+        _start_forwarder(container)
+    spec = data_dirs.mirrored(directory)
+    assert spec is not None
+    if spec.api_port in ports.moved(directory):
+        raise _busy("--api-port", spec.api_port)
+    return spec
+
+
+def _start_forwarder(container: Container) -> None:
+    found = container.inspect()
+    if found is None or not found["State"]["Running"]:
+        raise ClusterError(f"the container has stopped; see `docker logs {container.name}`")
+    port = found["NetworkSettings"]["Ports"][f"{tunnel.PORT}/tcp"][0]["HostPort"]
+    token = dict(each.partition("=")[::2] for each in found["Config"]["Env"])[tunnel.TOKEN_VARIABLE]
+    log = container.directory / "forwarder.log"
+    command = (
+        sys.executable,
+        "-P",
+        "-m",
+        "pybernetes.operations.in_docker.forwarder",
+        container.directory,
+        port,
+    )
+    with log.open("wb") as errors:
+        process = subprocess.Popen(
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=errors,
+            cwd=container.directory,
+            env=os.environ | {tunnel.TOKEN_VARIABLE: token},
+            start_new_session=True,
+        )
+    assert process.stdout is not None
+    with process.stdout:
+        is_ready = bool(process.stdout.read())
+    process.returncode = 0  # it outlives this command
+    if not is_ready:
+        raise ClusterError(
+            f"cannot forward the cluster's ports through {LOOPBACK}:{port}: {last_line(log)}. If"
+            " this shell runs in a container itself, run `pybernetes up` on Docker's host"
+        )
+
+
+def stop_forwarder(directory: Path) -> None:
+    """End the forwarder, and wait until it has released its ports."""
+    if pid := run_dir.locked_by(directory / "run"):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+        with (directory / "run/lock").open() as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH)

@@ -1,0 +1,304 @@
+"""kind's command line. As with kind, results go to stdout, messages to stderr, errors exit 1."""
+
+import argparse
+import os
+import platform
+import shutil
+import sys
+import tempfile
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any, NoReturn
+
+from pybernetes.cluster import data_dirs, kubeconfig, preflight, rootless, run_dir
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+from pybernetes.component.rpc_pair import VARIABLE, Pair
+from pybernetes.machinery import durations
+from pybernetes.operations import status
+from pybernetes.operations.kind import kubeconfigs
+from pybernetes.operations.up import purge, stop
+
+KIND_VERSION = "0.30.0"
+"""The release of kind whose arguments are accepted."""
+PREFIX = "kind-"
+"""Of a cluster's context, and of its name for the other `pybernetes` commands."""
+NAME_VARIABLE = "KIND_CLUSTER_NAME"
+DEFAULT_NAME = "kind"
+TIMEOUT_MIN_S = 300.0
+IGNORED_VARIABLES = (
+    "KIND_EXPERIMENTAL_PROVIDER",
+    "KIND_EXPERIMENTAL_DOCKER_NETWORK",
+    "KIND_EXPERIMENTAL_PODMAN_NETWORK",
+    "KIND_EXPERIMENTAL_CONTAINERD_SNAPSHOTTER",
+)
+
+Arguments = argparse.Namespace
+
+
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        self.exit(1, f"ERROR: {message}\n")
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run one command; return 0 or 1. Raises OSError."""
+    arguments = build_parser().parse_args(argv or ["--help"], Arguments(quiet=False, verbosity=0))
+    if arguments.verbosity:
+        _say(arguments, "WARNING: --verbosity is ignored: `kind export logs` has the details")
+    try:
+        arguments.command(arguments)
+    except ClusterError as error:
+        print(f"ERROR: {error}", file=sys.stderr)
+        return 1
+    return 0
+
+
+def build_parser() -> argparse.ArgumentParser:
+    """Return the parser of all subcommands; docs/cli.md is generated from it."""
+    parser = _Parser(prog="pybernetes kind", description="Manage clusters with kind's arguments.")
+    parser.add_argument("--version", action="version", version=f"kind version {KIND_VERSION}")
+    _add_global(parser, is_listed=True)
+    verbs = parser.add_subparsers(required=True, metavar="COMMAND")
+    groups: dict[str, Any] = {}
+
+    def command(words: str, run: Callable[[Arguments], None], help: str, *flags: str) -> Any:
+        verb, _, noun = words.partition(" ")
+        if noun and verb not in groups:
+            group = verbs.add_parser(verb, help=f"Commands that {verb} something.")
+            _add_global(group)
+            groups[verb] = group.add_subparsers(required=True, metavar="WHAT")
+        sub = (groups[verb] if noun else verbs).add_parser(
+            noun or verb, help=help, description=help
+        )
+        sub.set_defaults(command=run)
+        _add_global(sub)
+        if "name" in flags:
+            sub.add_argument("-n", "--name", help=f"cluster (default ${NAME_VARIABLE} or kind)")
+        if "kubeconfig" in flags:
+            text = "file to update (default $KUBECONFIG or ~/.kube/config)"
+            sub.add_argument("--kubeconfig", default="", metavar="FILE", help=text)
+        if "internal" in flags:
+            sub.add_argument("--internal", action="store_true", help="ignored with a warning")
+        if "nodes" in flags:
+            sub.add_argument("--nodes", help="ignored with a warning: all nodes share images")
+        return sub
+
+    sub = command("create cluster", _create, "Create a cluster.", "name", "kubeconfig")
+    sub.add_argument("--config", metavar="FILE", help="kind's config file; - for standard input")
+    sub.add_argument("--image", default="", help="node image; another version gets a warning")
+    sub.add_argument("--retain", action="store_true", help="keep a cluster that fails to start")
+    text = "timeout, if longer than 5m; the command always waits until the cluster is ready"
+    sub.add_argument("--wait", default="0", metavar="DURATION", help=text)
+    command("delete cluster", _delete_one, "Delete a cluster, if it exists.", "name", "kubeconfig")
+    sub = command("delete clusters", _delete_many, "Delete several clusters.", "kubeconfig")
+    sub.add_argument("names", nargs="*", metavar="NAME", help="clusters to delete")
+    sub.add_argument("-A", "--all", action="store_true", help="delete all kind clusters")
+    command("get clusters", _get_clusters, "List the kind clusters.")
+    sub = command("get nodes", _get_nodes, "List a cluster's nodes.", "name")
+    sub.add_argument("-A", "--all-clusters", action="store_true", help="of all kind clusters")
+    command("get kubeconfig", _get_kubeconfig, "Print the kubeconfig.", "name", "internal")
+    sub = command("load docker-image", _load_images, "Load local images.", "name", "nodes")
+    sub.add_argument("sources", nargs="+", metavar="IMAGE", help="Docker or Podman image")
+    sub = command("load image-archive", _load_archives, "Load image archives.", "name", "nodes")
+    sub.add_argument("sources", nargs="+", metavar="ARCHIVE", help="file from `docker save`")
+    flags = ("name", "kubeconfig", "internal")
+    command("export kubeconfig", _export_kubeconfig, "Add a cluster to a kubeconfig.", *flags)
+    sub = command("export logs", _export_logs, "Copy service and pod logs to a directory.", "name")
+    sub.add_argument("directory", nargs="?", metavar="DIR", help="default: a temporary directory")
+    command("version", _version, "Print the version of kind that is followed, and ours.")
+    return parser
+
+
+def _add_global(parser: argparse.ArgumentParser, *, is_listed: bool = False) -> None:
+    """Add the flags that may stand before, between or after the subcommands."""
+    flags: dict[tuple[str, str], dict[str, Any]] = {
+        ("-q", "--quiet"): {"action": "store_true", "help": "print only warnings and errors"},
+        ("-v", "--verbosity"): {"type": int, "metavar": "N", "help": "ignored with a warning"},
+    }
+    for names, settings in flags.items():
+        hidden = {} if is_listed else {"help": argparse.SUPPRESS}
+        parser.add_argument(*names, default=argparse.SUPPRESS, **settings | hidden)
+
+
+def _say(arguments: Arguments, text: str) -> None:
+    if not arguments.quiet or text.startswith("WARNING"):
+        print(text, file=sys.stderr, flush=True)
+
+
+def _name(arguments: Arguments, configured: str = "") -> str:
+    return arguments.name or os.environ.get(NAME_VARIABLE) or configured or DEFAULT_NAME
+
+
+def _clusters() -> dict[str, data_dirs.Found]:
+    """Return the kind clusters by name, those with a damaged cluster.json included."""
+    return {
+        each.name.removeprefix(PREFIX): each
+        for each in data_dirs.find()
+        if each.name.startswith(PREFIX) and (each.spec is None or each.spec.kind_nodes)
+    }
+
+
+def _existing(arguments: Arguments) -> ClusterSpec:
+    name = _name(arguments)
+    found = _clusters().get(name)
+    spec = load(found.directory) if found else None
+    if spec is None:
+        raise ClusterError(f'no nodes found for cluster "{name}"')
+    if spec.transport != Pair.H2:
+        os.environ.setdefault(VARIABLE, spec.transport)
+    for flag, why in (
+        ("internal", "there is no Docker network, so the address is the host's"),
+        ("nodes", "all nodes share their images"),
+    ):
+        if getattr(arguments, flag, None):
+            _say(arguments, f"WARNING: --{flag} is ignored: {why}")
+    return spec
+
+
+def _create(arguments: Arguments) -> None:
+    from pybernetes.operations.kind import config, create
+
+    try:
+        timeout_s = max(TIMEOUT_MIN_S, durations.parse(arguments.wait) / 1e9)
+    except ValueError as error:
+        raise ClusterError(f'invalid argument for "--wait" flag: {error}') from error
+    cluster = config.DEFAULT
+    try:
+        if file := arguments.config:
+            cluster = config.parse(
+                sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+            )
+    except (OSError, ValueError) as error:
+        why = error.strerror if isinstance(error, OSError) else error
+        raise ClusterError(f"failed to create cluster: {file}: {why}") from error
+    name, target = _name(arguments, cluster.name), kubeconfigs.target(arguments.kubeconfig)
+    config.node_names(name, cluster)  # checks the name
+    directory = data_dirs.directory_of(PREFIX + name)
+    if directory.exists():
+        text = f'node(s) already exist for a cluster with the name "{name}"'
+        raise ClusterError(f"failed to create cluster: {text}")
+    kubeconfigs.read(target)  # refuse a damaged one before anything starts
+    _say(arguments, f'Creating cluster "{name}" ...')
+    for text in config.warnings(cluster, arguments.image, is_privileged=preflight.is_privileged()):
+        _say(arguments, f"WARNING: {text}")
+    for variable in filter(os.environ.get, IGNORED_VARIABLES):
+        _say(arguments, f"WARNING: {variable} is ignored: nodes are not containers")
+    given = create.shape(name, cluster, lambda text: _say(arguments, text))
+    directory.mkdir(mode=0o700, parents=True)  # of two commands at once, only one may clean up
+    try:
+        spec = create.start(directory, given, cluster, timeout_s)
+        kubeconfigs.add(target, kubeconfig.admin_tree(spec))
+    except (ClusterError, OSError) as error:
+        if not arguments.retain:
+            _remove(directory)
+        hint = "" if arguments.retain else "\nThe cluster was deleted; --retain keeps its logs."
+        raise ClusterError(f"failed to create cluster: {error}{hint}") from error
+    if spec.has_rootless_network and (note := rootless.note(spec)):
+        _say(arguments, f"WARNING: {note}")
+    flag = f" --kubeconfig {arguments.kubeconfig}" if arguments.kubeconfig else ""
+    _say(arguments, f'Set kubectl context to "{spec.context}"\nYou can now use your cluster with:')
+    _say(arguments, f"\nkubectl cluster-info --context {spec.context}{flag}")
+
+
+def _remove(directory: Path) -> None:
+    if (directory / "cluster.json").exists() and (spec := load(directory)):
+        stop(spec, run_dir.locked_by(spec.run))
+    purge(directory)
+
+
+def _delete_one(arguments: Arguments) -> None:
+    _delete(arguments, _name(arguments))
+
+
+def _delete_many(arguments: Arguments) -> None:
+    if not (arguments.all or arguments.names):
+        raise ClusterError("no cluster names provided")
+    for name in list(_clusters()) if arguments.all else arguments.names:
+        _delete(arguments, name)
+
+
+def _delete(arguments: Arguments, name: str) -> None:
+    _say(arguments, f'Deleting cluster "{name}" ...')
+    if found := _clusters().get(name):
+        _remove(found.directory)
+    for path in kubeconfigs.paths(arguments.kubeconfig):
+        kubeconfigs.remove(path, PREFIX + name)
+
+
+def _get_clusters(arguments: Arguments) -> None:
+    _list(arguments, list(_clusters()), "No kind clusters found.")
+
+
+def _get_nodes(arguments: Arguments) -> None:
+    name = _name(arguments)
+    specs = [it.spec for each, it in _clusters().items() if arguments.all_clusters or each == name]
+    nodes = [spec.node_name(i + 1) for spec in specs if spec for i in range(spec.nodes)]
+    which = "any cluster" if arguments.all_clusters else f'cluster "{name}"'
+    _list(arguments, nodes, f"No kind nodes found for {which}.")
+
+
+def _list(arguments: Arguments, names: list[str], if_none: str) -> None:
+    if names:
+        print(*names, sep="\n")
+    else:
+        _say(arguments, if_none)
+
+
+def _get_kubeconfig(arguments: Arguments) -> None:
+    print(kubeconfig.render(_existing(arguments)), end="")
+
+
+def _export_kubeconfig(arguments: Arguments) -> None:
+    spec = _existing(arguments)
+    kubeconfigs.add(kubeconfigs.target(arguments.kubeconfig), kubeconfig.admin_tree(spec))
+    _say(arguments, f'Set kubectl context to "{spec.context}"')
+
+
+def _load_images(arguments: Arguments) -> None:
+    from pybernetes.operations.images import load_image
+
+    spec = _existing(arguments)
+    for image in arguments.sources:
+        for name in load_image(spec, image, "", may_be_file=False):
+            _say(arguments, f"Loaded {name}")
+
+
+def _load_archives(arguments: Arguments) -> None:
+    from pybernetes.operations.images import load_image
+
+    spec = _existing(arguments)
+    for source in arguments.sources:
+        with open(source, "rb") as file, tempfile.NamedTemporaryFile() as copy:
+            if is_pipe := not Path(source).is_file():  # docker save | kind load ... /dev/stdin
+                shutil.copyfileobj(file, copy)
+                copy.flush()
+            for name in load_image(spec, copy.name if is_pipe else os.path.abspath(source), ""):
+                _say(arguments, f"Loaded {name}")
+
+
+def _export_logs(arguments: Arguments) -> None:
+    from pybernetes.operations.kind.pod_logs import export
+
+    spec = _existing(arguments)
+    directory = Path(arguments.directory or tempfile.mkdtemp(prefix="kind-logs-"))
+    _say(arguments, f'Exporting logs for cluster "{_name(arguments)}" to:')
+    print(directory, flush=True)
+    shutil.copytree(spec.logs, directory / "services", dirs_exist_ok=True)
+    (directory / "kind-version.txt").write_text(_version_line() + "\n")
+    found = status.observe(spec)
+    (directory / "status.txt").write_text(f"{status.format_status(found) if found else 'down'}\n")
+    for problem in export(spec, directory) if found else ["the cluster is down"]:
+        _say(arguments, f"WARNING: pod logs are missing: {problem}")
+
+
+def _version(arguments: Arguments) -> None:
+    print(KIND_VERSION if arguments.quiet else _version_line())
+
+
+def _version_line() -> str:
+    from pybernetes import __version__
+    from pybernetes.machinery.platforms import go_architecture
+
+    return (
+        f"kind v{KIND_VERSION} pybernetes-{__version__} linux/{go_architecture(platform.machine())}"
+    )

@@ -1,0 +1,50 @@
+"""The command `pybernetes monitoring DIR`."""
+
+import asyncio
+import shlex
+from typing import Final
+
+from pybernetes.client.kubeconfig import KubeconfigError
+from pybernetes.cluster import data_dirs, plan
+from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.machinery.errors import ApiError
+from pybernetes.operations.monitoring import account, configuration
+from pybernetes.operations.monitoring.configuration import CA, TOKEN
+from pybernetes.operations.monitoring.directory import Directory, check_path
+
+PORT_MAX: Final = 65_535
+GRAFANA_PORT: Final = 3_000
+
+
+def run(spec: ClusterSpec, given: str, port: int) -> str:
+    """Write the directory; return what to tell the user. Raises ClusterError, OSError."""
+    if not 0 < port <= PORT_MAX:
+        raise ClusterError(f"--prometheus-port: Invalid value: {port}: must be 1 to {PORT_MAX}")
+    if not given:
+        raise ClusterError("DIR: Required value")
+    path = data_dirs.resolve(given)
+    check_path(path)
+    is_default = spec.data_dir == data_dirs.resolve("~/.pybernetes")
+    flag = "" if is_default else f"--data-dir={shlex.quote(str(spec.data_dir))}"
+    files = configuration.files(path, plan.scrape_targets(spec)[0], port, flag)
+    directory = Directory(path)
+    directory.check([*files, CA, TOKEN])
+    try:
+        token, expiry = asyncio.run(account.issue_token(spec.kubeconfig))
+    except (ApiError, KubeconfigError) as error:
+        raise ClusterError(f"cannot create credentials for Prometheus: {error}") from error
+    files |= {CA: (spec.pki / CA).read_bytes(), TOKEN: token.encode()}
+    kept = directory.write(files, private=TOKEN)
+    lines = [
+        f"Wrote the configuration of Prometheus and Grafana to {path}",
+        *(f"Kept {each}, which you edited. Delete it to get a new one." for each in kept),
+        "",
+        f"Start Prometheus, at http://{LOOPBACK}:{port}:",
+        f"  {configuration.prometheus_command(path, port)}",
+        f"Start Grafana, at http://{LOOPBACK}:{GRAFANA_PORT} (user admin, password admin):",
+        f"  {configuration.grafana_command(path)}",
+        "",
+        f"The token can only read metrics, until {expiry}. To revoke it:",
+        f"  kubectl -n {account.NAMESPACE} delete serviceaccount {account.NAME}",
+    ]
+    return "\n".join(lines)

@@ -1,0 +1,31 @@
+"""`pybernetes protos`: the `.proto` files from which gRPC clients generate their stubs."""
+
+from pathlib import Path
+
+from pybernetes.cluster.spec import ClusterError
+
+PACKAGE = Path(__file__).parents[1]
+SOURCES = (PACKAGE / "protos", PACKAGE.parent / "protos")
+"""In a wheel, and in a checkout."""
+
+
+def write(directory: Path) -> int:
+    """Copy the files into a directory, replacing older copies; return how many.
+
+    Raises ClusterError.
+    """
+    source = next((each for each in SOURCES if each.is_dir()), None)
+    if source is None:
+        raise ClusterError(f"{SOURCES[0]} is missing; install the package again")
+    files = sorted(source.rglob("*.proto"))
+    for file in files:
+        target, content = directory / file.relative_to(source), file.read_bytes()
+        try:
+            target.parent.mkdir(parents=True, exist_ok=True)
+            target.write_bytes(content)
+        except (FileExistsError, NotADirectoryError) as error:
+            blocker = next(each for each in target.parents if each.is_symlink() or each.exists())
+            raise ClusterError(f"cannot write {target}: {blocker} is not a directory") from error
+        except OSError as error:
+            raise ClusterError(f"cannot write {target}: {error.strerror}") from error
+    return len(files)

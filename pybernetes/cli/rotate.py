@@ -1,0 +1,116 @@
+"""The commands `pybernetes rotate start` and `pybernetes rotate finish`."""
+
+import argparse
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+from pybernetes.cluster.pki import renewal
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery.errors import ApiError
+
+from .arguments import Commands, control_plane, seconds
+
+if TYPE_CHECKING:
+    from pybernetes.operations.rotation.procedure import Procedure
+
+TIMEOUT_S = 120
+KEYS = ("ca", "store-ca", "service-account-key")
+
+
+def add_commands(commands: Commands) -> None:
+    """Add the commands to the parser."""
+    help = "Replace the CAs and the service account key without downtime."
+    steps = Commands(commands.add_for_cluster("rotate", _start, help))
+    help = "Sign with new keys, and reissue certificates and tokens. The old keys stay trusted."
+    start = steps.add_for_cluster("start", _start, help, is_nested=True)
+    start.add_argument(
+        "--only",
+        action="append",
+        choices=KEYS,
+        metavar="KEY",
+        help=f"what to rotate: {', '.join(KEYS)}; repeatable (default: all)",
+    )
+    help = "Stop trusting the old keys, unless something is known to depend on them."
+    finish = steps.add_for_cluster("finish", _finish, help, is_nested=True)
+    mode = finish.add_mutually_exclusive_group().add_argument
+    mode("--dry-run", action="store_true", help="only list what depends on the old keys")
+    mode("--force", action="store_true", help="finish even if pods, nodes or Secrets do")
+    for parser in (start, finish):
+        parser.add_argument(
+            "--timeout",
+            type=seconds,
+            default=TIMEOUT_S,
+            metavar="SECONDS",
+            help=f"how long to wait for each step (default {TIMEOUT_S})",
+        )
+
+
+def _start(arguments: argparse.Namespace) -> int:
+    from pybernetes.cluster.pki import phases, rotation_state
+    from pybernetes.operations.rotation import dependents
+
+    spec = _control_plane(arguments)
+    wanted = tuple(key for key in KEYS if key in (arguments.only or ()))
+    if not set(wanted) <= set(rotation_state.keys_of(spec)):
+        raise ClusterError("--only store-ca: this cluster uses an external etcd, with its own CA")
+
+    async def start(procedure: "Procedure") -> int:
+        state = await procedure.start(wanted, rotation_state.keys_of(spec))
+        print(f"The new keys are in use: {', '.join(state.keys)}. The old ones are still trusted.")
+        print("\nNext:")
+        if phases.CA in state.keys:
+            print(f"- Replace all copies of {spec.kubeconfig}, and other client certificates.")
+            print("- Restart the pods that call the API: most clients read ca.crt only once.")
+        if phases.STORE_CA in state.keys:
+            print(f"- Replace all copies of the files in {spec.pki / 'etcd'}.")
+        if phases.TOKEN_KEY in state.keys:
+            secrets = await procedure.token_secrets()
+            found = [f"{it.metadata.namespace}/{it.metadata.name}" for it in secrets]
+            copied = f", or were copied from the Secrets {dependents.names(found)}" if found else ""
+            print(f"- Replace tokens that came from `kubectl create token`{copied}.")
+        print("- Run `pybernetes rotate finish`.")
+        return 0
+
+    return _run(spec, arguments, start)
+
+
+def _finish(arguments: argparse.Namespace) -> int:
+    async def finish(procedure: "Procedure") -> int:
+        found = "".join(f"\n- {each}" for each in await procedure.dependents())
+        if found and not arguments.force:
+            advice = "" if arguments.dry_run else "\nTo finish anyway, add --force."
+            raise ClusterError(f"the old keys may still be needed:{found}{advice}")
+        if arguments.dry_run:
+            print("Nothing in the cluster is known to depend on the old keys.")
+            return 0
+        if found:
+            print(f"These may stop working:{found}")
+        state = await procedure.finish()
+        print(f"The old keys are no longer trusted: {', '.join(state.keys)}. Take a new backup.")
+        return 0
+
+    return _run(_control_plane(arguments), arguments, finish)
+
+
+def _control_plane(arguments: argparse.Namespace) -> ClusterSpec:
+    spec = control_plane(arguments)
+    if renewal.has_expired({"ca": renewal.expiry(spec)["ca_expires"]}):
+        raise ClusterError("a CA has expired; replace the CAs offline (docs/security.md)")
+    return spec
+
+
+def _run(
+    spec: ClusterSpec, arguments: argparse.Namespace, step: Callable[["Procedure"], Awaitable[int]]
+) -> int:
+    import asyncio
+
+    from pybernetes.operations.rotation.procedure import connect
+
+    async def run() -> int:
+        async with connect(spec, arguments.timeout) as procedure:
+            return await step(procedure)
+
+    try:
+        return asyncio.run(run())
+    except ApiError as error:
+        raise ClusterError(f"{error.message}; run this command again to continue") from error

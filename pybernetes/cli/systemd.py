@@ -1,0 +1,131 @@
+"""The commands `install`, `uninstall` and `supervise`."""
+
+import argparse
+import hashlib
+import os
+import re
+import sys
+from pathlib import Path
+
+from pybernetes.cluster import control, data_dirs, launch, programs, run_dir
+from pybernetes.cluster.spec import CONTEXT, ClusterError, ClusterSpec
+from pybernetes.component.pids import told
+from pybernetes.operations.machines import local
+from pybernetes.operations.systemd import service, unit
+from pybernetes.operations.up import bring_up, prepare, require_spare_member, supervise
+
+from .arguments import Commands, add_timeout, data_dir, existing
+
+
+def add_commands(commands: Commands) -> None:
+    """Add them."""
+    help = "Run an existing cluster or machine as a systemd service, which starts at boot."
+    install = commands.add_for_cluster("install", _install, help)
+    help = "Remove a cluster's systemd service. A running cluster keeps running."
+    for parser in (install, commands.add_for_cluster("uninstall", _uninstall, help)):
+        add_timeout(parser)
+        help = "restart this machine's services even if the store loses its quorum meanwhile"
+        parser.add_argument("--force", action="store_true", help=help)
+    help = "Run an existing cluster in the foreground."
+    commands.add_for_cluster("supervise", _supervise, help).add_argument(
+        "--systemd", action="store_true", help="run as the service that `install` creates"
+    )
+
+
+def _require_systemd(command: str) -> None:
+    if os.geteuid() != 0:
+        raise ClusterError(f"`pybernetes {command}` needs root, and a cluster that root created")
+    if not service.BOOTED.is_dir():
+        raise ClusterError(
+            f"systemd is not running on this machine ({service.BOOTED} is missing); another init"
+            " system can run `pybernetes supervise`"
+        )
+
+
+def _install(arguments: argparse.Namespace) -> int:
+    _require_systemd("install")
+    service.require_root_only(data_dir(arguments))
+    spec = existing(arguments)
+    directory, record = spec.data_dir, launch.read(spec)
+    if (directory / "cluster.json").stat().st_uid != 0:
+        raise ClusterError(f"{directory} is another user's cluster; the service would run as root")
+    if record.living_owner is not None:
+        raise ClusterError(f"this cluster stops with process {record.owner} (`up --owner`)")
+    local.require_member(spec)
+    file = service.find(directory) or _new_unit(spec)
+    unit.format_unit(sys.executable, directory)  # refuses before anything is written
+    if not arguments.force:
+        require_spare_member(spec)
+    if unsafe := service.writable_by_others(Path(sys.executable).parent):
+        text = f"another user can write to {unsafe}, and so replace {sys.executable}"
+        print(f"Warning: {text}, which the service runs as root", file=sys.stderr)
+    supervisor, running = run_dir.locked_by(spec.run), {}
+    if supervisor is not None:
+        launch.refuse_other_settings(spec, os.environ)
+        variables = (told(supervisor, "environ") or "").split("\0")
+        running = dict(each.partition("=")[::2] for each in variables)
+    host = service.host_variables({**running, **os.environ})
+    service.save_environment(directory, {**host, **record.settings})
+    service.write_unit(directory, file)
+    if supervisor is not None:
+        print("Restarting the services under systemd. Pods keep running.", flush=True)
+        service.restart(spec, file)
+    bring_up(directory, spec.name, {}, arguments.timeout, force=True)
+    print(f"Installed {file}. The cluster is up, and starts at boot.")
+    return 0
+
+
+def _new_unit(spec: ClusterSpec) -> Path:
+    """Return an unused unit file, named like the cluster if possible."""
+    digest = hashlib.sha256(os.fsencode(spec.data_dir)).hexdigest()[:8]
+    for name in (data_dirs.context_of(spec.data_dir), f"{CONTEXT}-{digest}"):
+        file = service.UNITS / f"{name}.service"
+        if re.fullmatch(r"[-.a-z0-9]+", name) and not os.path.lexists(file):
+            return file
+    raise ClusterError(f"{file} exists and is not this cluster's unit; delete it first")
+
+
+def _uninstall(arguments: argparse.Namespace) -> int:
+    _require_systemd("uninstall")
+    directory = data_dir(arguments)
+    if (file := service.find(directory)) is None:
+        print(f"No systemd service runs the cluster in {directory}; nothing to remove.")
+        return 0
+    service.require_root_only(directory)
+    service.lock(directory)
+    supervisor = run_dir.locked_by(directory / "run")
+    is_up = supervisor is not None or bool(run_dir.living(directory / "run"))
+    os.environ.update({**service.saved_environment(directory), **os.environ})
+    if is_up and not arguments.force:
+        require_spare_member(existing(arguments))
+    if supervisor is not None:
+        run_dir.end([supervisor], 0)  # on SIGTERM it would stop the pods
+    service.remove(directory)
+    service.unlock()
+    print(f"Removed {file}.", flush=True)
+    if is_up:
+        bring_up(directory, "", {}, arguments.timeout, force=True)
+        print("The cluster is still up; `pybernetes down` stops it.")
+    return 0
+
+
+def _supervise(arguments: argparse.Namespace) -> int:
+    if arguments.systemd:
+        try:
+            service.enter(data_dir(arguments))
+            local.require_member(existing(arguments))
+        except ClusterError as error:
+            print(f"pybernetes: {error}", file=sys.stderr)
+            return unit.REFUSED
+    saved = existing(arguments)
+    if (supervisor := run_dir.locked_by(saved.run)) is not None:
+        if not arguments.systemd:
+            raise ClusterError(f"{saved.data_dir}: this cluster is already running")
+        launch.hand_over(saved, supervisor)
+        run_dir.end([supervisor], 0)
+    spec, held = prepare(saved, saved, {})
+    held = [control.listen(spec), *held]
+    os.chdir(spec.data_dir)
+    if arguments.systemd:
+        programs.write_to(spec.logs / "supervisor.log")
+    return supervise(spec, held)

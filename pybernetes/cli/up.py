@@ -1,0 +1,228 @@
+"""The flags and the output of `pybernetes up`."""
+
+import argparse
+import shlex
+import sys
+import time
+from collections.abc import Callable
+from typing import Any
+
+from pybernetes.cluster import data_dirs, run_dir
+from pybernetes.cluster.spec import (
+    BACKUP_SCHEDULE,
+    CONTAINERD,
+    ISOLATED,
+    LOOPBACK,
+    ClusterError,
+    ClusterSpec,
+    load,
+)
+from pybernetes.operations import external_etcd
+from pybernetes.operations.doctor import startup
+from pybernetes.operations.machines import local
+from pybernetes.operations.up import bring_up, flag_of
+
+from .arguments import Commands, CommaSeparated, absolute_path, add_timeout, data_dir
+from .backup import add_schedule_flags
+
+SHAPE = (
+    *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
+    *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
+    *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
+    *("load_balancer", "load_balancer_cidr", "ingress", "vxlan", "tls_sans", "etcd_servers"),
+    *("cloud_provider", "provider_id", *BACKUP_SCHEDULE),
+)
+
+IS_UP = "The cluster is up"
+FULL = {"rootless_network": ISOLATED, "images": "always"}
+"""The fields that --full sets."""
+
+CONTROL_PLANE_ONLY = (
+    *("stores", "api_port", "scheduler_config", "certificate_lifetime", "context", "ingress"),
+    *("tls_sans", "etcd_servers", *BACKUP_SCHEDULE),
+)
+
+
+def add_commands(commands: Commands) -> None:
+    """Add `up`."""
+    up = commands.add_for_cluster(
+        "up", _up, "Create or start a cluster and wait until it is ready."
+    )
+    help = (
+        "run pods as Kubernetes does, each on its image and in its own network with cluster DNS;"
+        " short for --images always --rootless-network isolated"
+    )
+    up.add_argument("--full", action="store_true", help=help)
+    help = (
+        "create the cluster in one privileged Docker container, which needs no root; later"
+        " commands remember it"
+    )
+    up.add_argument("--in-docker", action="store_true", help=help)
+    help = (
+        "with --in-docker: base image with Python and pip; '' unsets it (default python:3.11-slim)"
+    )
+    up.add_argument("--base-image", metavar="IMAGE", help=help)
+    _add_shape(up)
+    add_schedule_flags(up)
+    _add_machines(up)
+
+
+def _add_shape(up: argparse.ArgumentParser) -> None:
+
+    def flag(name: str, metavar: str, help: str, type: Callable[[str], Any] = str) -> None:
+        up.add_argument(name, metavar=metavar, help=help, type=type)
+
+    flag("--stores", "N", "number of store (etcd) members: 1, 3 or 5 (default 1)", int)
+    flag("--nodes", "N", "number of nodes; can change while the cluster runs (default 1)", int)
+    flag("--simulated-nodes", "N", "number of simulated nodes, which run no containers", int)
+    flag("--simulated-config", "FILE", "YAML settings for simulated nodes and pods", absolute_path)
+    flag("--runtime", "NAME", "container runtime: auto, process, docker or cri (default auto)")
+    flag("--cri-socket", "URL", f"CRI endpoint for --runtime cri (default {CONTAINERD})")
+    flag(
+        "--images",
+        "MODE",
+        "whether the process runtime uses images: always, never (run the host's programs), or"
+        " auto (if the image is loaded or the host lacks the command; default)",
+    )
+    flag("--api-address", "IP", "API server address; set it so other hosts can join the cluster")
+    flag("--api-port", "PORT", "API server port (default 6443, or a free port)", int)
+    flag("--pod-cidr", "CIDR", "pod IP range, a /16 (default: a free range)")
+    flag("--service-cidr", "CIDR", "Service cluster IP range, a /16 (default: a free range)")
+    up.add_argument(
+        "--no-masquerade",
+        metavar="CIDR",
+        action=CommaSeparated,
+        help="network that sees pod IPs instead of this machine's address, and must route them"
+        " back; repeatable; '' unsets it",
+    )
+    flag(
+        "--vxlan",
+        "MODE",
+        "when pod traffic between machines uses VXLAN: auto (across routers; default), or always"
+        " (for networks that drop packets from pod IPs, as most clouds do)",
+    )
+    up.add_argument(
+        "--load-balancer",
+        action=argparse.BooleanOptionalAction,
+        help="give Services of type LoadBalancer an address (default: on)",
+    )
+    flag(
+        "--ingress",
+        "MODE",
+        "built-in Ingress and Gateway API controller: auto (on 127.0.0.1 at ports 80 and 443, or"
+        " free ones; default), two other ports such as 8080,8443, or off",
+    )
+    flag(
+        "--load-balancer-cidr",
+        "CIDR",
+        "range of those addresses, such as one that the LAN routes to this machine; '' unsets it"
+        " (default: the last /20 of the Service range)",
+    )
+    flag(
+        "--rootless-network",
+        "MODE",
+        "network of pods without root: host (shared with this machine; default) or isolated (one"
+        " for each pod, with cluster DNS, as root clusters always have)",
+    )
+    flag("--scheduler-config", "FILE", "KubeSchedulerConfiguration; '' unsets it", absolute_path)
+    flag(
+        "--certificate-lifetime",
+        "DURATION",
+        "certificate validity, such as 24h or 5m; renewal is automatic (default 8760h)",
+    )
+    flag("--transport", "NAME", "gRPC implementation: h2 (built in, faster; default) or grpcio")
+    flag("--context", "NAME", "kubeconfig context name (default pybernetes, or pybernetes-NAME)")
+    add_timeout(up)
+    flag("--owner", "PID", "stop the cluster when this process exits", int)
+
+
+def _add_machines(up: argparse.ArgumentParser) -> None:
+    add = up.add_argument
+    help = (
+        "let machines join; implies --images always and Kubernetes' node timeouts, and"
+        " --api-address defaults to this machine's address"
+    )
+    add("--multi-machine", action="store_true", help=help)
+    help = "with --multi-machine: name of this machine and its Node (default: the host name)"
+    add("--machine-name", metavar="NAME", help=help)
+    help = "restart this machine's services even if the store loses its quorum meanwhile"
+    add("--force", action="store_true", help=help)
+    help = "extra name or IP in the API server's certificate; repeatable; '' unsets it"
+    add("--tls-san", dest="tls_sans", metavar="NAME", action=CommaSeparated, help=help)
+    help = "external: a cloud controller manager initializes nodes and provides load balancers"
+    add("--cloud-provider", metavar="NAME", help=help)
+    add("--provider-id", metavar="ID", help="spec.providerID of the Node")
+    help = "comma-separated URLs of an etcd cluster to use instead of the built-in store"
+    add("--etcd-servers", metavar="URLS", action=CommaSeparated, help=help)
+    for name, flag in external_etcd.FLAGS.items():
+        help = f"{external_etcd.HELP[name]}; it is copied into the data directory"
+        add(flag, dest=name, metavar="FILE", type=data_dirs.resolve, help=help)
+
+
+def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) -> dict[str, Any]:
+    """Return the defaults of a cluster that becomes a multi-machine one. Raises ClusterError."""
+    name = arguments.machine_name
+    current = saved.node_name(1) if saved else None
+    if name is not None and current not in (None, name):
+        raise ClusterError(
+            f"--machine-name: this machine's Node is {current}; it cannot be renamed"
+        )
+    if saved and saved.worker:
+        for field in CONTROL_PLANE_ONLY:
+            if getattr(arguments, field) is not None:
+                raise ClusterError(f"{flag_of(field)} has no effect on a worker")
+    if saved and saved.machine:
+        return {}
+    if not arguments.multi_machine:
+        if name is not None:
+            raise ClusterError("--machine-name needs --multi-machine")
+        return {}
+    fields = {"machine": current or name or local.default_name(), "images": "always"}
+    if arguments.api_address is None and (saved is None or saved.api_address == LOOPBACK):
+        fields["api_address"] = local.default_address()
+    return fields
+
+
+def _up(arguments: argparse.Namespace) -> int:
+    started_s = time.monotonic()
+    if arguments.base_image is not None:
+        raise ClusterError("--base-image needs --in-docker")
+    given = {name: getattr(arguments, name) for name in SHAPE}
+    given = {name: value for name, value in given.items() if value is not None}
+    for field, value in FULL.items() if arguments.full else ():
+        if given.setdefault(field, value) != value:
+            raise ClusterError(f"--full cannot be combined with {flag_of(field)} {given[field]}")
+    name = "" if arguments.name == data_dirs.DEFAULT else arguments.name or ""
+    directory = data_dir(arguments)
+    before = load(directory)
+    given = {**_machine_fields(arguments, before), **given}
+    etcd_files = {name: it for name in external_etcd.FLAGS if (it := getattr(arguments, name))}
+    try:
+        timeout_s, owner = arguments.timeout, arguments.owner
+        spec = bring_up(directory, name, given, timeout_s, owner, etcd_files, force=arguments.force)
+    except KeyboardInterrupt:
+        saved = load(directory)
+        if saved is not None and run_dir.locked_by(saved.run) is not None:
+            print(
+                "\nThe cluster is still starting; stop it with `pybernetes down`.", file=sys.stderr
+            )
+        raise
+    if before and before.images != spec.images == "always":
+        from pybernetes.operations.host_programs import warn_of_pods
+
+        warn_of_pods(spec, before.images)
+    for note in startup.notes(spec):
+        print(note)
+    if spec.worker:
+        print(f"The worker {spec.machine} is up ({time.monotonic() - started_s:.2f} s).")
+        return 0
+    announce(spec, started_s)
+    if arguments.multi_machine:
+        print("To add a machine: pybernetes token create [--control-plane]")
+    return 0
+
+
+def announce(spec: ClusterSpec, started_s: float) -> None:
+    """Print that a cluster is up, and how to use it."""
+    print(f"{IS_UP} ({time.monotonic() - started_s:.2f} s). Use it with:\n")
+    print(f"  export KUBECONFIG={shlex.quote(str(spec.kubeconfig))}\n  kubectl get nodes\n")

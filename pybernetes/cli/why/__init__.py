@@ -1,0 +1,1 @@
+"""`pybernetes why`: its arguments and reports. The rules are in `pybernetes.diagnosis`."""

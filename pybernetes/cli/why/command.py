@@ -1,0 +1,84 @@
+"""The command line of `pybernetes why`."""
+
+import argparse
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from pybernetes.cluster.spec import ClusterError
+
+from ..arguments import Commands
+
+POD_KINDS = ("pod", "pods", "po")
+
+
+def add_commands(commands: Commands) -> None:
+    """Add the command."""
+    why = commands.add_for_cluster(
+        "why", _why, "Find what is wrong with a cluster or an object, and the root cause."
+    )
+    add = why.add_argument
+    add(
+        "object",
+        nargs="?",
+        metavar="KIND/NAME",
+        help="the object; a bare name is a pod (default: everything)",
+    )
+    add("object_name", nargs="?", metavar="NAME", help="its name, if KIND is given on its own")
+    add(
+        "-n",
+        "--namespace",
+        default="",
+        help='namespace (default: all; for an object, that of --kubeconfig or "default")',
+    )
+    add("--json", action="store_true", help="print JSON")
+    add("--kubeconfig", type=Path, metavar="FILE", help="read as this user, not as admin")
+    add("--context", default="", metavar="NAME", help="context in --kubeconfig, or in kubectl's")
+    topic = why.add_mutually_exclusive_group().add_argument
+    topic("--node", default="", help="show only the scheduler's result for a pod and this node")
+    topic(
+        "--to", metavar="TARGET", help="explain a pod's connections to svc/NAME, pod/NAME or an IP"
+    )
+    add(
+        "--to-namespace",
+        default="",
+        metavar="NAME",
+        help="namespace of TARGET (default: the pod's)",
+    )
+    add("--port", default="", help="port of TARGET, such as 80, 53/UDP or http (default: all)")
+    why.parse_known_args = partial(_parse, why)  # type: ignore[method-assign, assignment]
+
+
+def _parse(why: argparse.ArgumentParser, *given: Any) -> tuple[argparse.Namespace, list[str]]:
+    """Accept `KIND -n NAMESPACE NAME` as kubectl does; argparse alone may not."""
+    found, rest = argparse.ArgumentParser.parse_known_args(why, *given)
+    if found.object and found.object_name is None and rest and not rest[0].startswith("-"):
+        found.object_name = rest.pop(0)
+    return found, rest
+
+
+def _why(arguments: argparse.Namespace) -> int:
+    kind, name = _object(arguments.object, arguments.object_name)
+    if arguments.to is None and (arguments.to_namespace or arguments.port):
+        raise ClusterError("--to-namespace and --port need --to")
+    if arguments.node or arguments.to is not None:
+        flag = "--node" if arguments.node else "--to"
+        if kind != "pods":
+            raise ClusterError(f"{flag} needs a pod: pybernetes why pod/NAME {flag} ...")
+        if arguments.json:
+            raise ClusterError(f"--json cannot be used with {flag}")
+    from .report import run
+
+    print(run(arguments, kind, name))
+    return 0
+
+
+def _object(first: str | None, second: str | None) -> tuple[str, str]:
+    """Return the kind and the name, or two empty strings. Raises ClusterError."""
+    if first is None:
+        return "", ""
+    given = first if second is None else f"{first}/{second}"
+    kind, _, name = given.partition("/") if "/" in given else ("pods", "", given)
+    if not kind or not name or "/" in name:
+        raise ClusterError(f"{given!r}: expected KIND/NAME, KIND NAME, or the name of a pod")
+    return "pods" if kind.lower() in POD_KINDS else kind, name

@@ -1,0 +1,246 @@
+"""`pybernetes why --to`: names the NetworkPolicies that allow or deny a connection.
+
+It reads the API with the caller's rights, and decides with the proxy's own core.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from pybernetes.api.core_v1 import Namespace, Node, Pod, Service, ServicePort
+from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.api.networking_v1 import NetworkPolicy
+from pybernetes.client.connect import connect
+from pybernetes.client.kubeconfig import KubeconfigError
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery import policy_table
+from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
+from pybernetes.services.proxy.core.compiler import SERVICE_NAME_LABEL
+from pybernetes.services.proxy.core.endpoints import Endpoints
+from pybernetes.services.proxy.core.nodes import Nodes
+from pybernetes.services.proxy.core.policy import explanation, model, quota
+from pybernetes.services.proxy.core.policy.explanation import End, Finding
+from pybernetes.services.proxy.core.policy.model import Endpoint, Member, Policy
+from pybernetes.services.proxy.core.table import TCP
+
+from .command import POD_KINDS
+
+SERVICE_KINDS = ("svc", "service", "services")
+ANY_NETWORK: Final = "0.0.0.0/0"
+PORT_MAX: Final = 65_535
+
+
+class Question(NamedTuple):
+    """The arguments of the command."""
+
+    namespace: str
+    pod: str
+    to: str
+    to_namespace: str
+    port: str
+
+
+class _Port(NamedTuple):
+    number: int = 0
+    protocol: str = ""
+    name: str = ""
+
+    def selects(self, name: str, protocol: str, number: int) -> bool:
+        return (
+            self.number in (0, number)
+            and self.protocol in ("", protocol)
+            and self.name in ("", name)
+        )
+
+
+async def answer(client: ObjectsClient, spec: ClusterSpec | None, question: Question) -> str:
+    """Return the verdict for each port and backend. Raises ApiError, ClusterError.
+
+    Only `spec` knows the cluster's networks, so without it the target cannot be an IP.
+    """
+    return "\n".join(await _Inquiry(client, spec).answer(question))
+
+
+def explain(spec: ClusterSpec, kubeconfig: Path, question: Question) -> str:
+    """Like `answer`, as the user of a kubeconfig. Raises ClusterError."""
+
+    async def ask() -> str:
+        async with connect(kubeconfig) as client:
+            return await answer(client, spec, question)
+
+    try:
+        return asyncio.run(ask())
+    except ApiError as error:
+        raise ClusterError(error.message) from error
+    except KubeconfigError as error:
+        raise ClusterError(f"--kubeconfig: {error}") from error
+
+
+def _parse_port(text: str) -> _Port:
+    port, _, protocol = text.partition("/")
+    if protocol.upper() not in ("", "TCP", "UDP", "SCTP"):
+        raise ClusterError(f'--port: Unsupported protocol "{protocol}": use TCP, UDP or SCTP')
+    if not port.isdecimal():
+        return _Port(0, protocol.upper(), port)
+    if len(port) > len(str(PORT_MAX)) or not 0 < int(port) <= PORT_MAX:
+        raise ClusterError(f'--port: Invalid value: "{port}": must be between 1 and {PORT_MAX}')
+    return _Port(int(port), protocol.upper() or TCP)
+
+
+class _Inquiry:
+    """Reads each namespace once."""
+
+    def __init__(self, client: ObjectsClient, spec: ClusterSpec | None) -> None:
+        self._client = client
+        self._spec = spec
+        self._pod_cidr = IPv4Network(spec.pod_cidr if spec else ANY_NETWORK)
+        self._service_cidr = IPv4Network(spec.service_cidr if spec else ANY_NETWORK)
+        self._policies: dict[str, Sequence[Policy] | None] = {}
+        self._labels: dict[str, dict[str, str] | None] = {}
+        self._pods: dict[str, Sequence[Pod]] = {}
+        self._node_names: set[str] = set()
+
+    async def answer(self, question: Question) -> list[str]:
+        port, namespace = _parse_port(question.port), question.to_namespace or question.namespace
+        client = await self._named_pod(question.namespace, question.pod)
+        kind, slash, name = question.to.partition("/")
+        if slash and name and kind in SERVICE_KINDS:
+            found = await self._service(
+                client, await self._client.get(Service, name, namespace), port
+            )
+        elif slash and name and kind in POD_KINDS:
+            found = await self._direct(client, await self._named_pod(namespace, name), port)
+        else:
+            found = await self._address(client, question.to, port)
+        return [*found, *await self._unenforced()]
+
+    async def _address(self, client: End, text: str, port: _Port) -> list[str]:
+        try:
+            address = str(IPv4Address(text))
+        except ValueError:
+            wanted = "must be svc/NAME, pod/NAME or an IPv4 address"
+            raise ClusterError(f'--to: Invalid value: "{text}": {wanted}') from None
+        if self._spec is None:
+            raise ClusterError(
+                "--to: an IP needs a control-plane machine; use svc/NAME or pod/NAME"
+            )
+        if address == self._spec.dns_address:
+            return await self._direct(
+                client, await self._end("cluster DNS", model.cluster_dns(address)), port
+            )
+        try:
+            services = (await self._client.list(Service)).items
+        except Forbidden:
+            services = (await self._client.list(Service, client.namespace)).items
+            is_known = any(each.spec.cluster_ip == address for each in services)
+            if not is_known and IPv4Address(address) in self._service_cidr:
+                raise
+        for service in services:
+            balanced = (each.ip for each in service.status.load_balancer.ingress)
+            if address in (service.spec.cluster_ip, *service.spec.external_ips, *balanced):
+                return await self._service(client, service, port)
+            for each in service.spec.ports:
+                is_same = port[:2] == (each.node_port, each.protocol or TCP)
+                if is_same and address in await self._node_addresses():
+                    return await self._service(client, service, _Port(each.port, port.protocol))
+        return await self._direct(client, await self._at(address, client.namespace), port)
+
+    async def _service(self, client: End, service: Service, port: _Port) -> list[str]:
+        meta = service.metadata
+        name = f"service {meta.namespace}/{meta.name}"
+        ports = [
+            it for it in service.spec.ports if port.selects(it.name, it.protocol or TCP, it.port)
+        ]
+        if not ports:
+            raise ClusterError(f"{name} has no such port")
+        lines: list[str] = []
+        for each in ports:
+            findings = await self._backends(client, service, each)
+            lines += explanation.of_service(client, name, each.protocol or TCP, each.port, findings)
+        return lines
+
+    async def _backends(self, client: End, service: Service, port: ServicePort) -> list[Finding]:
+        meta, protocol = service.metadata, port.protocol or TCP
+        if model.gateway_fronts(service):
+            ends = [await self._end("the gateway", model.GATEWAY)]
+            ends.append(End(service.spec.cluster_ip, "", Endpoint(service.spec.cluster_ip)))
+            return [explanation.examine(client, each, protocol, port.port) for each in ends]
+        selector = f"{SERVICE_NAME_LABEL}={meta.name}"
+        slices = await self._client.list(EndpointSlice, meta.namespace, label_selector=selector)
+        nowhere = Nodes({}, (), self._service_cidr)
+        return [
+            explanation.examine(client, await self._at(address, meta.namespace), protocol, number)
+            for address, number in Endpoints(port, slices.items, nowhere).cluster(())
+        ]
+
+    async def _direct(self, client: End, server: End, port: _Port) -> list[str]:
+        known = [it[1:] for it in (*server.endpoint.ports, *server.ports) if port.selects(*it)]
+        if not (ports := [(port.protocol, port.number)] if port.number else known):
+            raise ClusterError(f"{server.name} declares no such port; give a number with --port")
+        findings = (explanation.examine(client, server, *each) for each in dict.fromkeys(ports))
+        return [line for each in findings for line in explanation.of_direct(client, each)]
+
+    async def _named_pod(self, namespace: str, name: str) -> End:
+        pod = await self._client.get(Pod, name, namespace)
+        if pod.spec.host_network and pod.status.pod_ip:
+            name = f"pod {namespace}/{name} (hostNetwork)"
+            return End(name, namespace, Endpoint(pod.status.pod_ip), is_node=True)
+        if (end := await self._of(pod)) is None:
+            raise ClusterError(f"pod {namespace}/{name} has no IP: it is {pod.status.phase}")
+        return end
+
+    async def _at(self, address: str, namespace: str) -> End:
+        """Return what has an address. It is most likely a pod of `namespace`."""
+        if namespace not in self._pods:
+            self._pods[namespace] = (await self._client.list(Pod, namespace)).items
+        pods = [each for each in self._pods[namespace] if each.status.pod_ip == address]
+        if not pods and IPv4Address(address) in self._pod_cidr:
+            pods += (await self._client.list(Pod, field_selector=f"status.podIP={address}")).items
+        for pod in pods:
+            if (end := await self._of(pod)) is not None:
+                return end
+        return End(address, "", Endpoint(address))
+
+    async def _of(self, pod: Pod) -> End | None:
+        if (member := model.member(pod)) is None:
+            return None
+        self._node_names.add(pod.spec.node_name)
+        end = await self._end(f"pod {member.namespace}/{pod.metadata.name}", member)
+        declared = (port for each in pod.spec.containers for port in each.ports)
+        ports = [model.NamedPort(it.name, it.protocol or TCP, it.container_port) for it in declared]
+        return end._replace(ports=ports)
+
+    async def _end(self, name: str, member: Member) -> End:
+        namespace = member.namespace
+        if namespace not in self._labels:
+            self._labels[namespace] = self._policies[namespace] = None
+            with suppress(Forbidden):
+                found = await self._client.get(Namespace, namespace)
+                self._labels[namespace] = found.metadata.labels
+            with suppress(Forbidden):
+                listed = (await self._client.list(NetworkPolicy, namespace)).items
+                specs = {(namespace, each.metadata.name): each.spec for each in listed}
+                self._policies[namespace] = [*quota.parse_namespace(specs)]
+        labels = self._labels[namespace]
+        endpoint = member.endpoint(labels or {explanation.NAME_LABEL: namespace})
+        policies = self._policies[namespace] if member.uid else ()
+        return End(name, namespace, endpoint, policies, has_namespace_labels=labels is not None)
+
+    async def _node_addresses(self) -> set[str]:
+        nodes = (await self._client.list(Node)).items
+        return {address for node in nodes for address in model.node_addresses(node)}
+
+    async def _unenforced(self) -> list[str]:
+        causes = set()
+        for name in self._node_names:
+            with suppress(Forbidden, NotFound):
+                annotations = (await self._client.get(Node, name)).metadata.annotations
+                causes.add(
+                    annotations.get(policy_table.ANNOTATION, "the node does not support them")
+                )
+        causes.discard(policy_table.ENFORCED)
+        return [f"Warning: NetworkPolicies are not enforced: {each}" for each in sorted(causes)]

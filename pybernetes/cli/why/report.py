@@ -1,0 +1,210 @@
+"""Runs `pybernetes why`: chooses the cluster and the credentials, and formats the result."""
+
+import argparse
+import asyncio
+from contextlib import AsyncExitStack, suppress
+from functools import partial
+from pathlib import Path
+
+import orjson
+from google.protobuf.json_format import MessageToDict
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.client.connection import Connection, connection_to, open_connection
+from pybernetes.client.kubeconfig import Access, KubeconfigError
+from pybernetes.client.resources import UnknownResource
+from pybernetes.cluster import data_dirs
+from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.component.tls import TlsFiles
+from pybernetes.diagnosis import evidence, report
+from pybernetes.diagnosis.core.findings import Ref, printable, to_json
+from pybernetes.diagnosis.evidence import Addresses, Gap
+from pybernetes.diagnosis.report import Report
+from pybernetes.machinery import errors
+from pybernetes.machinery.resource import Json
+from pybernetes.operations.doctor.findings import of_host, with_hint
+from pybernetes.rpc.scheduling.v1_pb2 import ExplainReply
+
+from ..arguments import control_plane
+from . import scheduling
+
+COMPONENTS = ("scheduler", "controller", "proxy")
+_UNREACHABLE = (errors.Unavailable, errors.Timeout)
+
+
+def addresses_of(spec: ClusterSpec | None) -> Addresses:
+    """Return where the components of a local cluster listen."""
+    ports = spec.ports if spec else {}
+    return {name: f"{LOOPBACK}:{ports[name]}" for name in COMPONENTS if name in ports}
+
+
+def local_cluster(access: Access) -> ClusterSpec | None:
+    """Return the cluster on this machine that a kubeconfig points to, if there is one."""
+    with suppress(OSError, ClusterError):  # the caller may have nothing but the kubeconfig
+        for found in data_dirs.find():
+            if found.spec and not found.spec.worker and _is_same(found.spec, access):
+                return found.spec
+    return None
+
+
+def _is_same(spec: ClusterSpec, access: Access) -> bool:
+    """Compare the port and the CAs: a host has many names, and a CA rotation adds a CA."""
+    ca = access.tls.ca if isinstance(access.tls, TlsFiles) else access.tls
+    if ca is None or not access.target.endswith(f":{spec.api_port}"):
+        return False
+    return not _certificates(ca).isdisjoint(_certificates(spec.pki / "ca.crt"))
+
+
+def _certificates(path: Path) -> set[bytes]:
+    return set(b"".join(path.read_bytes().split()).split(b"-----ENDCERTIFICATE-----")) - {b""}
+
+
+def run(arguments: argparse.Namespace, kind: str, name: str) -> str:
+    """Return the command's output; `kind` is empty for all objects. Raises ClusterError."""
+    try:
+        return asyncio.run(_run(arguments, kind, name))
+    except errors.Unauthorized as error:
+        raise ClusterError(f"authentication failed: {printable(error.message)}") from error
+    except (errors.ApiError, KubeconfigError, UnknownResource) as error:
+        raise ClusterError(printable(str(error))) from error
+
+
+async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
+    async with AsyncExitStack() as held:
+        connection, spec = await _connect(arguments, held)
+        namespace = arguments.namespace or (connection.access.namespace if kind else "")
+        try:
+            if arguments.to is not None:
+                from .connection import Question, answer
+
+                target = (arguments.to, arguments.to_namespace, arguments.port)
+                return await answer(connection.client, spec, Question(namespace, name, *target))
+            inquiry = _Inquiry(connection, spec, namespace, name, arguments.json)
+            if arguments.node:
+                return await inquiry.pod_on(arguments.node)
+            return await (inquiry.pod() if kind == "pods" else inquiry.other(kind))
+        except _UNREACHABLE as error:
+            raise ClusterError(printable(await _unreachable(connection, error))) from error
+
+
+async def _unreachable(connection: Connection, error: errors.ApiError) -> str:
+    """Say why calls fail. gRPC waits for a connection, and so reports only its deadline."""
+    try:
+        await connection.rest.request("GET", "/livez", timeout_s=evidence.TIMEOUT_S)
+    except _UNREACHABLE as cause:
+        return f"cannot reach the API server: {cause}"
+    except errors.ApiError as cause:
+        error = error if isinstance(cause, errors.Forbidden) else cause
+    return f"the API server at {connection.access.url} is not available: {error}"
+
+
+async def _connect(
+    arguments: argparse.Namespace, held: AsyncExitStack
+) -> tuple[Connection, ClusterSpec | None]:
+    if arguments.kubeconfig is None and not arguments.context:
+        spec = control_plane(arguments)
+        admin = Access(
+            f"{spec.api_address}:{spec.api_port}", scheduling.admin_files(spec), "default"
+        )
+        return await held.enter_async_context(connection_to(admin)), spec
+    is_named = arguments.name is not None or arguments.data_dir is not None
+    named = control_plane(arguments) if is_named else None
+    opening = open_connection(arguments.kubeconfig, context=arguments.context)
+    connection = await held.enter_async_context(opening)
+    if named and not _is_same(named, connection.access):
+        raise ClusterError(f"the kubeconfig is not for the cluster in {named.data_dir}")
+    return connection, named or local_cluster(connection.access)
+
+
+class _Inquiry:
+    """One question; each public method returns the whole output."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        spec: ClusterSpec | None,
+        namespace: str,
+        name: str,
+        json: bool,
+    ) -> None:
+        self._connection = connection
+        self._spec = spec
+        self._addresses = addresses_of(spec)
+        self._namespace = namespace
+        self._name = name
+        self._json = json
+
+    async def other(self, kind: str) -> str:
+        connection, addresses, namespace = self._connection, self._addresses, self._namespace
+        if not kind:
+            found = await report.of_cluster(connection, addresses, namespace)
+            subject = f"namespace {namespace}" if namespace else "the cluster"
+            return await self._output(found, subject)
+        resource = await connection.resources.resolve(kind)
+        if resource == Pod.resource:
+            return await self.pod()
+        ref = Ref.to(resource, namespace, self._name)
+        try:
+            found = await report.of_object(connection, addresses, resource, self._name, namespace)
+        except errors.NotFound as error:
+            raise _missing(ref) from error
+        return await self._output(found, str(ref))
+
+    async def pod(self) -> str:
+        """Return the scheduler's explanation, also without the API server, and the findings."""
+        ref = Ref.to(Pod.resource, self._namespace, self._name)
+        reply, gaps = None, []
+        try:
+            reply = await self._scheduler()
+        except errors.ApiError as error:
+            gaps.append(Gap.of("scheduler", error))
+        try:
+            found = await report.of_object(
+                self._connection, self._addresses, Pod.resource, self._name, self._namespace
+            )
+        except errors.NotFound as error:
+            raise _missing(ref) from error
+        except errors.ApiError as error:
+            if reply is None:
+                raise
+            found = Report([], [Gap.of("API server", error)])
+        return await self._output(Report(found.findings, found.gaps + gaps), str(ref), reply)
+
+    async def pod_on(self, node: str) -> str:
+        try:
+            reply = await self._scheduler()
+        except errors.ApiError as error:
+            raise ClusterError(printable(f"the scheduler: {error}")) from error
+        return "\n".join(
+            map(printable, scheduling.about(node, f"{self._namespace}/{self._name}", reply))
+        )
+
+    async def _scheduler(self) -> ExplainReply:
+        call = partial(scheduling.ask, namespace=self._namespace, name=self._name)
+        return await evidence.ask("scheduler", self._connection.access, self._addresses, call)
+
+    async def _output(self, found: Report, subject: str, reply: ExplainReply | None = None) -> str:
+        if (spec := self._spec) and not data_dirs.is_in_docker(spec.data_dir):
+            client = self._connection.client
+            hinted = [await with_hint(spec, client, each) for each in found.findings]
+            found = found._replace(findings=of_host(spec) + hinted)
+        if self._json:
+            tree: Json = {
+                "findings": [to_json(each) for each in found.findings],
+                "unchecked": [each._asdict() for each in found.gaps],
+            }
+            if reply is not None:
+                tree["scheduler"] = MessageToDict(reply, always_print_fields_with_no_presence=True)
+            return orjson.dumps(tree).decode()
+        first = []
+        if reply is not None:
+            lines = scheduling.lines(f"{self._namespace}/{self._name}", reply)
+            first.append("\n".join(map(printable, lines)))
+        elif not found.findings:
+            first.append(printable(f"No problems found in {subject}."))
+        return "\n\n".join([*first, *report.blocks(found)])
+
+
+def _missing(ref: Ref) -> ClusterError:
+    where = f" in namespace {ref.namespace}" if ref.namespace else ""
+    return ClusterError(printable(f'{ref.resource} "{ref.name}" not found{where}'))

@@ -1,0 +1,141 @@
+"""Cluster data directories: one per cluster, with named clusters under a home directory."""
+
+import hashlib
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from pybernetes.machinery.dataclass import dataclass
+
+from . import run_dir
+from .spec import CLUSTERS, CONTEXT, ISOLATED, ClusterError, ClusterSpec, load
+
+DEFAULT = "default"
+"""The cluster of whoever gives no name: it lives in the home directory itself."""
+
+IN_DOCKER = "in-docker.json"
+"""Names a cluster's container. It replaces cluster.json, so `load` refuses the directory."""
+MIRROR = "container"
+"""For a cluster in Docker, the directory with a copy of the container's cluster.json."""
+
+_NAME = re.compile(r"[a-z0-9]([-.a-z0-9]{0,61}[a-z0-9])?")
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """A cluster that is there."""
+
+    name: str
+    directory: Path
+    spec: ClusterSpec | None
+    """None: its cluster.json cannot be read."""
+    supervisor: int | None
+    """The pid of the process that runs it; None: it is down."""
+
+    @property
+    def state(self) -> str:
+        """`up`, `unsupervised` (services run, their supervisor is dead), `down` or `damaged`."""
+        if self.supervisor:
+            return "up"
+        if run_dir.living(self.directory / "run"):
+            return "unsupervised"
+        return "down" if self.spec else "damaged"
+
+
+def home() -> Path:
+    """Return the home directory: $PYBERNETES_DATA_DIR or ~/.pybernetes."""
+    given = os.environ.get("PYBERNETES_DATA_DIR")
+    return resolve(given) if given else expand("~/.pybernetes")
+
+
+def expand(path: str | Path) -> Path:
+    """Return a path with a leading `~` or `~user` expanded. Raises ClusterError."""
+    try:
+        return Path(path).expanduser()
+    except RuntimeError as error:
+        raise ClusterError(f"{path}: cannot determine the home directory") from error
+
+
+def resolve(path: str | Path) -> Path:
+    """Return the real path of what a user typed; a symlink loop is reported when it is opened."""
+    return Path(os.path.realpath(expand(path)))
+
+
+def directory_of(name: str) -> Path:
+    """Return the directory of a cluster by its name. Raises ClusterError."""
+    if name == DEFAULT:
+        return home()
+    if not _NAME.fullmatch(name):
+        raise ClusterError(
+            f"--name: Invalid value: {name!r}: must consist of lower case alphanumeric characters"
+            ", '-' or '.', start and end with an alphanumeric character, and be at most 63"
+            " characters"
+            " long"
+        )
+    return home() / CLUSTERS / name
+
+
+def context_of(directory: Path) -> str:
+    """Return the kubeconfig context name for a new cluster; it differs from every other's."""
+    if directory == home():
+        return CONTEXT
+    if directory.parent == home() / CLUSTERS:
+        return f"{CONTEXT}-{directory.name}"
+    return f"{CONTEXT}-{hashlib.sha256(os.fsencode(directory)).hexdigest()[:8]}"
+
+
+def is_in_docker(directory: Path) -> bool:
+    """Return whether `up --in-docker` made a data directory."""
+    return os.path.exists(directory / IN_DOCKER)
+
+
+def mirrored(directory: Path) -> ClusterSpec | None:
+    """Return a cluster in Docker as the host sees it; None until it has started once.
+
+    Like an isolated rootless cluster, it has no routes or firewall rules on the host.
+    """
+    spec = load(directory / MIRROR)
+    return spec and replace(spec, data_dir=directory, privileged=False, rootless_network=ISOLATED)
+
+
+def cluster_in(directory: Path) -> ClusterSpec | None:
+    """Return the cluster of a data directory, for its clients. Raises ClusterError."""
+    return mirrored(directory) if is_in_docker(directory) else load(directory)
+
+
+def find() -> Iterator[Found]:
+    """Yield the clusters of the home directory; and those elsewhere that run, if they are ours."""
+    seen = set()
+    named = home() / CLUSTERS
+    names = sorted(each.name for each in named.iterdir()) if named.is_dir() else []
+    for name in (DEFAULT, *names):
+        directory = home() if name == DEFAULT else named / name
+        if (directory / "cluster.json").exists() or is_in_docker(directory):
+            seen.add(directory)
+            yield _look(name, directory)
+    for directory in sorted(run_dir.supervised() - seen):
+        with suppress(FileNotFoundError, PermissionError):  # it ends just now, or is another user's
+            yield _look("", directory)
+
+
+def networks_last_used() -> dict[str, float]:
+    """Return when each pod network was last used by a cluster of this user, in any directory."""
+    from pybernetes.services.nodeagent.node.private_dirs import registered
+
+    used: dict[str, float] = {}
+    for directory in registered():
+        with suppress(ClusterError, OSError):  # not a cluster of `up`, or just removed
+            if (spec := load(directory)) is not None:
+                used[spec.pod_cidr] = max(spec.run.stat().st_mtime, used.get(spec.pod_cidr, 0.0))
+    return used
+
+
+def _look(name: str, directory: Path) -> Found:
+    try:
+        spec = cluster_in(directory)
+    except ClusterError:
+        spec = None
+    return Found(name, directory, spec, run_dir.locked_by(directory / "run"))

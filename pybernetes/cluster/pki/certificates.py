@@ -1,0 +1,206 @@
+"""Creates a cluster's certificates and kubeconfig when missing or due for renewal.
+
+A process of its own makes them, while the supervisor loads the services: keys have no business in
+the memory that node agents are forked from. A note says for which cluster, and until when, what is
+there is good, so that most starts need not read it.
+"""
+
+import fcntl
+import hashlib
+import os
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.files import replace_file
+
+from .. import forks
+from ..plan import AUTHORITIES, ROTATION, SIGNING_KEY, certificates
+from ..spec import LOOPBACK, ClusterError, ClusterSpec
+
+NOTE = "checked.json"
+ADMIN = "admin"
+"""File name of the admin's certificate and key."""
+
+
+class Issuing:
+    """A fork that issues what is missing: the services' certificates first, then the admin's.
+
+    The admin's RSA key is slow to generate, so services start without waiting for it.
+    """
+
+    def __init__(self, spec: ClusterSpec, *, is_running: bool = False) -> None:
+        self._spec = spec
+        self._pid = 0
+        self._pipe: int | None = None
+        if spec.worker or _is_good(spec):
+            return
+        self._pipe, theirs = os.pipe()
+        self._pid = forks.fork(
+            lambda: make(spec, is_running=is_running, on_services=lambda: os.write(theirs, b"."))
+        )
+        os.close(theirs)
+
+    def wait_for_services(self) -> None:
+        """Wait until the services have their certificates. Raises ClusterError."""
+        if self._pipe is not None:
+            has_failed = not os.read(self._pipe, 1)
+            os.close(self._pipe)
+            self._pipe = None
+            if has_failed:
+                self.wait()
+
+    def wait(self) -> None:
+        """Wait until the kubeconfig is written, too. Raises ClusterError."""
+        self.wait_for_services()
+        pid, self._pid = self._pid, 0
+        if pid and forks.wait(pid) != 0:
+            raise ClusterError(
+                f"the certificates in {self._spec.pki} could not be created; the reason is printed"
+                f" above or in {self._spec.logs / 'supervisor.log'}"
+            )
+
+
+def make(
+    spec: ClusterSpec, *, is_running: bool, on_services: Callable[[], object] = lambda: None
+) -> int:
+    """Issue what is missing or due, in a fork; return its exit code.
+
+    A running cluster keeps its private keys unless the CA has changed.
+    """
+    try:
+        with locked(spec):
+            _make(spec, on_services, is_running=is_running)
+    except (OSError, ValueError, ClusterError) as error:
+        print(f"pybernetes: cannot issue certificates: {error}", file=sys.stderr)
+        return 1
+    return 0
+
+
+def update(spec: ClusterSpec) -> None:
+    """Like `make` for a running cluster, in a process that holds the lock.
+
+    Raises ClusterError, OSError, ValueError.
+    """
+    if not _is_good(spec):
+        _make(spec, lambda: None, is_running=True)
+
+
+@contextmanager
+def locked(spec: ClusterSpec) -> Iterator[None]:
+    """Keep other writers out of pki/ for a block. Blocks. Raises OSError."""
+    descriptor = os.open(spec.pki, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
+    """Raise ClusterError where a new CA would silently replace one that clients trust."""
+    for directory in () if spec.worker else AUTHORITIES:
+        cert, key = spec.pki / directory / "ca.crt", spec.pki / directory / "ca.key"
+        if (is_running or cert.exists()) and not (cert.exists() and key.exists()):
+            raise ClusterError(
+                f"{key if cert.exists() else cert} is missing: restore it, or replace the CAs as"
+                " docs/security.md describes"
+            )
+
+
+def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> None:
+    from . import rotation_state
+
+    since = SystemClock().now()
+    with rotation_state.installing(spec):
+        require_cas(spec, is_running=is_running)
+        until = _issue(spec, on_services, is_running=is_running)
+    times = {"since": since.timestamp(), "until": until.timestamp()}
+    note = {"wanted": _wanted(spec), "files": _files(spec), **times}
+    replace_file(spec.pki / NOTE, orjson.dumps(note))
+
+
+def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> datetime:
+    """Issue the certificates and write the kubeconfig; return when the first renewal is due."""
+    from .issuer import issue, make_ca, make_signing_key, renewed_from
+
+    ends = []
+    lifetime = timedelta(seconds=spec.certificate_lifetime_s)
+    if not is_running:
+        make_signing_key(spec.pki / SIGNING_KEY)
+    for each in sorted(certificates(spec), key=lambda each: each.file_name == ADMIN):
+        if each.file_name == ADMIN:
+            on_services()
+        directory_of_ca = spec.pki / each.authority
+        files = issue(
+            make_ca(directory_of_ca, name=AUTHORITIES[each.authority]),
+            each.user,
+            each.groups,
+            each.hosts,
+            directory_of_ca,
+            file_name=each.file_name,
+            lifetime=lifetime,
+            keep_key=is_running,
+            is_rsa=each.file_name == ADMIN,
+        )
+        ends.append(renewed_from(files.cert, lifetime))
+    from .. import kubeconfig  # loads YAML, which the services need not wait for
+
+    if is_running:
+        kubeconfig.renew(spec)
+    else:
+        kubeconfig.write(spec)
+    return min(ends)
+
+
+def good_between(spec: ClusterSpec) -> tuple[float, float]:
+    """Return the Unix times between which no certificate needs renewal; zeros if unknown."""
+    note = _note(spec)
+    return note.get("since", 0.0), note.get("until", 0.0)
+
+
+def _note(spec: ClusterSpec) -> dict[str, Any]:
+    try:
+        return dict(orjson.loads((spec.pki / NOTE).read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return {}
+
+
+def _wanted(spec: ClusterSpec) -> str:
+    shape = (certificates(spec), AUTHORITIES, spec.name, _server(spec), str(spec.data_dir))
+    text = repr(shape) + spec.certificate_lifetime + spec.context
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+def _server(spec: ClusterSpec) -> int | str:
+    """Return what kubeconfigs say of the API; as earlier versions did where it is the usual."""
+    is_usual = spec.api_address == LOOPBACK
+    return spec.api_port if is_usual else f"{spec.api_address}:{spec.api_port}"
+
+
+def _files(spec: ClusterSpec) -> list[list[int | str]]:
+    """Return what changes when somebody touches a certificate, a key or the kubeconfig."""
+    everything = sorted(spec.pki.rglob("*"))
+    found = [it for it in everything if it.suffix in (".crt", ".key") or it.name == ROTATION]
+    return [_state(each) for each in (spec.kubeconfig, *found)]
+
+
+def _state(file: Path) -> list[int | str]:
+    stat = file.stat()
+    return [str(file), stat.st_ino, stat.st_size, stat.st_mtime_ns]
+
+
+def _is_good(spec: ClusterSpec) -> bool:
+    try:
+        files = _files(spec)
+    except FileNotFoundError:
+        return False
+    note, (since, until) = _note(spec), good_between(spec)
+    is_current = since <= SystemClock().now().timestamp() < until
+    return is_current and note["wanted"] == _wanted(spec) and note["files"] == files

@@ -1,0 +1,354 @@
+"""The cluster's PKI: one certificate authority (CA), and one certificate for each identity."""
+
+import ipaddress
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from pybernetes.component.clock import Clock, SystemClock
+from pybernetes.component.files import replace_file
+from pybernetes.component.trust import TlsFiles
+from pybernetes.machinery import ca_keys
+from pybernetes.machinery.dataclass import dataclass
+
+from ..plan import CROSS_SIGNED
+
+AUTHORITY_VALIDITY = timedelta(days=3650)
+CERTIFICATE_VALIDITY = timedelta(days=365)
+RENEW_BEFORE = timedelta(days=30)
+"""A certificate is renewed this long before it expires, or at half of a shorter lifetime."""
+BACKDATE = timedelta(minutes=5)
+"""Peers' clocks may lag by this much."""
+RSA_BITS = 2048
+
+Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
+PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
+
+
+@dataclass(frozen=True, slots=True)
+class Authority:
+    """The cluster's certificate authority."""
+
+    certificate: x509.Certificate
+    key: ec.EllipticCurvePrivateKey
+    file: Path
+    chain: bytes = b""
+    """PEM that follows each certificate: during a rotation, this CA as signed by the old one."""
+
+
+def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pybernetes") -> Authority:
+    """Load the CA of `directory`, the first in ca.crt, or make it. Raises ValueError."""
+    cert_file, key_file = directory / "ca.crt", directory / "ca.key"
+    if cert_file.exists() and key_file.exists():
+        certificate = x509.load_pem_x509_certificate(cert_file.read_bytes())
+        try:
+            key = ca_keys.key_of(certificate, key_file.read_bytes())
+        except ValueError as error:
+            raise ValueError(f"{key_file}: {error}") from error
+        if not isinstance(key, ec.EllipticCurvePrivateKey):
+            raise ValueError(f"{key_file}: not an elliptic-curve key")
+        return Authority(certificate, key, cert_file, _chain(directory / CROSS_SIGNED, key))
+    key = ec.generate_private_key(ec.SECP256R1())
+    subject = _name(name, ())
+    builder = _ca_builder(subject, subject, key, (clock or SystemClock()).now())
+    certificate = builder.sign(key, hashes.SHA256())
+    _write(key_file, _pem_of_key(key), 0o600)
+    _write(cert_file, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
+    return Authority(certificate, key, cert_file)
+
+
+def successor(old: Authority, name: str, now: datetime) -> tuple[bytes, bytes, bytes]:
+    """Return a new CA in PEM: its key, its certificate, and that certificate signed by `old`."""
+    key, subject = ec.generate_private_key(ec.SECP256R1()), _name(name, ())
+    own = _ca_builder(subject, subject, key, now).sign(key, hashes.SHA256())
+    issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(old.key.public_key())
+    cross_signed = (
+        _ca_builder(subject, old.certificate.subject, key, now)
+        .add_extension(issuer, critical=False)
+        .sign(old.key, hashes.SHA256())
+    )
+    pem = serialization.Encoding.PEM
+    return _pem_of_key(key), own.public_bytes(pem), cross_signed.public_bytes(pem)
+
+
+def _ca_builder(
+    subject: x509.Name, issuer: x509.Name, key: Key, now: datetime
+) -> x509.CertificateBuilder:
+    return (
+        _builder(subject, issuer, key.public_key(), now, AUTHORITY_VALIDITY)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+        .add_extension(_key_usage(authority=True), critical=True)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+    )
+
+
+def _chain(file: Path, key: Key) -> bytes:
+    """Return the cross-signed certificate in `file` if it is that of the signing CA."""
+    try:
+        pem = file.read_bytes()
+    except FileNotFoundError:
+        return b""
+    return pem if x509.load_pem_x509_certificate(pem).public_key() == key.public_key() else b""
+
+
+def new_signing_key() -> bytes:
+    """Return a new key (PEM) that signs service account tokens."""
+    return _pem_of_key(ec.generate_private_key(ec.SECP256R1()))
+
+
+def make_signing_key(file: Path) -> None:
+    """Make the key that signs tokens of service accounts, unless it is there."""
+    if not file.exists():
+        _write(file, new_signing_key(), 0o600)
+
+
+def issue(
+    authority: Authority,
+    name: str,
+    organizations: Sequence[str],
+    sans: Sequence[str],
+    directory: Path,
+    *,
+    file_name: str | None = None,
+    clock: Clock | None = None,
+    lifetime: timedelta = CERTIFICATE_VALIDITY,
+    keep_key: bool = False,
+    is_rsa: bool = False,
+) -> TlsFiles:
+    """Issue a certificate for `name` (CN) of `organizations` (O), for servers and clients alike.
+
+    `sans` are host names and IP addresses. An existing certificate for the same hosts is kept until
+    it is due for renewal. With `keep_key` only the certificate is replaced, in one rename, so that
+    the two files match at every moment; but a new CA never certifies a key of the old one's, which
+    may have leaked. With `is_rsa` the key is RSA in PKCS#1, as kubeadm writes it: the only form
+    that every version of Java's fabric8 client reads.
+    """
+    now = (clock or SystemClock()).now()
+    stem = file_name or name.replace(":", "-")
+    files = TlsFiles(authority.file, directory / f"{stem}.crt", directory / f"{stem}.key")
+    old_key = _key_in(files.key)
+    if is_rsa and not keep_key and not isinstance(old_key, rsa.RSAPrivateKey):
+        old_key = None
+    if old_key is not None and _still_good(files.cert, old_key, authority, sans, now, lifetime):
+        return files
+    if files.cert.exists() and is_of_another_ca(files.cert.read_bytes(), authority):
+        keep_key = False
+    key = old_key if keep_key and old_key else _new_key(is_rsa=is_rsa)
+    pem = _sign(authority, _name(name, organizations), sans, key.public_key(), now, lifetime)
+    if key is not old_key:
+        _write(files.key, _pem_of_key(key), 0o600)
+    _write(files.cert, pem, 0o644)
+    return files
+
+
+def public_key(file: Path) -> bytes:
+    """Return the public half (PEM) of the private key in a file, which is generated if missing."""
+    key = _key_in(file)
+    if key is None:
+        key = _new_key(is_rsa=False)
+        _write(file, _pem_of_key(key), 0o600)
+    form = serialization.PublicFormat.SubjectPublicKeyInfo
+    return key.public_key().public_bytes(serialization.Encoding.PEM, form)
+
+
+def reissue(
+    authority: Authority,
+    name: str,
+    organizations: Sequence[str],
+    sans: Sequence[str],
+    pem: bytes,
+    lifetime: timedelta,
+) -> bytes | None:
+    """Return a certificate for the key of a certificate or a public key. Raises ValueError.
+
+    None means that `pem` is such a certificate already, and is not due for renewal.
+    """
+    now, subject = SystemClock().now(), _name(name, organizations)
+    if b"CERTIFICATE" in pem:
+        old = x509.load_pem_x509_certificates(pem)
+        if old[0].subject == subject and _is_current(old, authority, sans, now, lifetime):
+            return None
+        key: object = old[0].public_key()
+    else:
+        key = serialization.load_pem_public_key(pem)
+    if not isinstance(key, ec.EllipticCurvePublicKey):
+        raise ValueError("not an elliptic-curve key")
+    return _sign(authority, subject, sans, key, now, lifetime)
+
+
+def _sign(
+    authority: Authority,
+    subject: x509.Name,
+    sans: Sequence[str],
+    key: PublicKey,
+    now: datetime,
+    lifetime: timedelta,
+) -> bytes:
+    usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+    builder = (
+        _builder(subject, authority.certificate.subject, key, now, lifetime)
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .add_extension(_key_usage(authority=False), critical=True)
+        .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
+        .add_extension(
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key()),
+            critical=False,
+        )
+    )
+    if sans:
+        names = [_general_name(san) for san in sans]
+        builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
+    certificate = builder.sign(authority.key, hashes.SHA256())
+    return certificate.public_bytes(serialization.Encoding.PEM) + authority.chain
+
+
+def is_issued_by(certificate: Path, ca: Path) -> bool:
+    """Say whether the first certificate of `ca` has signed that of a file, if that exists."""
+    try:
+        leaf, issuer = (x509.load_pem_x509_certificate(it.read_bytes()) for it in (certificate, ca))
+        leaf.verify_directly_issued_by(issuer)
+    except (FileNotFoundError, ValueError, TypeError, InvalidSignature):
+        return False
+    return True
+
+
+def is_of_another_ca(pem: bytes, authority: Authority) -> bool:
+    """Say whether a text begins with a certificate that names another issuer."""
+    try:
+        return x509.load_pem_x509_certificate(pem).issuer != authority.certificate.subject
+    except ValueError:
+        return False
+
+
+def renewed_from(file: Path, lifetime: timedelta = CERTIFICATE_VALIDITY) -> datetime:
+    """Return when `issue` will no longer keep a certificate."""
+    return _due(x509.load_pem_x509_certificate(file.read_bytes()), lifetime)
+
+
+def _due(certificate: x509.Certificate, lifetime: timedelta) -> datetime:
+    return certificate.not_valid_after_utc - min(RENEW_BEFORE, lifetime / 2)
+
+
+def _new_key(*, is_rsa: bool) -> Key:
+    if is_rsa:
+        return rsa.generate_private_key(public_exponent=65537, key_size=RSA_BITS)
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def _key_in(file: Path) -> Key | None:
+    try:
+        # Validation costs as much as a new RSA key, and only the public half is used here.
+        key = serialization.load_pem_private_key(
+            file.read_bytes(), None, unsafe_skip_rsa_key_validation=True
+        )
+    except (FileNotFoundError, ValueError):
+        return None
+    return key if isinstance(key, Key) else None
+
+
+def _still_good(
+    file: Path,
+    key: Key,
+    authority: Authority,
+    sans: Sequence[str],
+    now: datetime,
+    lifetime: timedelta,
+) -> bool:
+    try:
+        chain = x509.load_pem_x509_certificates(file.read_bytes())
+    except (FileNotFoundError, ValueError):
+        return False
+    is_ours = chain[0].public_key() == key.public_key()
+    return is_ours and _is_current(chain, authority, sans, now, lifetime)
+
+
+def _is_current(
+    chain: Sequence[x509.Certificate],
+    authority: Authority,
+    sans: Sequence[str],
+    now: datetime,
+    lifetime: timedelta,
+) -> bool:
+    certificate, *rest = chain
+    if b"".join(each.public_bytes(serialization.Encoding.PEM) for each in rest) != authority.chain:
+        return False
+    there: set[x509.GeneralName] = set()
+    try:
+        certificate.verify_directly_issued_by(authority.certificate)
+        there.update(
+            certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        )
+    except x509.ExtensionNotFound:
+        pass  # a client's
+    except (ValueError, InvalidSignature):
+        return False
+    wanted = {_general_name(san) for san in sans}
+    begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    is_current = begins <= now < _due(certificate, lifetime)
+    return there == wanted and is_current and ends - begins <= lifetime + BACKDATE
+
+
+def _builder(
+    subject: x509.Name,
+    issuer: x509.Name,
+    key: PublicKey,
+    now: datetime,
+    validity: timedelta,
+) -> x509.CertificateBuilder:
+    return (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(issuer)
+        .public_key(key)
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(now - BACKDATE)
+        .not_valid_after(now + validity)
+    )
+
+
+def _name(common: str, organizations: Sequence[str]) -> x509.Name:
+    return x509.Name(
+        [x509.NameAttribute(NameOID.ORGANIZATION_NAME, each) for each in organizations]
+        + [x509.NameAttribute(NameOID.COMMON_NAME, common)]
+    )
+
+
+def _general_name(san: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ipaddress.ip_address(san))
+    except ValueError:
+        return x509.DNSName(san)
+
+
+def _key_usage(*, authority: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(
+        digital_signature=True,
+        key_cert_sign=authority,
+        crl_sign=authority,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        encipher_only=False,
+        decipher_only=False,
+    )
+
+
+def _pem_of_key(key: Key) -> bytes:
+    formats = serialization.PrivateFormat
+    return key.private_bytes(
+        serialization.Encoding.PEM,
+        formats.TraditionalOpenSSL if isinstance(key, rsa.RSAPrivateKey) else formats.PKCS8,
+        serialization.NoEncryption(),
+    )
+
+
+def _write(path: Path, content: bytes, mode: int) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    replace_file(path, content, mode)

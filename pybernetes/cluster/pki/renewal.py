@@ -1,0 +1,109 @@
+"""Renews the certificates of a running cluster, and reports when they expire."""
+
+import os
+import signal
+import time
+from collections.abc import Callable, Iterable
+from datetime import datetime
+from pathlib import Path
+
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery import timestamps
+
+from .. import forks, plan
+from ..spec import ClusterSpec
+from . import certificates
+
+RETRY_MAX_S = 60.0
+"""After a failure, such as a full disk; a tenth of the lifetime if that is shorter."""
+CA_WARNING_DAYS = 365
+
+
+class Renewal:
+    """Forks a process that issues certificates whenever the wall clock says they are due."""
+
+    def __init__(self) -> None:
+        self._good = (0.0, 0.0)
+        self._worker = 0
+        self._retry_at_s = 0.0
+
+    def poll(self, spec: ClusterSpec, let_go: Callable[[], None]) -> None:
+        """Start or reap the worker; never blocks. `let_go` closes the caller's files in a fork."""
+        if spec.worker:  # its agent gets them from the control plane
+            return
+        if self._worker:
+            pid, status = os.waitpid(self._worker, os.WNOHANG)
+            if pid == 0:
+                return
+            self._worker = 0
+            if status == 0:
+                self._retry_at_s = 0.0
+        if self._is_good() or time.monotonic() < self._retry_at_s:
+            return
+        self._good = certificates.good_between(spec)
+        if self._is_good():
+            return
+        self._retry_at_s = time.monotonic() + min(RETRY_MAX_S, spec.certificate_lifetime_s / 10)
+
+        def renew() -> int:
+            let_go()
+            return certificates.make(spec, is_running=True)
+
+        try:
+            self._worker = forks.fork(renew)
+        except OSError as error:
+            print(f"cannot renew certificates: cannot fork: {error.strerror}")
+
+    def stop(self) -> None:
+        """End the worker, if there is one; the next start finishes its work."""
+        if self._worker:
+            os.kill(self._worker, signal.SIGKILL)
+            forks.wait(self._worker)
+            self._worker = 0
+
+    def _is_good(self) -> bool:
+        return self._good[0] <= SystemClock().now().timestamp() < self._good[1]
+
+
+def expiry(spec: ClusterSpec) -> dict[str, str]:
+    """Return when the first certificate and the first CA expire; "" where one is unreadable."""
+    leaves = (spec.pki / it.authority / f"{it.file_name}.crt" for it in plan.certificates(spec))
+    cas = (
+        spec.pki / directory / "ca.crt" for directory in ([""] if spec.worker else plan.AUTHORITIES)
+    )
+    return {"expires": _earliest(leaves), "ca_expires": _earliest(cas)}
+
+
+def _earliest(files: Iterable[Path]) -> str:
+    import ssl  # with the transport, it would double the startup time of every command
+
+    from pybernetes.transport.subjects import end_of
+
+    def end(file: Path) -> datetime:
+        first = file.read_text().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
+        return end_of(ssl.PEM_cert_to_DER_cert(first))
+
+    try:
+        return timestamps.format(min(map(end, files)))
+    except (OSError, ValueError):
+        return ""
+
+
+def has_expired(found: dict[str, str]) -> bool:
+    """Say whether something in the result of `expiry` is past its time."""
+    now = SystemClock().now()
+    return any(text and timestamps.parse(text) <= now for text in found.values())
+
+
+def format_expiry(found: dict[str, str]) -> str:
+    """Return the lines of `pybernetes status` for the result of `expiry`."""
+    if not all(found.values()):
+        return "A certificate in pki/ is missing or unreadable."
+    leaf, ca, now = found["expires"], found["ca_expires"], SystemClock().now()
+    lines = [f"Certificates: valid until {leaf}, renewed automatically. CA: valid until {ca}."]
+    if timestamps.parse(leaf) <= now:
+        advice = "check free disk space and logs/supervisor.log"
+        lines = [f"Certificates: EXPIRED at {leaf}; {advice}. CA: valid until {ca}."]
+    if (timestamps.parse(ca) - now).days < CA_WARNING_DAYS:
+        lines.append("The CA is not renewed automatically: run `pybernetes rotate start`.")
+    return "\n".join(lines)

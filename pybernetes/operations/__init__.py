@@ -1,0 +1,1 @@
+"""Operations on a cluster: start, stop, backup, key rotation, machines, monitoring and chaos."""

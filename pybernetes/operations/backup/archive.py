@@ -1,0 +1,263 @@
+"""The backup archive: a gzipped tar file that is written and read as a stream.
+
+Its files, in this order: manifest.json, control-plane.json, store/000001.pb and so on (pages of
+keys in key order, as etcd's RangeResponse), leases.json, and SHA256SUMS. The reader accepts exactly
+that, and never uses a name from the archive as a path.
+"""
+
+import gzip
+import os
+import tarfile
+import zlib
+from collections.abc import Iterable, Iterator
+from hashlib import sha256
+from typing import IO, Annotated, TypeVar
+
+import msgspec
+from google.protobuf.message import DecodeError
+
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.machinery import timestamps
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.rpc.etcd import rpc_pb2 as pb
+from pybernetes.rpc.etcd.kv_pb2 import KeyValue
+
+FORMAT = 1
+MANIFEST, CONTROL_PLANE, LEASES, SUMS = (
+    *("manifest.json", "control-plane.json", "leases.json", "SHA256SUMS"),
+)
+FILE_BYTES_MAX = 64 << 20
+"""Of one file in the archive: the size of the largest gRPC message."""
+MEMORY_SHARE = 3
+"""A restore needs about three times the size of the keys and values in memory."""
+BLOCK_BYTES = tarfile.BLOCKSIZE
+GZIP_MAGIC = b"\x1f\x8b"
+GZIP_LEVEL = 3
+"""Higher levels take twice as long and save a tenth."""
+SNAPSHOT_MAGIC = b"pybernetes-store snapshot"
+NUMBER_MAX = 2**62
+TTL_MAX_S = 9_000_000_000
+
+T = TypeVar("T")
+Leases = dict[int, int]
+"""The seconds that each lease has left, by ID."""
+
+
+class Manifest(msgspec.Struct, frozen=True, kw_only=True):
+    """What an archive says about itself."""
+
+    format: int = FORMAT
+    version: str
+    """Of the pybernetes that wrote it."""
+    time: str
+    machine: str
+    revision: Annotated[int, msgspec.Meta(ge=1, le=NUMBER_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class Backup:
+    """The verified content of an archive."""
+
+    manifest: Manifest
+    control_plane: bytes
+    keys: list[KeyValue]
+    leases: Leases
+
+
+class _Version(msgspec.Struct, frozen=True):
+    """What the manifest of every format has."""
+
+    format: int
+    version: str
+
+
+class _Invalid(Exception):
+    """The text says what is wrong with the archive."""
+
+
+class Writer:
+    """Writes one archive: `add_page` any number of times, then `finish`."""
+
+    def __init__(self, file: IO[bytes], manifest: Manifest, control_plane: bytes) -> None:
+        self._gzip = gzip.GzipFile("", "wb", GZIP_LEVEL, file)
+        self._time_s = int(timestamps.parse(manifest.time).timestamp())
+        self._sums: list[bytes] = []
+        self._pages = 0
+        self._add(MANIFEST, msgspec.json.encode(manifest))
+        self._add(CONTROL_PLANE, control_plane)
+
+    def add_page(self, keys: Iterable[KeyValue]) -> None:
+        """Add the next keys, which follow the previous ones in key order."""
+        self._pages += 1
+        self._add(_page_name(self._pages), pb.RangeResponse(kvs=keys).SerializeToString())
+
+    def finish(self, leases: Leases) -> None:
+        """Complete the archive. The file stays open."""
+        self._add(LEASES, msgspec.json.encode(leases))
+        self._add(SUMS, b"".join(self._sums))
+        self._gzip.write(bytes(2 * BLOCK_BYTES))
+        self._gzip.close()
+
+    def close(self) -> None:
+        """Release the compressor. Without `finish`, the archive is incomplete."""
+        self._gzip.close()
+
+    def _add(self, name: str, content: bytes) -> None:
+        if len(content) > FILE_BYTES_MAX:
+            raise ClusterError(f"cannot back up {name}: it is over {FILE_BYTES_MAX >> 20} MiB")
+        info = tarfile.TarInfo(name)
+        info.size, info.mode, info.mtime = len(content), 0o600, self._time_s
+        for piece in (info.tobuf(tarfile.USTAR_FORMAT), content, bytes(-info.size % BLOCK_BYTES)):
+            self._gzip.write(piece)
+        self._sums.append(_sum(name, content))
+
+
+def verify(file: IO[bytes], name: str) -> None:
+    """Check a whole archive, one page at a time. Raises ClusterError, which calls it `name`."""
+    _read(file, name, keeps_keys=False)
+
+
+def read(file: IO[bytes], name: str) -> Backup:
+    """Verify an archive, then load it. Raises ClusterError, which calls it `name`."""
+    verify(file, name)
+    return _read(file, name, keeps_keys=True)
+
+
+def _read(file: IO[bytes], name: str, *, keeps_keys: bool) -> Backup:
+    file.seek(0)
+    start = file.read(len(SNAPSHOT_MAGIC))
+    file.seek(0)
+    try:
+        if start == SNAPSHOT_MAGIC:
+            raise _Invalid(
+                "this is a store snapshot, not a backup archive; restore it with"
+                " `pybernetes-store snapshot restore`"
+            )
+        if not start.startswith(GZIP_MAGIC):  # some browsers decompress what they download
+            return _parse(_files(file), keeps_keys=keeps_keys)
+        with gzip.GzipFile("", "rb", fileobj=file) as plain:
+            return _parse(_files(plain), keeps_keys=keeps_keys)
+    except _Invalid as error:
+        raise ClusterError(f"{name}: {error}") from None
+    except EOFError:
+        raise ClusterError(f"{name}: the archive is truncated") from None
+    except (gzip.BadGzipFile, zlib.error) as error:
+        raise ClusterError(f"{name}: the archive is damaged: {error}") from None
+
+
+def _files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]]:
+    """Yield the files before SHA256SUMS, then check that one and the end of the archive.
+
+    `tarfile.open` is not used: it reads extension headers of any size into memory.
+    """
+    sums: list[bytes] = []
+    left = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // MEMORY_SHARE
+    while True:
+        info = _header(stream.read(BLOCK_BYTES), is_first=not sums)
+        if (left := left - info.size - BLOCK_BYTES) < 0:
+            raise _Invalid("the archive is too large for this machine's memory")
+        content, padding = stream.read(info.size), stream.read(-info.size % BLOCK_BYTES)
+        if len(content) < info.size:
+            raise EOFError
+        if any(padding):
+            raise _Invalid(f"the archive is damaged after {info.name!r}")
+        if info.name == SUMS:
+            break
+        sums.append(_sum(info.name, content))
+        yield info.name, content
+    if content != b"".join(sums):
+        raise _Invalid(f"the archive is damaged: its files do not match {SUMS}")
+    end = stream.read(2 * tarfile.RECORDSIZE)  # reaching the end makes gzip check its CRC
+    if len(end) < 2 * BLOCK_BYTES:
+        raise EOFError
+    if any(end) or stream.read(1):
+        raise _Invalid(f"the archive has unexpected data after {SUMS}")
+
+
+def _header(block: bytes, *, is_first: bool) -> tarfile.TarInfo:
+    foreign = "this is not an archive of `pybernetes backup`"
+    try:
+        info = tarfile.TarInfo.frombuf(block, "utf-8", "replace")
+    except tarfile.HeaderError:
+        if is_first:
+            raise _Invalid(foreign if block else "the file is empty") from None
+        if len(block) < BLOCK_BYTES or not any(block):
+            raise EOFError from None
+        raise _Invalid("the archive is damaged: invalid tar header") from None
+    if is_first and info.name != MANIFEST:
+        raise _Invalid(f"{foreign}: it starts with {info.name!r}, not {MANIFEST}")
+    if info.type != tarfile.REGTYPE:
+        raise _Invalid(f"{info.name!r} in the archive is not a regular file")
+    if not 0 <= info.size <= FILE_BYTES_MAX:
+        raise _Invalid(f"{info.name!r} in the archive is over {FILE_BYTES_MAX >> 20} MiB")
+    return info
+
+
+def _parse(files: Iterator[tuple[str, bytes]], *, keeps_keys: bool) -> Backup:
+    manifest = _manifest(next(files)[1])
+    name, control_plane = next(files, (SUMS, b""))
+    _expect(name, CONTROL_PLANE)
+    keys: list[KeyValue] = []
+    used: set[int] = set()
+    last, pages = b"", 0
+    name, content = next(files, (SUMS, b""))
+    while name == _page_name(pages + 1):
+        page = _page(name, content, last)
+        last, pages = page[-1].key, pages + 1
+        used.update(each.lease for each in page if each.lease)
+        if keeps_keys:
+            keys += page
+        name, content = next(files, (SUMS, b""))
+    _expect(name, LEASES if pages else _page_name(1))
+    leases = _decode(name, content, dict[int, int])
+    if leases.keys() != used or not all(0 <= ttl_s <= TTL_MAX_S for ttl_s in leases.values()):
+        raise _Invalid(f"the archive is damaged: {LEASES} does not match the keys")
+    _expect(next(files, (SUMS, b""))[0], SUMS)
+    return Backup(manifest, control_plane, keys, leases)
+
+
+def _manifest(content: bytes) -> Manifest:
+    found = _decode(MANIFEST, content, _Version)
+    if found.format != FORMAT:
+        raise _Invalid(
+            f"the archive has format {found.format}, from pybernetes {found.version!r}; this"
+            f" version reads format {FORMAT}: upgrade pybernetes"
+        )
+    manifest = _decode(MANIFEST, content, Manifest)
+    if not (manifest.version + manifest.time + manifest.machine).isprintable():
+        raise _Invalid(f"the archive is damaged: {MANIFEST} has control characters")
+    return manifest
+
+
+def _page(name: str, content: bytes, last: bytes) -> list[KeyValue]:
+    try:
+        page = list(pb.RangeResponse.FromString(content).kvs)
+    except DecodeError:
+        page = []
+    for each in page:
+        if each.key <= last:
+            raise _Invalid(f"the archive is damaged: the keys of {name} are not in order")
+        last = each.key
+    if not page:
+        raise _Invalid(f"the archive is damaged: {name} is not a page of keys")
+    return page
+
+
+def _decode(name: str, content: bytes, kind: type[T]) -> T:
+    try:
+        return msgspec.json.decode(content, type=kind)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        raise _Invalid(f"the archive is damaged: {name}: {error}") from None
+
+
+def _expect(name: str, wanted: str) -> None:
+    if name != wanted:
+        raise _Invalid(f"the archive has {name!r} where {wanted} should be")
+
+
+def _page_name(number: int) -> str:
+    return f"store/{number:06d}.pb"
+
+
+def _sum(name: str, content: bytes) -> bytes:
+    return f"{sha256(content).hexdigest()}  {name}\n".encode()

@@ -1,0 +1,87 @@
+"""control-plane.json of an archive: the spec, CAs, keys and settings, and the roster."""
+
+import os
+from dataclasses import asdict, fields, replace
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from pybernetes.cluster import launch
+from pybernetes.cluster.plan import AUTHORITIES, SIGNING_KEY
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery.errors import BadRequest
+
+from .. import control_plane_files
+from ..control_plane_files import COPIES, SERVICES, Shared
+from ..machines import core, roster
+from ..machines.core import Machine, Machines
+
+NODE_SERVICES = ("nodeagent", "proxy")
+SIMULATED_CONFIG = f"{COPIES}/simulated_config"
+LOCAL = ("data_dir", "ports", "environment")
+"""Fields of ClusterSpec that mean nothing on another machine."""
+REQUIRED = (
+    *(str(Path("pki", each, name)) for each in AUTHORITIES for name in ("ca.crt", "ca.key")),
+    f"pki/{SIGNING_KEY}",
+)
+
+
+class _Content(msgspec.Struct, frozen=True):
+    spec: dict[str, Any]
+    settings: dict[str, Any]
+    environment: dict[str, str]
+    files: dict[str, bytes]
+    machines: dict[str, Machine] = {}
+
+
+def collect(spec: ClusterSpec) -> Shared:
+    """Read what an archive needs. Raises ClusterError or OSError.
+
+    `down` forgets the settings from the environment, so a stopped cluster takes this process's.
+    """
+    if not launch.exists(spec):
+        spec = replace(spec, environment={**spec.environment, **launch.settings_of(os.environ)})
+    shared = control_plane_files.collect(spec, (*SERVICES, *NODE_SERVICES))
+    if spec.simulated_config:
+        shared.files[SIMULATED_CONFIG] = Path(spec.simulated_config).read_bytes()
+    if missing := _missing(shared):
+        raise ClusterError(f"cannot back up the cluster: {spec.data_dir / missing[0]} is missing")
+    return shared
+
+
+def encode(spec: ClusterSpec, shared: Shared) -> bytes:
+    """Return the file's content."""
+    portable = {name: value for name, value in asdict(spec).items() if name not in LOCAL}
+    return msgspec.json.encode(
+        _Content(portable, **asdict(shared), machines=roster.saved_copy(spec))
+    )
+
+
+def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared, Machines]:
+    """Return the content, with the spec placed in `data_dir`. Raises ClusterError."""
+    types: dict[str, Any] = {it.name: it.type for it in fields(ClusterSpec) if it.name not in LOCAL}
+
+    def checked(values: dict[str, Any]) -> dict[str, Any]:
+        if unknown := sorted(values.keys() - types.keys()):
+            raise ClusterError(f"the archive has the setting {unknown[0]!r}: upgrade pybernetes")
+        return {name: msgspec.convert(value, types[name]) for name, value in values.items()}
+
+    try:
+        found = msgspec.json.decode(content, type=_Content)
+        spec = ClusterSpec(data_dir, **{**checked(found.spec), **checked(found.settings)})
+        for each in core.present(found.machines).values():
+            core.check_report(each.report, is_control_plane=each.is_control_plane)
+    except (msgspec.DecodeError, UnicodeError, RecursionError, BadRequest) as error:
+        raise ClusterError(f"the archive's settings are invalid: {error}") from None
+    shared = Shared(found.settings, found.environment, found.files)
+    control_plane_files.check(shared)
+    if any("=" in name or "\0" in name + value for name, value in found.environment.items()):
+        raise ClusterError("the archive's settings are invalid: not an environment variable")
+    if missing := _missing(shared):
+        raise ClusterError(f"the archive lacks {missing[0]}")
+    return spec, shared, found.machines
+
+
+def _missing(shared: Shared) -> list[str]:
+    return [name for name in REQUIRED if name not in shared.files]

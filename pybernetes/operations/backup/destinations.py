@@ -1,0 +1,99 @@
+"""Where archives are kept: a directory, or a prefix in an S3 bucket."""
+
+import os
+import stat
+import tempfile
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+from typing import IO, Protocol
+
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.component.files import sync_directory
+
+from .settings import S3
+
+SUFFIX = ".tar.gz"
+SUFFIXES = (SUFFIX, ".tgz")
+PARTIAL = ".partial"
+
+
+class Destination(Protocol):
+    """A flat collection of archives. Its methods raise ClusterError or OSError."""
+
+    def url(self, name: str) -> str:
+        """Return what `pybernetes restore` takes to read an archive."""
+
+    def create(self, name: str) -> AbstractContextManager[IO[bytes]]:
+        """Return a file that becomes a private archive if the block ends without an error."""
+
+    def open(self, name: str) -> AbstractContextManager[IO[bytes]]:
+        """Return an archive as a seekable file."""
+
+    def names(self, prefix: str) -> list[str]:
+        """Return the names that start with a prefix, sorted."""
+
+    def delete(self, name: str) -> None:
+        """Delete an archive, if it exists."""
+
+
+class Directory:
+    """A directory, which is created if necessary."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def url(self, name: str) -> str:
+        """Return an archive's path."""
+        return str(self._path / name)
+
+    @contextmanager
+    def create(self, name: str) -> Iterator[IO[bytes]]:
+        """Write to a temporary file, and rename it once it is durable."""
+        path = self._path / name
+        if path.exists() and not path.is_file():
+            raise ClusterError(f"{path} is not a regular file")
+        self._path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        descriptor, partial = tempfile.mkstemp(PARTIAL, f"{name}.", self._path)
+        try:
+            with open(descriptor, "w+b") as file:
+                yield file
+                file.flush()
+                os.fsync(descriptor)
+            os.replace(partial, path)
+        finally:
+            Path(partial).unlink(missing_ok=True)
+        sync_directory(self._path)
+
+    def open(self, name: str) -> IO[bytes]:
+        """Open an archive."""
+        path = self._path / name
+        if not stat.S_ISREG(path.stat().st_mode):
+            raise ClusterError(f"{path} is not a regular file; name one archive")
+        return path.open("rb")
+
+    def names(self, prefix: str) -> list[str]:
+        """Return the names that start with a prefix, including files of interrupted backups."""
+        return sorted(name for name in os.listdir(self._path) if name.startswith(prefix))
+
+    def delete(self, name: str) -> None:
+        """Delete a file."""
+        (self._path / name).unlink(missing_ok=True)
+
+
+def destination(location: str, scratch: Path | None = None) -> Destination:
+    """Return a directory or s3://BUCKET/PREFIX. Transfers use temporary files in `scratch`."""
+    if location.startswith(S3):
+        from .s3 import Bucket
+
+        return Bucket(location, scratch)
+    return Directory(Path(location))
+
+
+def split(location: str) -> tuple[str, str]:
+    """Return the directory or prefix of an archive's location, and its name."""
+    if location.startswith(S3):
+        bucket, _, key = location.removeprefix(S3).partition("/")
+        prefix, _, name = key.rpartition("/")
+        return f"{S3}{bucket}/{prefix}", name
+    return os.path.split(location)

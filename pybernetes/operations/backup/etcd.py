@@ -1,0 +1,168 @@
+"""Reads and writes all keys through the etcd API, on our store or on etcd."""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager
+from itertools import groupby
+
+import grpc
+
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.component.rpc_channel import dial
+from pybernetes.component.tls import TlsFiles
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.rpc.etcd import rpc_pb2 as pb
+from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
+from pybernetes.rpc.etcd.kv_pb2 import KeyValue
+
+from .archive import Leases
+
+EVERYTHING = (b"\0", b"\0")
+REGISTRY = (b"/registry/", b"/registry0")
+"""The API server's keys. An external etcd may have others, which are not the cluster's."""
+LOADING = b"/pybernetes/restore"
+"""Holds the ID of the restore that loads an etcd, which may then be run again."""
+
+PROBE_S = 5.0
+"""Longer than an election."""
+CALL_S = 60.0
+PAGE_KEYS = 512
+SHRINK = 8
+"""A page that exceeds the message size limit is read again with this many times fewer keys."""
+TXN_KEYS, TXN_BYTES = 100, 1 << 20
+"""Below etcd's default limits of 128 operations and 1.5 MiB."""
+TTL_MIN_S = 2
+
+
+class Unavailable(ClusterError):
+    """No server responds to a linearizable read."""
+
+
+@dataclass(frozen=True, slots=True)
+class Servers:
+    """How to reach a store."""
+
+    addresses: tuple[str, ...]
+    tls: TlsFiles | None
+
+
+class Connection:
+    """To one server that is part of a quorum."""
+
+    def __init__(self, channel: grpc.aio.Channel, revision: int) -> None:
+        self._kv = pb_grpc.KVStub(channel)
+        self._leases = pb_grpc.LeaseStub(channel)
+        self.revision = revision
+        """Includes every write that was acknowledged before the connection was made."""
+
+    async def pages(self, keys: tuple[bytes, bytes]) -> AsyncIterator[Sequence[KeyValue]]:
+        """Yield a range of keys as of `revision`, in order."""
+        (start, end), limit = keys, PAGE_KEYS
+        while True:
+            request = pb.RangeRequest(key=start, range_end=end, limit=limit, revision=self.revision)
+            try:
+                page = await self._kv.Range(request, timeout=CALL_S)
+            except grpc.RpcError as error:
+                if error.code() != grpc.StatusCode.RESOURCE_EXHAUSTED or limit == 1:
+                    raise
+                limit = max(1, limit // SHRINK)
+                continue
+            if page.kvs:
+                yield page.kvs
+            if not page.more:
+                return
+            start = page.kvs[-1].key + b"\0"
+
+    async def time_to_live(self, ids: Iterable[int]) -> Leases:
+        """Return the seconds that leases have left; 0 for those that have expired."""
+        found = {}
+        for id in ids:
+            request = pb.LeaseTimeToLiveRequest(ID=id)
+            found[id] = max(0, (await self._leases.LeaseTimeToLive(request, timeout=CALL_S)).TTL)
+        return found
+
+    async def count(self, keys: tuple[bytes, bytes]) -> int:
+        """Return the number of keys in a range."""
+        request = pb.RangeRequest(key=keys[0], range_end=keys[1], count_only=True)
+        return int((await self._kv.Range(request, timeout=CALL_S)).count)
+
+    async def require_empty(self, restore_id: str) -> None:
+        """Raise ClusterError if there are keys, unless the restore with this ID wrote them."""
+        marker = await self._kv.Range(pb.RangeRequest(key=LOADING), timeout=CALL_S)
+        if [each.value for each in marker.kvs] == [restore_id.encode()]:
+            return
+        if count := await self.count(EVERYTHING):
+            raise ClusterError(
+                f"--etcd-servers: this etcd is not empty (keys: {count}); a backup is restored only"
+                " into an empty one"
+            )
+
+    async def load(self, restore_id: str, keys: Sequence[KeyValue], leases: Leases) -> None:
+        """Write keys and leases into an empty etcd, or over an earlier attempt of this restore."""
+        await self.require_empty(restore_id)
+        await self._kv.Put(pb.PutRequest(key=LOADING, value=restore_id.encode()), timeout=CALL_S)
+        for start, end in ((b"\0", LOADING), (LOADING + b"\0", b"\0")):
+            request = pb.DeleteRangeRequest(key=start, range_end=end)
+            await self._kv.DeleteRange(request, timeout=CALL_S)
+        ordered = sorted(keys, key=lambda each: (each.lease, each.mod_revision))
+        for old, group in groupby(ordered, key=lambda each: each.lease):
+            lease = old and await self._grant(leases[old])
+            try:
+                for puts in _transactions(group, lease):
+                    await self._kv.Txn(pb.TxnRequest(success=puts), timeout=CALL_S)
+            except grpc.RpcError as error:
+                has_expired = lease and error.code() == grpc.StatusCode.NOT_FOUND
+                if not has_expired:  # the remaining keys of an expired lease are due for deletion
+                    raise
+
+    async def _grant(self, ttl_s: int) -> int:
+        request = pb.LeaseGrantRequest(TTL=max(ttl_s, TTL_MIN_S))
+        return int((await self._leases.LeaseGrant(request, timeout=CALL_S)).ID)
+
+
+def _transactions(keys: Iterable[KeyValue], lease: int) -> Iterator[list[pb.RequestOp]]:
+    puts: list[pb.RequestOp] = []
+    size = 0
+    for each in keys:
+        added = len(each.key) + len(each.value)
+        if puts and (len(puts) == TXN_KEYS or size + added > TXN_BYTES):
+            yield puts
+            puts, size = [], 0
+        put = pb.PutRequest(key=each.key, value=each.value, lease=lease)
+        puts.append(pb.RequestOp(request_put=put))
+        size += added
+    yield puts
+
+
+@asynccontextmanager
+async def connect(servers: Servers) -> AsyncIterator[Connection]:
+    """Connect to the first server that has a quorum. Raises Unavailable, or ClusterError later."""
+    failures = []
+    for address in servers.addresses:
+        async with dial(address, servers.tls, keepalive=False) as channel:
+            try:
+                request = pb.RangeRequest(key=REGISTRY[0])
+                found = await pb_grpc.KVStub(channel).Range(request, timeout=PROBE_S)
+            except grpc.RpcError as error:
+                failures.append(f"{address}: {error.details()}")
+                continue
+            try:
+                yield Connection(channel, found.header.revision)
+            except grpc.RpcError as error:
+                raise ClusterError(f"the store at {address}: {error.details()}") from None
+            return
+    raise Unavailable(f"the store does not respond, or has no quorum: {'; '.join(failures)}")
+
+
+def has_quorum(servers: Servers) -> bool:
+    """Return whether a server responds to a linearizable read."""
+
+    async def probe() -> None:
+        async with connect(servers):
+            pass
+
+    try:
+        asyncio.run(probe())
+    except Unavailable:
+        return False
+    return True

@@ -1,0 +1,71 @@
+"""Looks at a cluster's other control-plane machines before a restore, recovery or restart."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
+from pybernetes.rpc.machines import v1_pb2 as pb
+
+from ..machines import client as calls
+from ..machines import core, local
+from ..machines.core import Machines
+
+CONNECT_TIMEOUT_S = 2.0
+
+
+def servers(spec: ClusterSpec, *rosters: Machines) -> dict[str, str]:
+    """Return the names of the other control-plane machines, by their Machines service."""
+    return {
+        f"{each.report.address}:{each.report.port}": each.name
+        for machines in rosters
+        for each in core.present(machines).values()
+        if each.is_control_plane and each.report.address != spec.api_address
+    }
+
+
+def describe(found: Mapping[str, str]) -> str:
+    """Return some of `servers` as text."""
+    return ", ".join(f"{name} ({server.partition(':')[0]})" for server, name in found.items())
+
+
+def responding(found: Mapping[str, str]) -> dict[str, str]:
+    """Return those that accept a connection. No TLS: their CA may be newer than the backup's."""
+
+    async def responds(server: str) -> bool:
+        host, _, port = server.partition(":")
+        try:
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                _, writer = await asyncio.open_connection(host, int(port))
+        except OSError:  # also a timeout
+            return False
+        writer.close()
+        return True
+
+    return asyncio.run(_matching(found, responds))
+
+
+def with_quorum(spec: ClusterSpec, found: Mapping[str, str]) -> dict[str, str]:
+    """Return those whose own store member serves a linearizable read, so has caught up."""
+
+    async def has_quorum(server: str) -> bool:
+        request = pb.ListMachinesRequest(secret=local.secret(spec))
+        async with calls.connect(server, spec.pki / calls.CA) as client:
+            try:
+                await client.call(client.stub.List, request, 0)
+            except ApiError as error:  # it takes a quorum to find that we were removed
+                return not isinstance(error, Unavailable | Timeout)
+        return True
+
+    return asyncio.run(_matching(responding(found), has_quorum))
+
+
+async def _matching(
+    found: Mapping[str, str], test: Callable[[str], Awaitable[bool]]
+) -> dict[str, str]:
+    async def run(server: str) -> bool:
+        return await test(server)
+
+    async with asyncio.TaskGroup() as tasks:
+        results = {server: tasks.create_task(run(server)) for server in found}
+    return {server: name for server, name in found.items() if results[server].result()}

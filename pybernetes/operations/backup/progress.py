@@ -1,0 +1,52 @@
+"""The record of a restore that has not finished, which keeps a half-restored cluster down."""
+
+import json
+import shlex
+from dataclasses import asdict
+from pathlib import Path
+
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.component.files import replace_file
+from pybernetes.machinery.dataclass import dataclass
+
+FILE = "restore.partial"
+"""With this suffix, a directory that has nothing else still counts as empty."""
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """The record."""
+
+    id: str
+    archive: str
+    is_replacing: bool = False
+    """Whether the data directory has been changed."""
+    is_recovery: bool = False
+    is_copy: bool = False
+
+
+def read(data_dir: Path) -> Progress | None:
+    """Return the record, if there is one."""
+    try:
+        return Progress(**json.loads((data_dir / FILE).read_bytes()))
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except (ValueError, TypeError):  # damaged, so assume the worst
+        return Progress("", "ARCHIVE", is_replacing=True)
+
+
+def write(data_dir: Path, progress: Progress) -> None:
+    """Replace the record. Raises OSError."""
+    replace_file(data_dir / FILE, json.dumps(asdict(progress)).encode())
+
+
+def refuse_half_restored(data_dir: Path) -> None:
+    """Raise ClusterError if a restore has changed the data directory and not finished."""
+    found = read(data_dir)
+    if found is not None and found.is_replacing:
+        command = "recover" if found.is_recovery else f"restore {shlex.quote(found.archive)}"
+        command += " --copy" * found.is_copy
+        raise ClusterError(
+            f"{data_dir}: a restore is running or was interrupted; run `pybernetes {command}`"
+            " again, with the same flags"
+        )

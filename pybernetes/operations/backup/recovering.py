@@ -1,0 +1,99 @@
+"""`pybernetes recover`: a new store from one survivor's data, like etcd's --force-new-cluster."""
+
+import secrets
+import shutil
+import sys
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.files import sync_directory
+from pybernetes.machinery import timestamps
+from pybernetes.services.store.offline import Replayed
+
+from ..machines import local, roster
+from ..systemd import service as systemd
+from . import etcd, former, progress, replacing, restoring, saving, stores, takeover
+from .destinations import SUFFIX, Directory
+from .progress import Progress
+
+ARCHIVE = f"survivor{SUFFIX}"
+
+
+def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
+    """Replace the store; return the cluster, whose services are stopped. Raises ClusterError."""
+    local.require_member(replace(spec, fenced_by=""))
+    if spec.etcd_servers:
+        raise ClusterError(
+            "the store is an external etcd: recover it with its own tools, or restore a backup"
+        )
+    with replacing.exclusive(spec.data_dir):
+        run = progress.read(spec.data_dir)
+        if run is None or not run.is_recovery:
+            progress.refuse_half_restored(spec.data_dir)
+            run = _begin(spec, is_confirmed=is_confirmed)
+        backup = restoring.read(run.archive, None)
+        kept = Path(run.archive).parent
+        if any(kept.glob("store-*")):  # by an interrupted run
+            kept = replacing.new_directory(spec.data_dir)
+        shutil.copy(spec.data_dir / "cluster.json", kept)
+        replacing.set_aside(spec.data_dir, kept)
+        spec = takeover.new_epoch(spec, (spec,), SystemClock().now().timestamp())
+        save(spec)
+        keys = takeover.kept_keys(backup.keys, spec, is_copy=False)
+        replacing.write_store(spec, replace(backup, keys=keys))
+        replacing.finish(spec)
+    print(f"Recovered. The previous store data is kept in {kept}")
+    if others := _others(spec):
+        print(replacing.rejoin_advice(spec, former.describe(others)))
+    return spec
+
+
+def _begin(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
+    """Ask, stop the services, and save the survivor's data as an archive."""
+    _refuse_quorum(spec)
+    print(_summary(spec, saving.read_offline(spec)), flush=True)
+    if not is_confirmed:
+        _confirm()
+        _refuse_quorum(spec)
+    replacing.stop_control_plane(spec)
+    systemd.stop(spec.data_dir)  # it has no supervisor now, so the pods keep running
+    target = Directory(replacing.new_directory(spec.data_dir))
+    saving.save(spec, target, ARCHIVE, saving.read_offline(spec, warns=False).state)
+    run = Progress(secrets.token_hex(16), target.url(ARCHIVE), is_replacing=True, is_recovery=True)
+    progress.write(spec.data_dir, run)
+    sync_directory(spec.data_dir)
+    return run
+
+
+def _refuse_quorum(spec: ClusterSpec) -> None:
+    if etcd.has_quorum(stores.servers(spec)):
+        raise ClusterError("the store has a quorum: there is nothing to recover")
+    restored = {spec.fenced_by: "the restored machine"} if spec.fenced_by else {}
+    if found := former.with_quorum(spec, {**restored, **_others(spec)}):
+        raise ClusterError(
+            f"the store has a quorum without this machine, at {former.describe(found)}: there is"
+            " nothing to recover; see `pybernetes status` here and there"
+        )
+
+
+def _others(spec: ClusterSpec) -> dict[str, str]:
+    return former.servers(spec, roster.saved_copy(spec))
+
+
+def _summary(spec: ClusterSpec, found: Replayed) -> str:
+    written = timestamps.format(datetime.fromtimestamp(found.written_s, UTC))
+    dropped = former.describe(_others(spec)) or "none on other machines"
+    return (
+        f"This machine's store data ends at revision {found.state.mvcc.revision}, last written"
+        f" {written}.\nMembers that are dropped: {dropped}.\nWrites that only other members"
+        " received are lost. Writes that were never acknowledged may take effect."
+    )
+
+
+def _confirm() -> None:
+    print("Recover from this data? Type yes: ", end="", flush=True)
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+        raise ClusterError("not confirmed, so nothing has changed; --yes confirms")

@@ -1,0 +1,108 @@
+"""Steps of `restore`, `recover` and rejoining. Nothing is deleted, and each can be repeated."""
+
+import asyncio
+import fcntl
+import os
+import secrets
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from pybernetes.cluster import launch, plan, run_dir
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.files import sync_directory
+from pybernetes.services.store import backups
+from pybernetes.services.store.disk import DiskFailed
+
+from ..machines import local
+from ..systemd import service as systemd
+from . import progress, stores
+from .archive import Backup
+
+REVISION_BUMP_MIN = 1_000_000
+
+
+def first_revision(backup_revision: int, now_s: float) -> int:
+    """Return a revision above all that clients have seen: the time in microseconds.
+
+    A fixed bump would repeat revisions when an archive is restored twice, or after a later one.
+    """
+    return max(backup_revision + REVISION_BUMP_MIN, int(now_s * 1e6))
+
+
+@contextmanager
+def exclusive(data_dir: Path) -> Iterator[None]:
+    """Keep other restores and the systemd service out of a data directory. Raises ClusterError."""
+    wait = 0 if systemd.find(data_dir) else fcntl.LOCK_NB  # a starting service holds it briefly
+    lock = os.open(data_dir, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | wait)
+        except BlockingIOError:
+            raise ClusterError(f"{data_dir}: another restore is running") from None
+        yield
+    finally:
+        os.close(lock)
+
+
+def stop_control_plane(spec: ClusterSpec) -> None:
+    """Kill the supervisor and the control plane. Pods keep running, and `up` replaces the rest."""
+    if (supervisor := run_dir.locked_by(spec.run)) is not None:
+        launch.hand_over(spec, supervisor)
+        run_dir.end([supervisor], 0)  # on SIGTERM it would stop the pods
+    local.kill_control_plane(spec, plan.MACHINE)
+
+
+def new_directory(data_dir: Path) -> Path:
+    """Create a directory for what is replaced."""
+    return Path(tempfile.mkdtemp("", f"replaced.{SystemClock().now():%Y%m%dT%H%M%SZ}.", data_dir))
+
+
+def set_aside(data_dir: Path, kept: Path, names: Iterable[str] = ()) -> None:
+    """Move the store's data and other entries of a data directory to `kept`. Raises OSError."""
+    for path in (*sorted(data_dir.glob("store-*")), *(data_dir / name for name in names)):
+        if os.path.lexists(path):
+            path.rename(kept / path.name)
+    sync_directory(kept)
+
+
+def write_store(spec: ClusterSpec, backup: Backup) -> None:
+    """Create this machine's members of a new store, with the backup's keys."""
+    members = stores.members(spec)
+    if not members:
+        return
+    ordered = sorted(backup.keys, key=lambda each: each.mod_revision)
+    revision = first_revision(backup.manifest.revision, SystemClock().now().timestamp())
+    keys = ((each.key, each.value, each.lease) for each in ordered)
+    state = backups.state_of(keys, backup.leases, revision)
+    token = secrets.token_hex(8)  # a new cluster ID, so that former members cannot take part
+    for each in members:
+        wanted = backups.Restore(
+            name=each.name, members=each.peers, data_dir=each.directory, is_tls=True
+        )
+        try:
+            asyncio.run(backups.write_member(state, wanted, token))
+        except DiskFailed as error:
+            raise ClusterError(f"{error}; make room and run the command again") from None
+
+
+def finish(spec: ClusterSpec) -> None:
+    """Forget the former servers, make the new files durable, and allow the cluster to start."""
+    for file in (spec.api_servers_file, local.servers_file(spec)):
+        file.unlink(missing_ok=True)
+    for directory, _, _ in os.walk(spec.pki):
+        sync_directory(Path(directory))
+    sync_directory(spec.data_dir)
+    (spec.data_dir / progress.FILE).unlink()
+    sync_directory(spec.data_dir)
+
+
+def rejoin_advice(spec: ClusterSpec, others: str) -> str:
+    """Return what happens to the other machines."""
+    return (
+        f"This is now the only control-plane machine. These stop their control planes once it"
+        f" reaches them: {others}. To rejoin, run on each:\n\n"
+        f"  {local.rejoin_command(local.own_server(spec))}\n"
+    )

@@ -1,0 +1,231 @@
+"""`pybernetes restore`: checks an archive and the machine, then replaces the data directory."""
+
+import asyncio
+import os
+import secrets
+import shutil
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from pybernetes.cluster import launch, networks, ports, preflight, run_dir
+from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec, load, save, validate
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.config import environment_prefix
+from pybernetes.component.files import sync_directory
+from pybernetes.component.rpc_pair import VARIABLE
+from pybernetes.machinery.dataclass import dataclass
+
+from .. import control_plane_files, external_etcd
+from ..control_plane_files import COPIES, Shared
+from ..machines import local, roster
+from ..machines.core import Machines
+from ..systemd import service as systemd
+from . import (
+    archive,
+    control_plane,
+    destinations,
+    etcd,
+    former,
+    history,
+    progress,
+    replacing,
+    retention,
+    settings,
+    stores,
+    takeover,
+)
+from .archive import Backup
+from .destinations import PARTIAL
+from .progress import Progress
+
+ETCD_PKI = f"pki/{EXTERNAL_ETCD}/"
+REPLACED = (
+    *("pki", COPIES, "kubeconfig", f"run/{launch.FILE}", history.FILE, retention.ID_FILE),
+    *(local.ROSTER, local.JOINING, local.REMOVED),
+)
+"""Set aside with the store. A new backup ID keeps retention away from earlier archives."""
+NODE_VARIABLES = tuple(environment_prefix(f"pybernetes-{it}") for it in control_plane.NODE_SERVICES)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Request:
+    """The arguments of `restore`."""
+
+    location: str
+    name: str
+    given: Mapping[str, Any]
+    """Fields of ClusterSpec."""
+    etcd_files: Mapping[str, Path]
+    replaces: bool
+    is_copy: bool
+
+
+def restore(directory: Path, request: Request) -> ClusterSpec:
+    """Restore an archive; return the cluster, not yet started. Raises ClusterError, OSError."""
+    old = load(directory)
+    if old is not None:
+        _refuse_running(old)
+    backup = read(request.location, old)
+    original, shared, machines = control_plane.decode(backup.control_plane, directory)
+    spec = takeover.restored_spec(replace(original, name=request.name), old, request.given)
+    if request.is_copy:
+        spec = replace(spec, backup_to="", cluster_id=spec.cluster_id and local.new_cluster_id())
+    if spec.machine:
+        spec = _as_machine(spec, original, old, machines, request)
+    spec = takeover.new_epoch(spec, (original, old or original), SystemClock().now().timestamp())
+    spec = _checked(replace(spec, store_member=spec.machine))
+    shared = _shared(shared, spec, original, request)
+    others = former.servers(spec, machines, roster.saved_copy(old) if old else {})
+    if not (request.is_copy or request.replaces):
+        _refuse_responding(others)
+    print(f"Verified the backup of {backup.manifest.time}: {len(backup.keys)} keys.", flush=True)
+    backup = replace(backup, keys=takeover.kept_keys(backup.keys, spec, is_copy=request.is_copy))
+    with replacing.exclusive(directory):
+        if old is not None:
+            _refuse_running(old)
+        systemd.stop(directory)  # until `up` has given it the backup's settings
+        spec = _write(spec, old, shared, backup, request)
+    if request.is_copy:
+        print("This copy has new CAs and keys, and knows no other machine.")
+    elif others:
+        print(replacing.rejoin_advice(spec, former.describe(others)))
+    if original.etcd_servers and not spec.etcd_servers:
+        print("The cluster now uses the built-in store, not etcd.")
+    if original.backup_to and not spec.backup_to:
+        print("The backup schedule is not restored; set it with `pybernetes up --backup-to`.")
+    return spec
+
+
+def read(location: str, spec: ClusterSpec | None) -> Backup:
+    """Verify and load an archive, with the S3 credentials of `spec` if this process has none."""
+    if spec is not None:
+        settings.default_to_saved_credentials(spec)
+    place, name = destinations.split(location)
+    if not name:
+        raise ClusterError(f"{location}: name one archive")
+    with destinations.destination(place).open(name) as file:
+        return archive.read(file, location)
+
+
+def _as_machine(
+    spec: ClusterSpec,
+    original: ClusterSpec,
+    old: ClusterSpec | None,
+    machines: Machines,
+    request: Request,
+) -> ClusterSpec:
+    """Choose the address, name and subnet of a multi-machine cluster's restored machine."""
+    before = old if old is not None and old.machine else None
+    if before is None:
+        spec = replace(spec, ports={})
+        if "api_address" not in request.given and not _is_local(spec):
+            spec = replace(spec, api_address=local.default_address())
+    name = request.given.get("machine", before.machine if before else "")
+    subnet = before.first_subnet if before else 0
+    machines = machines or {"": takeover.only_machine(original)}
+    spec = takeover.as_machine(spec, machines, name, local.default_name(), subnet)
+    is_same = (spec.machine, spec.api_address) == (original.machine, original.api_address)
+    return replace(spec, provider_id=original.provider_id) if is_same and not before else spec
+
+
+def _is_local(spec: ClusterSpec) -> bool:
+    try:
+        preflight.check_address(spec, "--api-address")
+    except ClusterError:
+        return False
+    return not spec.api_address.startswith("127.")
+
+
+def _refuse_running(spec: ClusterSpec) -> None:
+    if run_dir.locked_by(spec.run) is not None or run_dir.living(spec.run):
+        raise ClusterError(
+            f"{spec.data_dir}: this cluster is running; stop it with `pybernetes down` first"
+        )
+
+
+def _refuse_responding(others: Mapping[str, str]) -> None:
+    if found := former.responding(others):
+        raise ClusterError(
+            f"control-plane machines of this cluster still respond: {former.describe(found)}."
+            " Nothing was changed. Add one of:\n"
+            "  --copy     for a drill: an independent copy, which never contacts them\n"
+            "  --replace  to stop their control planes, and put the backup in the cluster's place"
+        )
+
+
+def _checked(spec: ClusterSpec) -> ClusterSpec:
+    """Choose ports, and raise ClusterError if `up` would refuse to start the cluster here."""
+    validate(spec)
+    if spec.privileged and not preflight.is_privileged():
+        raise ClusterError("the backup is of a cluster that needs root; restore it as root")
+    for name in networks.FLAGS:
+        try:
+            networks.reserve(name, getattr(spec, name)).close()
+        except ClusterError:
+            raise ClusterError(
+                f"the backup's network {getattr(spec, name)} belongs to a running cluster (see"
+                " `pybernetes list`): stop that cluster, or restore on another machine"
+            ) from None
+    spec = replace(spec, ports=ports.choose(spec))
+    preflight.check(replace(spec, simulated_config=""))
+    return spec
+
+
+def _shared(shared: Shared, spec: ClusterSpec, original: ClusterSpec, request: Request) -> Shared:
+    """Return the files and variables to install: those that fit this machine and its store."""
+    dropped = "pki/" if request.is_copy else ETCD_PKI
+    files = {name: data for name, data in shared.files.items() if not name.startswith(dropped)}
+    content = external_etcd.check(spec, spec, request.etcd_files)
+    for name in external_etcd.FLAGS if spec.etcd_servers.startswith("https:") else ():
+        files[ETCD_PKI + name] = content.get(name) or (spec.etcd_pki / name).read_bytes()
+    variables = shared.environment
+    if original.machine not in ("", spec.machine):
+        variables = {k: v for k, v in variables.items() if not k.startswith(NODE_VARIABLES)}
+    # The spec already has the values of the other settings.
+    paths = {"scheduler_config": shared.settings.get("scheduler_config", "")}
+    return Shared(paths, variables, files)
+
+
+def _write(
+    spec: ClusterSpec, old: ClusterSpec | None, shared: Shared, backup: Backup, request: Request
+) -> ClusterSpec:
+    earlier = progress.read(spec.data_dir) or Progress(secrets.token_hex(16), request.location)
+    if spec.etcd_servers:
+        os.environ.setdefault(VARIABLE, spec.transport)  # ngh2 may not be installed
+        asyncio.run(_load_etcd(spec, shared, backup, earlier))
+    run = Progress(earlier.id, request.location, is_replacing=True, is_copy=request.is_copy)
+    progress.write(spec.data_dir, run)
+    sync_directory(spec.data_dir)
+    if old is not None:
+        _set_aside(old)
+    save(spec)  # first: a directory with other files but no cluster.json is refused
+    spec.pki.mkdir(exist_ok=True, mode=0o700)  # or `up` would take the cluster for a new one
+    spec = control_plane_files.install(spec, shared)
+    has_file = control_plane.SIMULATED_CONFIG in shared.files
+    file = spec.data_dir / control_plane.SIMULATED_CONFIG
+    spec = replace(spec, simulated_config=str(file) if has_file else "")
+    save(spec)
+    replacing.write_store(spec, backup)
+    replacing.finish(spec)
+    return spec
+
+
+def _set_aside(old: ClusterSpec) -> None:
+    _refuse_running(old)  # again: from now on `up` refuses to start it
+    kept = replacing.new_directory(old.data_dir)
+    shutil.copy(old.data_dir / "cluster.json", kept)
+    replacing.set_aside(old.data_dir, kept, REPLACED)
+    print(f"What the backup replaces is kept in {kept}")
+
+
+async def _load_etcd(spec: ClusterSpec, shared: Shared, backup: Backup, run: Progress) -> None:
+    """Load the external etcd. A failure leaves the data directory's cluster as it was."""
+    with TemporaryDirectory(PARTIAL, "etcd.", spec.data_dir) as scratch:
+        staged = control_plane_files.install(replace(spec, data_dir=Path(scratch)), shared)
+        async with etcd.connect(stores.servers(staged)) as store:
+            await store.require_empty(run.id)
+            progress.write(spec.data_dir, run)
+            await store.load(run.id, backup.keys, backup.leases)

@@ -1,0 +1,53 @@
+"""One scheduled backup, and the deletion of the archives that it makes unnecessary."""
+
+import re
+import secrets
+from collections.abc import Iterable
+
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.files import replace_file
+
+from . import history, saving, settings
+from .destinations import PARTIAL, SUFFIX, destination
+
+ID_FILE = "backup-id"
+"""Part of the name of this data directory's scheduled archives. No backup has it, so a restored
+copy of a cluster never deletes the original's archives."""
+ID_BYTES = 6
+
+
+def back_up_on_schedule(spec: ClusterSpec) -> bool:
+    """Write an archive to --backup-to, then delete old ones; record and return the result."""
+    try:
+        settings.use_saved_credentials(spec)
+        prefix = f"{saving.name_prefix(spec)}{_id(spec)}-"
+        target = destination(spec.backup_to, spec.data_dir)
+        name = saving.archive_name(prefix)
+        time = saving.save(spec, target, name).manifest.time
+        history.update(spec, time=time, destination=target.url(name))
+        for each in expired(target.names(prefix), prefix, name, spec.backup_keep):
+            target.delete(each)
+        history.update(spec, scheduled_time=time, scheduled_to=spec.backup_to, failing=False)
+    except (ClusterError, OSError) as error:
+        history.record_failure(spec, str(error))
+        return False
+    return True
+
+
+def expired(names: Iterable[str], prefix: str, newest: str, keep: int) -> list[str]:
+    """Return the scheduled archives beyond `keep`, and the files of interrupted backups.
+
+    `newest` was just written, and stays even if the clock was set back.
+    """
+    archive = rf"{re.escape(prefix)}\d{{8}}T\d{{6}}Z{re.escape(SUFFIX)}"
+    partial = rf"{archive}\.\w+{re.escape(PARTIAL)}"
+    others = sorted((name for name in names if name != newest), reverse=True)
+    complete = [name for name in others if re.fullmatch(archive, name)]
+    return complete[keep - 1 :] + [name for name in others if re.fullmatch(partial, name)]
+
+
+def _id(spec: ClusterSpec) -> str:
+    file = spec.data_dir / ID_FILE
+    if not file.exists():
+        replace_file(file, secrets.token_hex(ID_BYTES).encode())
+    return file.read_text().strip()

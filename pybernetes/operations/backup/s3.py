@@ -1,0 +1,95 @@
+"""Archives in S3 or a compatible service. The only module that imports boto3, an optional extra."""
+
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO
+
+from pybernetes.cluster.spec import ClusterError
+
+from .settings import MISSING_EXTRA, S3
+
+try:
+    import boto3
+    from boto3.exceptions import Boto3Error
+    from boto3.s3.transfer import TransferConfig
+    from botocore import exceptions
+    from botocore.config import Config
+except ImportError as error:
+    raise ClusterError(MISSING_EXTRA) from error
+
+CONFIG = Config(
+    connect_timeout=10,
+    read_timeout=60,
+    retries={"mode": "standard", "total_max_attempts": 3},
+    # Many S3-compatible services reject boto3's newer checksums, and archives have their own.
+    request_checksum_calculation="when_required",
+    response_checksum_validation="when_required",
+)
+TRANSFER = TransferConfig(use_threads=False, preferred_transfer_client="classic")
+
+
+class Bucket:
+    """The objects directly under a prefix. Credentials and endpoint come from AWS_* variables."""
+
+    def __init__(self, location: str, scratch: Path | None) -> None:
+        self._bucket, _, prefix = location.removeprefix(S3).partition("/")
+        self._prefix = f"{prefix.rstrip('/')}/" if prefix.strip("/") else ""
+        self._scratch = scratch
+        with self._errors(""):
+            self._client = boto3.Session().client("s3", config=CONFIG)
+
+    def url(self, name: str) -> str:
+        """Return an archive's s3:// URL."""
+        return f"{S3}{self._bucket}/{self._prefix}{name}"
+
+    @contextmanager
+    def create(self, name: str) -> Iterator[IO[bytes]]:
+        """Write to a temporary file, and upload it once it is complete."""
+        with tempfile.TemporaryFile(dir=self._scratch) as file:
+            yield file
+            file.seek(0)
+            with self._errors(name):
+                key = self._prefix + name
+                self._client.upload_fileobj(file, self._bucket, key, Config=TRANSFER)
+
+    @contextmanager
+    def open(self, name: str) -> Iterator[IO[bytes]]:
+        """Download an archive to a temporary file."""
+        with tempfile.TemporaryFile(dir=self._scratch) as file:
+            with self._errors(name):
+                key = self._prefix + name
+                self._client.download_fileobj(self._bucket, key, file, Config=TRANSFER)
+            yield file
+
+    def names(self, prefix: str) -> list[str]:
+        """Return the names that start with a prefix."""
+        with self._errors(""):
+            pages = self._client.get_paginator("list_objects_v2").paginate(
+                Bucket=self._bucket, Prefix=self._prefix + prefix, Delimiter="/"
+            )
+            keys = [each["Key"] for page in pages for each in page.get("Contents", ())]
+        return sorted(key.removeprefix(self._prefix) for key in keys)
+
+    def delete(self, name: str) -> None:
+        """Delete an object."""
+        with self._errors(name):
+            self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name)
+
+    @contextmanager
+    def _errors(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except exceptions.NoCredentialsError:
+            raise ClusterError(
+                f"{self.url(name)}: no credentials: set AWS_ACCESS_KEY_ID and"
+                " AWS_SECRET_ACCESS_KEY, or create ~/.aws/credentials"
+            ) from None
+        except exceptions.HTTPClientError as error:  # its text may quote the request's headers
+            raise ClusterError(
+                f"{self.url(name)}: the request failed ({type(error).__name__}); check the network,"
+                " and that no AWS_* variable contains a line break"
+            ) from None
+        except (exceptions.BotoCoreError, exceptions.ClientError, Boto3Error, ValueError) as error:
+            raise ClusterError(f"{self.url(name)}: {error}") from None

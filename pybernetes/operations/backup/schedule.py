@@ -1,0 +1,84 @@
+"""Scheduled backups: the supervisor forks a process whenever one is due."""
+
+import os
+import signal
+import time
+from collections.abc import Callable
+
+from pybernetes.cluster import forks
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.component.clock import SystemClock
+
+from . import history
+
+RETRY_MAX_S = 300.0
+"""After a failure; the interval if that is shorter."""
+DURATION_MAX_S = 3_600
+"""A backup that takes longer, such as to a hung network file system, is killed."""
+START_S = 60.0
+"""How long a backup waits for a cluster that starts. After that it is tried, and may fail."""
+NICE = 10
+FAILED = 3
+"""The exit code of a worker that has recorded its failure."""
+
+
+class Schedule:
+    """Starts one backup at a time. The last one's time is on disk, so restarts do not delay it."""
+
+    def __init__(self) -> None:
+        self._worker = 0
+        self._started_s = 0.0
+        self._retry_at_s = 0.0
+        self._waits_until_s = time.monotonic() + START_S
+        self._spec: ClusterSpec | None = None
+        self._history = history.History()
+
+    def poll(self, spec: ClusterSpec, let_go: Callable[[], None], *, is_ready: bool) -> None:
+        """Start or reap the worker; never blocks. `let_go` closes the caller's files in a fork."""
+        if self._worker and not self._reap(spec):
+            return
+        if spec is not self._spec:
+            self._spec, self._history, self._retry_at_s = spec, history.read(spec), 0.0
+        is_starting = not is_ready and time.monotonic() < self._waits_until_s
+        if not spec.backup_to or is_starting or time.monotonic() < self._retry_at_s:
+            return
+        now_s = SystemClock().now().timestamp()
+        if now_s < history.due_s(spec, self._history, now_s):
+            return
+        self._started_s = time.monotonic()
+        self._retry_at_s = self._started_s + min(RETRY_MAX_S, spec.backup_interval_s)
+        try:
+            self._worker = forks.fork(lambda: _work(spec, let_go))
+        except OSError as error:
+            history.record_failure(spec, f"cannot fork: {error.strerror}")
+
+    def stop(self) -> None:
+        """End the worker, if there is one; the next backup deletes its partial file."""
+        if self._worker:
+            os.kill(self._worker, signal.SIGKILL)
+            self._worker = 0
+
+    def _reap(self, spec: ClusterSpec) -> bool:
+        """Return whether the worker has exited."""
+        is_late = time.monotonic() > self._started_s + DURATION_MAX_S
+        if is_late:
+            os.kill(self._worker, signal.SIGKILL)
+        pid, status = os.waitpid(self._worker, os.WNOHANG)
+        if pid == 0:
+            return False
+        code = os.waitstatus_to_exitcode(status)
+        if code not in (0, FAILED):
+            why = f"it exited with {code}; see logs/supervisor.log"
+            history.record_failure(spec, f"it took over {DURATION_MAX_S} s" if is_late else why)
+        self._worker, self._history = 0, history.read(spec)
+        return True
+
+
+def _work(spec: ClusterSpec, let_go: Callable[[], None]) -> int:
+    let_go()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, signal.SIG_DFL)
+    os.nice(NICE)
+    from .retention import back_up_on_schedule
+
+    return 0 if back_up_on_schedule(spec) else FAILED

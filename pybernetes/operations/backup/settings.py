@@ -1,0 +1,122 @@
+"""What `up` does for --backup-to: it checks the destination and keeps the S3 credentials."""
+
+import json
+import os
+import secrets
+from collections.abc import Collection
+from importlib.util import find_spec
+from pathlib import Path
+
+from pybernetes.cluster import data_dirs, forks
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.files import replace_file
+
+S3 = "s3://"
+MISSING_EXTRA = "S3 needs an optional extra: pip install 'pybernetes[s3]'"
+CREDENTIALS = "backup-credentials.json"
+"""The AWS_* variables of the `up` that set --backup-to. No backup has this file."""
+AWS_PREFIX = "AWS_"
+AWS_FILES = {
+    "AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials",
+    "AWS_CONFIG_FILE": "~/.aws/config",
+    "AWS_CA_BUNDLE": "",
+    "AWS_WEB_IDENTITY_TOKEN_FILE": "",
+}
+"""Saved as absolute paths: after a reboot, $HOME and the working directory may differ."""
+
+
+def location(text: str) -> str:
+    """Return an absolute path or an s3:// URL for what a user typed. Raises ClusterError."""
+    scheme, separator, rest = text.partition("://")
+    if not separator or "/" in scheme:
+        return text and str(data_dirs.resolve(text))
+    bucket = rest.partition("/")[0]
+    if "@" in bucket or ":" in bucket:
+        raise ClusterError("an S3 URL has no credentials or endpoint; set them in AWS_* variables")
+    if scheme.lower() + separator != S3 or not bucket:
+        raise ClusterError(f"Invalid value: {text!r}: must be a path or s3://BUCKET/PREFIX")
+    return S3 + rest
+
+
+def check(spec: ClusterSpec, given: Collection[str]) -> None:
+    """Raise ClusterError if scheduled backups cannot work.
+
+    The destination is tried only if --backup-to is `given`: a cluster must start while it is away.
+    """
+    if not spec.backup_to and "backup_to" not in given:
+        raise ClusterError("--backup-interval and --backup-keep need --backup-to")
+    if spec.backup_to.startswith(S3) and find_spec("boto3") is None:
+        raise ClusterError(f"--backup-to: {MISSING_EXTRA}; --backup-to '' ends the schedule")
+    if "backup_to" in given and spec.backup_to:
+        if Path(spec.backup_to).is_relative_to(spec.data_dir):
+            raise ClusterError(
+                f"--backup-to: Invalid value: {spec.backup_to}: must be outside the data directory,"
+                " which `down --purge` deletes"
+            )
+        if why := _in_a_fork(spec):
+            raise ClusterError(f"--backup-to: {why}")
+
+
+def _in_a_fork(spec: ClusterSpec) -> str:
+    """Return why the destination is unusable, without loading boto3 into the future supervisor."""
+    ours, theirs = os.pipe()
+
+    def probe() -> int:
+        from .destinations import PARTIAL, destination
+
+        name = f"pybernetes-check-{secrets.token_hex(4)}{PARTIAL}"
+        try:
+            default_to_saved_credentials(spec)
+            target = destination(spec.backup_to)
+            with target.create(name):
+                pass
+            target.names(name)
+            target.delete(name)
+        except ClusterError as error:
+            os.write(theirs, str(error).encode())
+        except OSError as error:
+            os.write(theirs, f"cannot write to {spec.backup_to}: {error.strerror}".encode())
+        return 0
+
+    with open(ours, "rb") as pipe:
+        try:
+            pid = forks.fork(probe)
+        finally:
+            os.close(theirs)
+        why = pipe.read().decode()
+    return why if forks.wait(pid) == 0 else f"cannot check {spec.backup_to}"
+
+
+def save_credentials(spec: ClusterSpec) -> None:
+    """Keep this process's AWS_* variables for scheduled backups; without any, the saved ones."""
+    file, variables = spec.data_dir / CREDENTIALS, _variables()
+    if not spec.backup_to.startswith(S3):
+        file.unlink(missing_ok=True)
+    elif variables or not file.exists():
+        for name, default in AWS_FILES.items():
+            if path := variables.get(name, default):
+                variables[name] = os.path.abspath(os.path.expanduser(path))
+        replace_file(file, json.dumps(variables).encode())
+
+
+def default_to_saved_credentials(spec: ClusterSpec) -> None:
+    """Use the saved AWS_* variables if this process has none. Raises ClusterError."""
+    if not _variables():
+        use_saved_credentials(spec)
+
+
+def use_saved_credentials(spec: ClusterSpec) -> None:
+    """Replace this process's AWS_* variables with the saved ones, if any. Raises ClusterError."""
+    file = spec.data_dir / CREDENTIALS
+    if not file.exists():
+        return
+    for name in _variables():
+        del os.environ[name]
+    try:
+        os.environ.update(json.loads(file.read_bytes()))
+    except (ValueError, TypeError):
+        raise ClusterError(f"{file} is damaged; repeat `pybernetes up --backup-to`") from None
+
+
+def _variables() -> dict[str, str]:
+    return {name: value for name, value in os.environ.items() if name.startswith(AWS_PREFIX)}

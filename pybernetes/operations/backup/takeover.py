@@ -1,0 +1,109 @@
+"""What a restored cluster is: its spec, its epoch, and which of a backup's keys it has. Pure."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from pybernetes.cluster.spec import BACKUP_SCHEDULE, ClusterError, ClusterSpec
+from pybernetes.rpc.etcd.kv_pb2 import KeyValue
+
+from ..machines import core
+from ..machines.core import Machine, Machines
+
+KEPT = (
+    *("name", "ports", "api_address", "api_port", "runtime", "cri_socket", "transport"),
+    *("provider_id", *BACKUP_SCHEDULE),
+)
+"""The fields of a stopped cluster's spec that describe its machine, and that a restore keeps."""
+
+NODES = b"/registry/nodes/"
+LEASES = b"/registry/coordination.k8s.io/leases/kube-system/"
+OF_OLD_SERVERS = (
+    b"/registry/masterleases/",
+    b"/registry/endpoints/default/kubernetes\0",
+    b"/registry/discovery.k8s.io/endpointslices/default/kubernetes\0",
+    LEASES + b"kube-scheduler\0",
+    LEASES + b"kube-controller-manager\0",
+)
+"""Records that name the former API servers and leaders. Prefixes; a key ends with a zero byte."""
+SECRETS = b"/registry/secrets/kube-system/"
+OF_OTHER_MACHINES = (
+    SECRETS + b"pybernetes-machines\0",
+    SECRETS + b"join-token-",
+    SECRETS + b"bootstrap-token-",
+)
+
+
+def restored_spec(
+    original: ClusterSpec, old: ClusterSpec | None, given: Mapping[str, Any]
+) -> ClusterSpec:
+    """Return the backup's spec, changed by that of the stopped cluster and then by flags."""
+    stores = 0 if given.get("etcd_servers") else (old and old.stores) or original.stores or 1
+    spec = replace(original, backup_to="", provider_id="", etcd_servers="", stores=stores)
+    if old is not None:
+        spec = replace(spec, **{name: getattr(old, name) for name in KEPT})
+        if old.machine and not original.machine:  # it has grown since the backup
+            spec = replace(spec, machine=old.machine, images=old.images, cluster_id=old.cluster_id)
+    if "machine" in given and not spec.machine:
+        raise ClusterError("--machine-name: the backup is of a single-machine cluster")
+    if spec.machine and stores:
+        spec = replace(spec, stores=1)
+    return replace(spec, **given)
+
+
+def only_machine(original: ClusterSpec) -> Machine:
+    """Return a record of the machine that made a backup without a roster."""
+    return Machine(
+        name=original.node_name(1),
+        state=core.MEMBER,
+        subnet=original.first_subnet,
+        nodes=original.nodes,
+        report=core.Report(address=original.api_address),
+    )
+
+
+def as_machine(
+    spec: ClusterSpec, machines: Machines, name: str, host_name: str, preferred_subnet: int
+) -> ClusterSpec:
+    """Give a restored machine its name and subnet: a former machine's, or new ones.
+
+    Without a `name`, it succeeds the machine that had its address, or else is called `host_name`.
+    """
+    former = list(core.present(machines).values())
+    at_address = (each.name for each in former if each.report.address == spec.api_address)
+    name = name or next(at_address, host_name)
+    for each in former:
+        if name == each.name:
+            return replace(spec, machine=name, first_subnet=each.subnet, nodes=each.nodes)
+        if name in each.node_names:
+            raise ClusterError(f"--machine-name: {name} is a Node of the machine {each.name}")
+    subnet = core.free_subnet(preferred_subnet, former)
+    return replace(spec, machine=name, first_subnet=subnet, nodes=1)
+
+
+def new_epoch(spec: ClusterSpec, known: Iterable[ClusterSpec], now_s: float) -> ClusterSpec:
+    """Return the spec of the only control-plane machine of a new epoch.
+
+    The epoch is the time: counting would give two restores of one archive the same.
+    """
+    highest = max(max(each.epoch, each.fenced_epoch) for each in known)
+    return replace(
+        spec,
+        epoch=max(highest + 1, int(now_s * 1000)),
+        fenced_by="",
+        fenced_epoch=0,
+        store_peers="",
+    )
+
+
+def kept_keys(keys: Iterable[KeyValue], spec: ClusterSpec, *, is_copy: bool) -> list[KeyValue]:
+    """Return the keys that a restored cluster starts with. A copy knows no other machine."""
+    dropped = OF_OLD_SERVERS + OF_OTHER_MACHINES * is_copy
+    own = {NODES + spec.node_name(number).encode() for number in range(1, spec.nodes + 1)}
+    forgets_nodes = is_copy and not spec.has_simulated
+    return [
+        each
+        for each in keys
+        if not (each.key + b"\0").startswith(dropped)
+        and not (forgets_nodes and each.key.startswith(NODES) and each.key not in own)
+    ]

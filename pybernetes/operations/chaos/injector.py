@@ -1,0 +1,126 @@
+"""Carries out a schedule of faults, and measures how long each target takes to be ready again."""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
+
+import orjson
+
+from pybernetes.cluster import control, launch, run_dir
+from pybernetes.cluster.control import Status
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+
+from .. import faults
+from ..faults import SUPERVISOR, NotRunning
+from .report import Outcome
+from .schedule import DISK, FREEZE, KILL, Fault
+
+RECOVERY_TIMEOUT_S = 120.0
+RETRY_S = 0.1
+"""Between attempts to reach a supervisor, to start one, and to fill space that became free."""
+
+
+class Injector:
+    """Breaks one cluster. When cancelled it still ends every fault that it has begun."""
+
+    def __init__(
+        self,
+        spec: ClusterSpec,
+        say: Callable[[str], None],
+        command: Sequence[str] = faults.PYBERNETES,
+    ) -> None:
+        """`say` takes lines of progress; `command` is how to run `pybernetes`."""
+        self._spec = spec
+        self._say = say
+        self._command = command
+        self._starting = asyncio.Lock()
+        self._started_s = 0.0
+        self._left = 0
+        self.outcomes: list[Outcome] = []
+        self.all_ended = asyncio.Event()
+        """Set when the last fault has ended; the cluster may still be recovering."""
+
+    async def run(self, schedule: Sequence[Fault]) -> None:
+        """Return when every target has recovered, or has had RECOVERY_TIMEOUT_S to."""
+        self._started_s, self._left = time.monotonic(), len(schedule)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for fault in schedule:
+                    tasks.create_task(self._inject(fault))
+        except asyncio.CancelledError:
+            await self._replace_supervisor()
+            raise
+        self.all_ended.set()
+
+    async def _inject(self, fault: Fault) -> None:
+        await asyncio.sleep(self._started_s + fault.at_s - time.monotonic())
+        began_s = time.monotonic()
+        try:
+            killed = await self._hold(fault)
+        except NotRunning:
+            self._progress(f"{fault.label}: skipped, it is not running")
+            return
+        finally:
+            self._left -= 1
+            if not self._left:
+                self.all_ended.set()
+        ended_s, recovered_s = time.monotonic(), math.inf
+        with suppress(TimeoutError):
+            async with asyncio.timeout(RECOVERY_TIMEOUT_S):
+                if (fault.kind, fault.target) == (KILL, SUPERVISOR):
+                    await self._replace_supervisor()
+                await self._until(lambda status: self._is_ready(status, fault.target, killed))
+                recovered_s = time.monotonic()
+        self.outcomes.append(Outcome(fault, began_s, ended_s, recovered_s))
+
+    async def _hold(self, fault: Fault) -> int:
+        """Inject a fault for its duration; return the pid of what was killed, or 0."""
+        killed = faults.kill(self._spec, fault.target) if fault.kind == KILL else 0
+        if fault.kind == FREEZE:
+            faults.freeze(self._spec, fault.target)
+        self._progress(fault.label + (f" for {fault.duration_s:.1f} s" if fault.duration_s else ""))
+        try:
+            await (self._fill if fault.kind == DISK else asyncio.sleep)(fault.duration_s)
+        finally:
+            if fault.kind == FREEZE:
+                faults.thaw(self._spec, fault.target)
+        return killed
+
+    async def _fill(self, duration_s: float) -> None:
+        until_s = time.monotonic() + duration_s
+        with faults.DiskFiller(self._spec.data_dir) as filler:
+            while time.monotonic() < until_s:
+                await asyncio.to_thread(filler.fill)
+                await asyncio.sleep(RETRY_S)
+
+    async def _replace_supervisor(self) -> None:
+        """Run `pybernetes up` as an administrator would, until it works or there is a `down`."""
+        async with self._starting:
+            while launch.exists(self._spec) and run_dir.locked_by(self._spec.run) is None:
+                try:
+                    await asyncio.to_thread(faults.resume, self._spec, SUPERVISOR, self._command)
+                except ClusterError as error:  # other faults are in effect
+                    self._progress(str(error).splitlines()[0])
+                    await asyncio.sleep(RETRY_S)
+
+    def _is_ready(self, status: Status, target: str, killed: int) -> bool:
+        """Say whether a target has recovered. After the disk or the supervisor, all must have."""
+        for each in status["processes"]:
+            if each["name"] == target:
+                return bool(each["state"] == "ready" and each["pid"] != killed)
+        return not control.unready(self._spec, status)
+
+    async def _until(self, wanted: Callable[[Status], bool]) -> None:
+        while True:
+            with suppress(ConnectionError):  # the supervisor is being replaced
+                reader, writer = await asyncio.open_unix_connection(self._spec.control_address)
+                with closing(writer):
+                    async for line in reader:
+                        if line.endswith(b"\n") and wanted(orjson.loads(line)):
+                            return
+            await asyncio.sleep(RETRY_S)
+
+    def _progress(self, text: str) -> None:
+        self._say(f"  {time.monotonic() - self._started_s:5.1f} s  {text}")

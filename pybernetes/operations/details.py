@@ -1,0 +1,126 @@
+"""`pybernetes status --verbose`: what the controller and the proxy report about themselves."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+
+import grpc
+from google.protobuf.json_format import MessageToDict
+from google.protobuf.message import Message
+
+from pybernetes.cluster.spec import LOOPBACK, ClusterSpec
+from pybernetes.component.rpc_channel import dial
+from pybernetes.component.tls import TlsFiles
+from pybernetes.machinery.resource import Json
+from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
+from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
+from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
+from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
+
+from .status import RESPONSE_TIMEOUT_S
+from .table import table
+
+SILENT = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
+
+
+def observe(spec: ClusterSpec) -> dict[str, Json]:
+    """Return each service's report by its name; it has only `error` if there is no report."""
+
+    async def both() -> dict[str, Json]:
+        async with asyncio.TaskGroup() as tasks:
+            asked = {
+                name: tasks.create_task(_ask(spec, name, read))
+                for name, read in (("controller", _controllers), ("proxy", _routes))
+            }
+        return {name: task.result() for name, task in asked.items()}
+
+    return asyncio.run(both())
+
+
+async def _ask(
+    spec: ClusterSpec, name: str, read: Callable[[grpc.aio.Channel], Awaitable[Json]]
+) -> Json:
+    files = TlsFiles(*(spec.pki / each for each in ("ca.crt", "admin.crt", "admin.key")))
+    try:
+        async with dial(f"{LOOPBACK}:{spec.ports[name]}", files) as channel:
+            return await read(channel)
+    except grpc.aio.AioRpcError as error:
+        what = "does not respond" if error.code() in SILENT else "returned an error"
+        return {"error": f"The {name} {what}: {error.details()}"}
+    except OSError as error:
+        return {"error": f"Cannot query the {name} without the admin certificate: {error}"}
+
+
+async def _controllers(channel: grpc.aio.Channel) -> Json:
+    request = ListControllersRequest()
+    return _tree(await ControllersStub(channel).List(request, timeout=RESPONSE_TIMEOUT_S))
+
+
+async def _routes(channel: grpc.aio.Channel) -> Json:
+    routes: list[Json] = []
+    request = ListRoutesRequest()
+    while True:
+        reply = await RoutesStub(channel).List(request, timeout=RESPONSE_TIMEOUT_S)
+        routes += map(_tree, reply.routes)
+        if not reply.next_page_token:
+            return {"routes": routes}
+        request.page_token = reply.next_page_token
+
+
+def _tree(message: Message) -> Json:
+    return MessageToDict(
+        message, always_print_fields_with_no_presence=True, preserving_proto_field_name=True
+    )
+
+
+def format_details(details: dict[str, Json]) -> str:
+    """Return a table for each report of `observe`, or why there is none."""
+    blocks = (
+        details[name].get("error") or "\n".join(lines(details[name]))
+        for name, lines in (("controller", _controller_lines), ("proxy", _route_lines))
+    )
+    return "\n" + "\n\n".join(blocks)
+
+
+def _controller_lines(report: Json) -> Iterator[str]:
+    rows = (
+        (
+            *(str(each[name]) for name in ("name", "queue_depth", "in_progress", "failing")),
+            _last_error(each["last_error"]) if "last_error" in each else "",
+        )
+        for each in report["controllers"]
+    )
+    yield from table(("CONTROLLER", "QUEUED", "IN PROGRESS", "FAILING", "LAST ERROR"), rows)
+    if not report["is_leader"]:
+        yield "The controller does not hold its lease: no controller runs."
+
+
+def _last_error(error: Json) -> str:
+    """Return one line without control characters: users and webhooks write parts of the text."""
+    text = f"{error['time']} {error['key']}: {error['message']}"
+    return "".join(each if each.isprintable() else " " for each in text)
+
+
+def _route_lines(report: Json) -> Iterator[str]:
+    rows = (
+        (
+            each["service"],
+            f"{each['address']}/{each['protocol']}",
+            f"{each['healthy_backend_count']}/{each['backend_count']}",
+            str(each["connections"]),
+            _problem(each),
+        )
+        for each in report["routes"]
+    )
+    return table(("SERVICE", "ADDRESS", "HEALTHY", "CONNECTIONS", "PROBLEM"), rows)
+
+
+def _problem(route: Json) -> str:
+    if route["error"]:
+        return f"cannot listen: {route['error']}"
+    if not route["backend_count"]:
+        return "no ready endpoints"
+    unhealthy = route["backend_count"] - route["healthy_backend_count"]
+    if not unhealthy:
+        return ""
+    more = f" and {unhealthy - 1} more" if unhealthy > 1 else ""
+    return f"cannot connect to {route['backends'][0]['address']}{more}"

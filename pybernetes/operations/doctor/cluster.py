@@ -1,0 +1,73 @@
+"""Checks a running cluster: its processes, and the network as a pod sees it."""
+
+import asyncio
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from pybernetes.client.kubeconfig import KubeconfigError
+from pybernetes.cluster import control
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.rootless_network import failure
+from pybernetes.machinery.errors import ApiError
+
+from .. import status
+from .checks import ERROR, OK, WARNING, Check
+from .findings import NO_DNS, USE_FULL
+from .pods import PodError, run_probes
+
+ACTIONS: Final = {
+    "pod-to-pod": "reach another pod",
+    "service": "reach a Service",
+    "dns": "resolve a Service's name",
+    "api": "reach the API server",
+    "egress": "reach the outside address",
+}
+"""What a pod tries, by the name of the check."""
+SHOW_STATUS: Final = "pybernetes status --verbose"
+LIST_POLICIES: Final = "kubectl get networkpolicy -n kube-system"
+
+
+def checks(
+    spec: ClusterSpec, found: control.Status, outside: tuple[str, int] | None, host_fix: str
+) -> Iterator[Check]:
+    """Yield the checks. `host_fix` is for a firewall or route that blocks pods, if there is one."""
+    supervisor = found["supervisor"]
+    if problem := status.PROBLEMS.get(supervisor["state"]):
+        severity = WARNING if supervisor["state"] == "outdated" else ERROR
+        yield Check("cluster", severity, problem.format(pid=supervisor["pid"]), "pybernetes up")
+    elif missing := control.unready(spec, found):
+        yield Check("cluster", ERROR, f"waiting for {', '.join(missing)}", SHOW_STATUS)
+        return
+    else:
+        yield Check("cluster", OK, "all processes are ready")
+    if spec.worker:
+        yield Check("pod", WARNING, "not tested: a worker has no admin credentials")
+    elif not spec.nodes or spec.runtime == "fake":
+        yield Check("pod", WARNING, "not tested: no node runs containers")
+    else:
+        yield from _from_pod(spec, {"egress": outside} if outside else {}, host_fix)
+
+
+def _from_pod(
+    spec: ClusterSpec, more: Mapping[str, tuple[str, int]], host_fix: str
+) -> Iterator[Check]:
+    has_dns = spec.privileged or (spec.has_rootless_network and not failure(spec.run))
+    try:
+        errors = asyncio.run(run_probes(spec, more, has_dns=has_dns))
+    except PodError as error:
+        yield Check("pod", ERROR, *error.args)
+        return
+    except (ApiError, KubeconfigError, ClusterError) as error:
+        yield Check("pod", ERROR, f"cannot run a pod: {error}", SHOW_STATUS)
+        return
+    yield Check("pod", OK, "pods start")
+    for name, text in errors.items():
+        if not text:
+            yield Check(name, OK, f"a pod can {ACTIONS[name]}")
+            continue
+        fix = host_fix or f"{LIST_POLICIES}; {SHOW_STATUS}"
+        if name == "egress" and not host_fix:
+            fix = "check that this machine reaches the address, without an HTTP proxy"
+        yield Check(name, ERROR, f"a pod cannot {ACTIONS[name]}: {text}", fix)
+    if not has_dns:
+        yield Check("dns", WARNING, NO_DNS, "" if spec.has_rootless_network else USE_FULL)

@@ -1,0 +1,88 @@
+"""Checks what this Linux host allows the current user. They need no cluster, and change nothing."""
+
+import ctypes
+import os
+import resource
+from collections.abc import Iterator
+from contextlib import ExitStack
+from typing import Final
+
+from pybernetes.cluster import host_isolation, host_network, preflight
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery.host_restrictions import Restriction
+
+from .checks import ERROR, OK, WARNING, Check, check
+
+FILES_MIN: Final = 4096
+"""The proxy needs two to six descriptors for each connection through a Service."""
+INOTIFY_FREE_MIN: Final = 16
+"""Instances. A node needs up to three, and so does many a pod; they count against one user."""
+IN_DELETE_SELF: Final = 0x400
+
+
+def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
+    """Yield the checks for a cluster of this user, or for a new one."""
+    yield check("namespaces", host_isolation.namespace_restriction(), "available")
+    if not (is_privileged := preflight.is_privileged()):
+        ids = host_isolation.subordinate_id_restriction()
+        yield check("user-ids", ids, "images can switch users", WARNING)
+    yield check("cgroups", host_isolation.cgroup_restriction(), "limits are enforced", WARNING)
+    yield check("logout", host_isolation.linger_restriction(), "clusters keep running", WARNING)
+    is_bridged = spec.privileged if spec else is_privileged
+    yield from _firewall(spec if is_up else None, is_bridged=is_bridged)
+    yield from _routes(spec, is_privileged=is_privileged)
+    yield file_limit()
+    yield check("inotify", _inotify_restriction(), "instances and watches are free", WARNING)
+
+
+def _firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:
+    if running and (found := host_network.firewall_restrictions(running)):
+        return [Check("firewall", ERROR, *each) for each in found]
+    if not (names := ", ".join(host_network.firewalls())):
+        return [Check("firewall", OK, "none found")]
+    if not is_bridged:
+        return [Check("firewall", OK, f"{names}; a rootless cluster needs no rules")]
+    state = "open for pods" if running else "`up` opens it for pods, or prints the rule to add"
+    return [Check("firewall", OK, f"{names}; {state}")]
+
+
+def _routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Check]:
+    if spec:
+        found = [Check("routes", ERROR, *each) for each in host_network.route_restrictions(spec)]
+        return found or [Check("routes", OK, f"pods {spec.pod_cidr}, Services {spec.service_cidr}")]
+    try:
+        pods, services = host_network.free_cidrs(privileged=is_privileged)
+    except ClusterError as error:
+        return [Check("routes", ERROR, str(error), "pybernetes up --pod-cidr X --service-cidr Y")]
+    return [Check("routes", OK, f"a new cluster gets {pods} and {services}")]
+
+
+def file_limit() -> Check:
+    """Check the hard limit on open files; services raise their soft limit themselves."""
+    _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if limit >= FILES_MIN:
+        return Check("open-files", OK, f"the limit is {limit}")
+    cause = f"the limit of {limit} open files allows only a few connections through Services"
+    return Check("open-files", WARNING, cause, "sudo prlimit --pid $$ --nofile=1024:524288")
+
+
+def _inotify_restriction() -> Restriction | None:
+    """Try to get some instances and a watch: the kernel does not report how many are in use."""
+    libc = ctypes.CDLL(None)
+    with ExitStack() as instances:
+        for _ in range(INOTIFY_FREE_MIN):
+            if (instance := libc.inotify_init1(os.O_CLOEXEC)) < 0:
+                return _raise_inotify_limit("instances")
+            instances.callback(os.close, instance)
+        if libc.inotify_add_watch(instance, b"/", IN_DELETE_SELF) < 0:
+            return _raise_inotify_limit("watches")
+    return None
+
+
+def _raise_inotify_limit(what: str) -> Restriction:
+    with open(f"/proc/sys/fs/inotify/max_user_{what}") as file:
+        limit = int(file.read())
+    return Restriction(
+        f"this user is running out of inotify {what}, so pods may fail to watch files",
+        f"sudo sysctl fs.inotify.max_user_{what}={max(4 * limit, 512)}",
+    )

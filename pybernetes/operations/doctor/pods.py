@@ -1,0 +1,183 @@
+"""Tests a running cluster with two short-lived pods: a server behind a Service, and a client.
+
+They need no registry. They run this machine's Python: directly where the process runtime allows
+that, and otherwise from hostPath volumes in the empty pause image.
+"""
+
+import asyncio
+import json
+import os
+import platform
+import secrets
+import sys
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import aclosing
+from pathlib import Path
+from typing import Final, TypeVar
+
+from pybernetes.api.core_v1 import Node, Pod, Service
+from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.client.connection import Connection, open_connection
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.diagnosis import report
+from pybernetes.machinery.resource import Json
+from pybernetes.services.nodeagent.runtime.docker import pause
+
+from . import probe
+
+NAMESPACE: Final = "kube-system"
+LABEL: Final = "pybernetes.io/doctor"
+TIMEOUT_S: Final = 120
+"""For each of the three waits. The pods of a doctor that was killed end after their sum."""
+PYTHON_PATHS: Final = ("/usr", "/lib", "/lib64", "/nix/store", "/etc/ld.so.cache", sys.base_prefix)
+
+Targets = Mapping[str, tuple[str, int]]
+T = TypeVar("T", Pod, EndpointSlice)
+
+
+class PodError(Exception):
+    """A pod did not run. The arguments are the cause and the fix."""
+
+
+async def run_probes(spec: ClusterSpec, more: Targets, *, has_dns: bool) -> dict[str, str]:
+    """Return each target's error, empty if it works. Raises PodError, ApiError, ClusterError."""
+    async with open_connection(spec.kubeconfig) as connection:
+        client = connection.client
+        node = await client.get(Node, spec.node_name(1))
+        runtime = node.status.node_info.container_runtime_version.partition("://")[0]
+        image = await asyncio.to_thread(_provide_image, spec, runtime)
+        trial = _Trial(connection, f"doctor-{secrets.token_hex(4)}", image)
+        try:
+            service, server_ip = await trial.serve(spec.node_name(spec.nodes))
+            targets = {"pod-to-pod": (server_ip, probe.PORT), "service": (service, probe.PORT)}
+            if has_dns:
+                targets |= {"dns": (trial.name, 0), "api": (spec.kubernetes_address, 443)}
+            return await trial.probe(spec.node_name(1), {**targets, **more})
+        finally:
+            for kind in (Service, Pod):
+                await client.delete_collection_raw(
+                    kind.resource, NAMESPACE, label_selector=f"{LABEL}={trial.name}"
+                )
+
+
+def _provide_image(spec: ClusterSpec, runtime: str) -> str:
+    """Return an image that the nodes have; empty if pods can do without. Raises ClusterError."""
+    if runtime == "process" and spec.images != "always":
+        return ""
+    if runtime != "docker":  # there the node agent loads it, for the pod's sandbox
+        from ..images import load_image
+
+        with tempfile.NamedTemporaryFile(prefix="pybernetes-", buffering=0) as archive:
+            archive.write(pause.archive(platform.machine()))
+            load_image(spec, archive.name, "")
+    return pause.IMAGE
+
+
+class _Trial:
+    """The objects of one run. All have the label LABEL, with `name` as its value."""
+
+    def __init__(self, connection: Connection, name: str, image: str) -> None:
+        self._connection = connection
+        self._client = connection.client
+        self._image = image
+        self.name = name
+
+    async def serve(self, node: str) -> tuple[str, str]:
+        """Start the server; return its Service's ClusterIP and its pod IP."""
+        pod = await self._create_pod("server", node, "serve")
+        owner = {"apiVersion": "v1", "kind": "Pod", "name": pod["name"], "uid": pod["uid"]}
+        labels = {LABEL: self.name}
+        service = {
+            "metadata": {"name": self.name, "labels": labels, "ownerReferences": [owner]},
+            "spec": {"selector": pod["labels"], "ports": [{"port": probe.PORT}]},
+        }
+        service = await self._client.create_raw(Service.resource, service, NAMESPACE)
+        server = await self._wait_for_pod(pod["name"], "Running")
+        selector = f"kubernetes.io/service-name={self.name}"
+        if not await self._wait(EndpointSlice, selector, _has_ready_endpoint):
+            raise PodError("the Service got no endpoint", "pybernetes status --verbose")
+        return service["spec"]["clusterIP"], server.status.pod_ip
+
+    async def probe(self, node: str, targets: Targets) -> dict[str, str]:
+        """Run the client; return each target's error, empty if it works."""
+        name = (await self._create_pod("client", node, "probe", json.dumps(targets)))["name"]
+        client = await self._wait_for_pod(name, "Succeeded")
+        return {**dict.fromkeys(targets, ""), **json.loads(_message(client) or "{}")}
+
+    async def _create_pod(self, role: str, node: str, *arguments: str) -> Json:
+        """Create a pod; return its metadata."""
+        name = f"{self.name}-{role}"
+        pod = {
+            "metadata": {"name": name, "labels": {LABEL: self.name, "app": name}},
+            "spec": _pod_spec(node, self._image, arguments),
+        }
+        metadata: Json = (await self._client.create_raw(Pod.resource, pod, NAMESPACE))["metadata"]
+        return metadata
+
+    async def _wait_for_pod(self, name: str, phase: str) -> Pod:
+        """Return a pod that has reached `phase` or reported its errors. Raises PodError."""
+
+        def is_decided(pod: Pod) -> bool:
+            states = (each.state.waiting for each in pod.status.container_statuses)
+            is_blocked = any(each and each.message for each in states)
+            return is_blocked or pod.status.phase in (phase, "Failed")
+
+        pod = await self._wait(Pod, f"app={name}", is_decided)
+        if pod and (pod.status.phase == phase or _message(pod).startswith("{")):
+            return pod
+        found = await report.of_object(self._connection, {}, Pod.resource, name, NAMESPACE)
+        for finding in found.findings:
+            details = " ".join([finding.summary, *finding.evidence, *finding.log])
+            raise PodError(details, "pybernetes why" if name in finding.next else finding.next)
+        raise PodError(f"a pod did not start within {TIMEOUT_S} s", "pybernetes status --verbose")
+
+    async def _wait(self, kind: type[T], selector: str, is_done: Callable[[T], bool]) -> T | None:
+        """Return the first object that is done; None after TIMEOUT_S."""
+        events = self._client.watch(
+            kind, NAMESPACE, resource_version="", label_selector=selector, bookmarks=False
+        )
+        try:
+            async with asyncio.timeout(TIMEOUT_S), aclosing(events):
+                async for event in events:
+                    if is_done(event.object):
+                        return event.object
+        except TimeoutError:
+            return None
+        return None
+
+
+def _pod_spec(node: str, image: str, arguments: Sequence[str]) -> Json:
+    paths = [each for each in dict.fromkeys(PYTHON_PATHS) if image and os.path.exists(each)]
+    volumes = {f"host-{number}": path for number, path in enumerate(paths)}
+    program = Path(probe.__file__).read_text()
+    container = {
+        "name": "doctor",
+        "image": image or "pybernetes.invalid/host",
+        "imagePullPolicy": "Never",
+        "command": [os.path.realpath(sys.executable), "-IS", "-c", program, *arguments],
+        "env": [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
+        "volumeMounts": [
+            {"name": name, "mountPath": path, "readOnly": True} for name, path in volumes.items()
+        ],
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+    }
+    return {
+        "containers": [container],
+        "volumes": [{"name": name, "hostPath": {"path": path}} for name, path in volumes.items()],
+        "nodeName": node,
+        "tolerations": [{"operator": "Exists"}],
+        "restartPolicy": "Never",
+        "activeDeadlineSeconds": 3 * TIMEOUT_S,
+        "terminationGracePeriodSeconds": 1,
+    }
+
+
+def _has_ready_endpoint(endpoints: EndpointSlice) -> bool:
+    return any(each.conditions.ready for each in endpoints.endpoints)
+
+
+def _message(pod: Pod) -> str:
+    """Return the termination message of a pod's only container."""
+    ends = (each.state.terminated for each in pod.status.container_statuses)
+    return next((each.message for each in ends if each), "")

@@ -1,0 +1,71 @@
+"""Runs the checks of `pybernetes doctor`, and prints their results."""
+
+import argparse
+import asyncio
+import json
+import sys
+from collections.abc import Iterator
+
+from pybernetes.cli.arguments import data_dir, existing
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+from pybernetes.diagnosis.core.findings import printable
+from pybernetes.services.nodeagent.runtime.choice import detect_runtime, recorded_runtime
+
+from .checks import ERROR, OK, Check
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Print all checks; return 1 if one has failed, and else 0. Raises ClusterError."""
+    is_named = arguments.name is not None or arguments.data_dir is not None
+    spec = existing(arguments) if is_named or load(data_dir(arguments)) else None
+    checks = []
+    for each in _checks(spec, arguments.outside):
+        checks.append(each)
+        if not arguments.json:
+            print(printable(f"{each.status:<9}{each.name:<12}{each.message}"), flush=True)
+            if each.fix:
+                print(printable(f"{'':<21}Fix: {each.fix}"))
+    if arguments.json:
+        print(json.dumps({"checks": [each._asdict() for each in checks]}))
+    return int(any(each.status == ERROR for each in checks))
+
+
+def _checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> Iterator[Check]:
+    if sys.platform != "linux":
+        yield _docker_only()
+        return
+    from .. import status
+    from . import host
+
+    found = status.observe(spec) if spec else None
+    if outside and not found:
+        raise ClusterError("--outside needs a running cluster; start one with `pybernetes up`")
+    on_host = [_runtime(spec), *host.checks(spec, is_up=found is not None)]
+    yield from on_host
+    if spec and found:
+        from . import cluster
+
+        fixes = (each.fix for each in on_host if each.name in ("firewall", "routes"))
+        yield from cluster.checks(spec, found, outside, next(filter(None, fixes), ""))
+    else:
+        yield Check("cluster", OK, "none is running, so no pod was tested")
+
+
+def _runtime(spec: ClusterSpec | None) -> Check:
+    wanted = spec.runtime if spec else "auto"
+    if wanted not in ("auto", "docker"):
+        return Check("runtime", OK, f"{wanted}: the cluster was started with it")
+    recorded = recorded_runtime(spec.image_store) if spec and wanted == "auto" else None
+    if recorded and recorded.runtime != "docker":
+        return Check("runtime", OK, f"{recorded.runtime}: {recorded.reason}")
+    now = asyncio.run(detect_runtime())
+    if (recorded or wanted == "docker") and now.runtime != "docker":
+        return Check("runtime", ERROR, f"the cluster uses Docker, but {now.reason}", now.fix)
+    return Check("runtime", OK, f"{now.runtime}: {now.reason}")
+
+
+def _docker_only() -> Check:
+    if asyncio.run(detect_runtime()).engine_answered:
+        return Check("runtime", OK, "Docker responds; use `pybernetes up --in-docker`")
+    cause = f"clusters on {sys.platform} need Docker, and no engine responds"
+    return Check("runtime", ERROR, cause, "start Docker, then run `pybernetes up --in-docker`")

@@ -1,0 +1,23 @@
+"""The checks that `pybernetes up` runs. They take a few milliseconds."""
+
+from collections.abc import Iterator
+
+from pybernetes.cluster.spec import ClusterSpec
+
+
+def notes(spec: ClusterSpec) -> Iterator[str]:
+    """Yield what the user of a cluster that has just started must know about the host."""
+    from pybernetes.cluster import host_network, rootless
+    from pybernetes.services.nodeagent.runtime.choice import NO_ENGINE, recorded_runtime
+
+    choice = recorded_runtime(spec.image_store) if spec.runtime == "auto" else None
+    if choice and choice.reason != NO_ENGINE.cause:
+        yield f"Runtime: {choice.runtime} ({choice.reason})"
+    if note := rootless.note(spec):
+        yield note
+    found = [*host_network.firewall_restrictions(spec), *host_network.route_restrictions(spec)]
+    if not spec.privileged and spec.images == "always":
+        from pybernetes.cluster.host_isolation import subordinate_id_restriction
+
+        found += filter(None, [subordinate_id_restriction()])
+    yield from (f"Warning: {each}" for each in found)

@@ -1,0 +1,96 @@
+"""Checks the flags for an external etcd, and copies its certificates into the data directory."""
+
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from pybernetes.cluster import forks
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.files import replace_file
+
+FLAGS = {"ca.crt": "--etcd-cafile", "client.crt": "--etcd-certfile", "client.key": "--etcd-keyfile"}
+"""By the name of the copy."""
+HELP = {
+    "ca.crt": "CA certificate that verifies etcd",
+    "client.crt": "client certificate for etcd",
+    "client.key": "private key for --etcd-certfile",
+}
+
+
+def check(
+    spec: ClusterSpec, saved: ClusterSpec | None, files: Mapping[str, Path]
+) -> dict[str, bytes]:
+    """Return the content of `files`, for `install`. Raises ClusterError, OSError."""
+    is_tls = bool(spec.etcd_servers) and _is_tls(spec.etcd_servers)
+    if files and not is_tls:
+        raise ClusterError(f"{FLAGS[next(iter(files))]} needs --etcd-servers with https URLs")
+    if not spec.etcd_servers:
+        return {}
+    if spec.stores:
+        raise ClusterError("--stores cannot be used with --etcd-servers")
+    paths = {name: files.get(name, spec.etcd_pki / name) for name in FLAGS if is_tls}
+    if missing := [FLAGS[name] for name in paths if name not in files and not paths[name].exists()]:
+        raise ClusterError(f"--etcd-servers with https URLs needs {', '.join(missing)}")
+    content = {name: path.read_bytes() for name, path in files.items()}
+    is_changed = saved is None or bool(files) or saved.etcd_servers != spec.etcd_servers
+    if is_changed and forks.wait(forks.fork(lambda: _probe(spec, saved, paths))):
+        raise ClusterError("--etcd-servers cannot be used; nothing was changed")
+    return content
+
+
+def install(spec: ClusterSpec, content: Mapping[str, bytes]) -> None:
+    """Write what `check` returned. The API server reloads it. Raises OSError."""
+    for name, pem in content.items():
+        spec.etcd_pki.mkdir(exist_ok=True, mode=0o700)
+        replace_file(spec.etcd_pki / name, pem)
+
+
+def _is_tls(servers: str) -> bool:
+    schemes = set()
+    for text in servers.split(","):
+        try:
+            url = urlsplit(text)
+            if url.scheme not in ("http", "https") or not url.port or url.path or url.username:
+                raise ValueError("must be https://HOST:PORT or http://HOST:PORT")
+        except ValueError as error:
+            raise ClusterError(f"--etcd-servers: Invalid value: {text!r}: {error}") from error
+        schemes.add(url.scheme)
+    if len(schemes) > 1:
+        raise ClusterError("--etcd-servers: cannot mix http and https")
+    return schemes == {"https"}
+
+
+def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Path]) -> int:
+    """Read from etcd, in a fork: the supervisor must not inherit gRPC. Return the exit code."""
+    import asyncio
+
+    from pybernetes.component.trust import TlsFiles
+
+    from .backup import etcd, stores
+
+    async def count() -> int:
+        tls = TlsFiles(*paths.values()) if paths else None
+        async with etcd.connect(etcd.Servers(stores.servers(spec).addresses, tls)) as store:
+            return await store.count(etcd.REGISTRY)
+
+    try:
+        problem = _content_problem(spec, saved, has_keys=asyncio.run(count()) > 0)
+    except ClusterError as error:
+        problem = str(error)
+    except OSError as error:
+        problem = f"check {', '.join(FLAGS.values())}: {error}"
+    if problem:
+        print(f"pybernetes: etcd at {spec.etcd_servers}: {problem}", file=sys.stderr)
+    return int(bool(problem))
+
+
+def _content_problem(spec: ClusterSpec, saved: ClusterSpec | None, *, has_keys: bool) -> str:
+    if saved is None and has_keys:
+        return "it holds another cluster; to add a machine to that, use `pybernetes join`"
+    if saved is not None and saved.etcd_servers != spec.etcd_servers and not has_keys:
+        return (
+            "it is empty, and the cluster's data would stay behind; move that with `pybernetes"
+            " backup` and `pybernetes restore --etcd-servers` (docs/backup.md)"
+        )
+    return ""

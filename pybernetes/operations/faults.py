@@ -1,0 +1,145 @@
+"""Faults for a running cluster: kill, pause and resume a process, or fill the disk."""
+
+import errno
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Self
+
+from pybernetes.cluster import run_dir
+from pybernetes.cluster.plan import processes
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+
+SUPERVISOR = "supervisor"
+PYBERNETES = (sys.executable, "-m", "pybernetes")
+DISK_BYTES_MAX = 8 * 2**30
+"""A larger file system is unlikely to belong to the cluster alone, and is not filled."""
+RESTART_TIMEOUT_S = 10.0
+POLL_S = 0.01
+FILL_STEP_BYTES = 64 * 2**20
+
+
+class NotRunning(ClusterError):
+    """The process is down at the moment."""
+
+
+def targets(spec: ClusterSpec) -> list[str]:
+    """Return the names of a cluster's processes."""
+    return [*(each.name for each in processes(spec)), SUPERVISOR]
+
+
+def check_target(spec: ClusterSpec, name: str) -> None:
+    """Raise ClusterError unless the cluster has a process of this name."""
+    if name not in targets(spec):
+        known = ", ".join(f'"{each}"' for each in targets(spec))
+        raise ClusterError(f'Unsupported value: "{name}": the processes of this cluster: {known}')
+
+
+def wait_running(spec: ClusterSpec, name: str) -> None:
+    """Wait a moment for a service that is being restarted. Raises ClusterError."""
+    check_target(spec, name)
+    deadline_s = time.monotonic() + RESTART_TIMEOUT_S
+    while not _pid(spec, name) and name != SUPERVISOR and time.monotonic() < deadline_s:
+        time.sleep(POLL_S)  # the new process writes its pid file
+
+
+def kill(spec: ClusterSpec, name: str) -> int:
+    """Send SIGKILL; return the pid once the process is gone. Raises ClusterError."""
+    pid = _signal(spec, name, signal.SIGKILL)
+    run_dir.wait_gone(pid, run_dir.KILL_TIMEOUT_S)
+    return pid
+
+
+def freeze(spec: ClusterSpec, name: str) -> int:
+    """Send SIGSTOP; return the pid. The supervisor restarts a service that stays frozen."""
+    return _signal(spec, name, signal.SIGSTOP)
+
+
+def pause(spec: ClusterSpec, name: str) -> int:
+    """Freeze a process until `resume`, however long that takes; return its pid."""
+    pid = freeze(spec, name)
+    run_dir.pause_marker(spec.run, name).touch()
+    return pid
+
+
+def thaw(spec: ClusterSpec, name: str) -> None:
+    """Let a frozen or paused process continue, if it still exists."""
+    with suppress(NotRunning):
+        _signal(spec, name, signal.SIGCONT)
+    run_dir.pause_marker(spec.run, name).unlink(missing_ok=True)
+
+
+def resume(spec: ClusterSpec, name: str, command: Sequence[str] = PYBERNETES) -> None:
+    """Thaw a process; replace the supervisor if it was killed. Raises ClusterError.
+
+    `command` is how to run `pybernetes`.
+    """
+    thaw(spec, name)
+    if name == SUPERVISOR and run_dir.locked_by(spec.run) is None:
+        run("up", f"--data-dir={spec.data_dir}", command=command)
+
+
+def run(*arguments: str, command: Sequence[str] = PYBERNETES) -> None:
+    """Run a command of `pybernetes`. Raises ClusterError with its message."""
+    done = subprocess.run([*command, *arguments], capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise ClusterError(done.stderr.strip() or f"`pybernetes {arguments[0]}` failed")
+
+
+def _signal(spec: ClusterSpec, name: str, number: int) -> int:
+    check_target(spec, name)
+    if pid := _pid(spec, name):
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+            return pid
+    raise NotRunning(f"{name} is not running")
+
+
+def _pid(spec: ClusterSpec, name: str) -> int | None:
+    return run_dir.locked_by(spec.run) if name == SUPERVISOR else run_dir.pid_of(spec.run, name)
+
+
+def check_disk(directory: Path) -> None:
+    """Raise ClusterError unless the directory is on a small file system other than the root."""
+    stat = os.statvfs(directory)
+    if directory.stat().st_dev == os.stat("/").st_dev or (
+        stat.f_blocks * stat.f_frsize > DISK_BYTES_MAX
+    ):
+        raise ClusterError(
+            f"{directory}: the disk fault needs a dedicated file system of at most"
+            f" {DISK_BYTES_MAX >> 30} GiB: mount one (mount -t tmpfs -o size=2G tmpfs DIR) and"
+            " create the cluster with --data-dir DIR/cluster"
+        )
+
+
+class DiskFiller:
+    """A file without a name: its space is free again after the block, even if we are killed."""
+
+    def __init__(self, directory: Path) -> None:
+        check_disk(directory)
+        self._file = tempfile.TemporaryFile(dir=directory)  # noqa: SIM115
+
+    def fill(self) -> None:
+        """Take all space that is free now."""
+        descriptor = self._file.fileno()
+        stat = os.fstatvfs(descriptor)
+        step = min(stat.f_bfree * stat.f_frsize, FILL_STEP_BYTES)
+        while step >= stat.f_frsize:
+            try:
+                os.posix_fallocate(descriptor, os.fstat(descriptor).st_size, step)
+            except OSError as error:
+                if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                    raise
+                step //= 2
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._file.close()

@@ -1,0 +1,59 @@
+"""Warns of pods that ran the host's programs, when a cluster changes to `--images always`."""
+
+import asyncio
+import sys
+from collections.abc import Iterable, Iterator
+
+from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.client import KubeconfigError, connect
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.machinery.errors import ApiError
+from pybernetes.services.nodeagent.core.images.references import parse
+from pybernetes.services.nodeagent.images.store import Store
+
+NAMED_MAX = 10
+
+
+def warn_of_pods(spec: ClusterSpec, images_before: str) -> None:
+    """Name the pods whose images the running cluster lacks, on standard error."""
+    try:
+        pods = asyncio.run(_pods_of_process_runtime(spec))
+    except (ApiError, KubeconfigError) as error:
+        print(f"Warning: cannot check that all pods have their images: {error}", file=sys.stderr)
+        return
+    if not (missing := sorted(set(_missing(pods, Store(spec.image_store))))):
+        return
+    more = [f"and {len(missing) - NAMED_MAX} more"] if len(missing) > NAMED_MAX else []
+    print(
+        "Warning: pods now run from their images (--images always). These ran this machine's"
+        " programs, and do not start until their images are pulled or loaded:",
+        *(f"  {each}" for each in (*missing[:NAMED_MAX], *more)),
+        "Run `pybernetes load IMAGE` on each machine, or go back with `pybernetes down`, then"
+        f" `pybernetes up --images {images_before}`.",
+        sep="\n",
+        file=sys.stderr,
+    )
+
+
+async def _pods_of_process_runtime(spec: ClusterSpec) -> list[Pod]:
+    found: list[Pod] = []
+    async with connect(spec.kubeconfig) as client:
+        for name in map(spec.node_name, range(1, spec.nodes + 1)):
+            runtime = (await client.get(Node, name)).status.node_info.container_runtime_version
+            if runtime.startswith("process://"):
+                found += (await client.list(Pod, field_selector=f"spec.nodeName={name}")).items
+    return found
+
+
+def _missing(pods: Iterable[Pod], store: Store) -> Iterator[str]:
+    for pod in (each for each in pods if each.status.phase not in ("Succeeded", "Failed")):
+        for container in (*pod.spec.init_containers, *pod.spec.containers):
+            if container.command and not _has(store, container.image):
+                yield f"{pod.metadata.namespace}/{pod.metadata.name}: {container.image!r}"
+
+
+def _has(store: Store, image: str) -> bool:
+    try:
+        return store.find(str(parse(image))) is not None
+    except ValueError:  # without images, any text was accepted
+        return False

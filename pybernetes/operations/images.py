@@ -1,0 +1,145 @@
+"""Loads locally built images into a cluster's nodes, without a registry."""
+
+import asyncio
+import platform
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from pybernetes.cluster.data_dirs import expand
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.services.nodeagent.core.images.manifests import ImageError
+from pybernetes.services.nodeagent.images import archives
+from pybernetes.services.nodeagent.images.store import Listed, Store
+from pybernetes.services.nodeagent.runtime.choice import START_TIMEOUT_S, detect_runtime
+from pybernetes.services.nodeagent.runtime.choose import auto_choice
+
+ENGINES = ("docker", "podman")
+"""Programs that know images which were built here."""
+
+
+def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool = True) -> list[str]:
+    """Bring an image of an engine's store, or an archive, to all nodes; return names.
+
+    `name` is for an image that has none. Raises ClusterError.
+    """
+    runtime = _runtime_of(spec)
+    if runtime == "docker":
+        _require_docker()
+        if _has("docker", source):
+            return _tagged([source], name)
+    if runtime == "cri" and name:
+        raise ClusterError("--as is not supported with the cri runtime; use `ctr images tag`")
+    if runtime == "process" and spec.images == "never":
+        raise ClusterError(
+            "this cluster uses no images; to enable them, run `pybernetes down`, then `up"
+            " --images=auto`"
+        )
+    with _archive(source, may_be_file=may_be_file) as archive:
+        match runtime:
+            case "docker":
+                said = _run("docker", "load", "--quiet", "--input", str(archive))
+                return _tagged([line.partition(": ")[2] for line in said.splitlines()], name)
+            case "cri":
+                return _import_with_ctr(spec.cri_socket, archive)
+            case "process":
+                store = _store(spec)
+                try:
+                    names = asyncio.run(archives.load(store, archive, platform.machine(), name))
+                except (ImageError, ValueError) as error:
+                    raise ClusterError(f"{source}: {error}") from error
+                store.settle()  # or a reboot would discard an image that cannot be pulled again
+                return names
+    raise ClusterError(f"nodes of runtime {runtime} have no images")
+
+
+def images_of(spec: ClusterSpec) -> list[Listed]:
+    """Return the images that the nodes of a cluster have. Raises ClusterError."""
+    runtime = _runtime_of(spec)
+    if runtime != "process":
+        raise ClusterError(
+            f"the {runtime} runtime manages this cluster's images; use its own tool, such as"
+            " `docker images` or `crictl images`"
+        )
+    return list(_store(spec).images())
+
+
+def _runtime_of(spec: ClusterSpec) -> str:
+    """Return the nodes' runtime. If `auto` has not chosen yet, it does so now, also for them."""
+    if spec.runtime != "auto":
+        return spec.runtime
+    return asyncio.run(auto_choice(spec.data_dir / "nodes" / "node-1", spec.image_store)).runtime
+
+
+def _require_docker() -> None:
+    """Raise ClusterError unless this shell's engine is one that the nodes can use."""
+    found = asyncio.run(detect_runtime(START_TIMEOUT_S))
+    if found.runtime != "docker":
+        why = Restriction(found.reason, found.fix)
+        raise ClusterError(f"this cluster's images are kept by Docker: {why}")
+
+
+def _import_with_ctr(socket: str, archive: Path) -> list[str]:
+    """Import into containerd. Since 2.0, `ctr` prints whole names only with `--local`."""
+    command = ("ctr", "-a", socket.removeprefix("unix://"), "-n", "k8s.io", "images", "import")
+    flags = ["--local"] if "--local" in _run(*command, "--help") else []  # 1.6 lacks it
+    said = _run(*command, *flags, str(archive))
+    return [line.split()[1] for line in said.splitlines() if "unpacking" in line]
+
+
+def _tagged(images: list[str], name: str) -> list[str]:
+    """Give a Docker image another name, if there is one; return the names to report."""
+    if not name:
+        return images
+    _run("docker", "image", "tag", "--", images[-1], name)
+    return [name]
+
+
+def _store(spec: ClusterSpec) -> Store:
+    store = Store(spec.image_store)
+    store.open()
+    return store
+
+
+@contextmanager
+def _archive(source: str, *, may_be_file: bool) -> Iterator[Path]:
+    """Yield the archive that is meant: a file or directory, or what an engine makes of an image."""
+    path = expand(source)
+    if may_be_file and path.exists():
+        yield path
+        return
+    engine = next((each for each in ENGINES if _has(each, source)), None)
+    if engine is None and not may_be_file:
+        raise ClusterError(f'image: "{source}" not present locally')
+    if engine is None:
+        known = " or ".join(each for each in ENGINES if shutil.which(each))
+        where = (
+            f"an image of {known}" if known else "an image (Docker and Podman are not installed)"
+        )
+        raise ClusterError(f"{source} is neither a file nor {where}")
+    with TemporaryDirectory(prefix="pybernetes-") as directory:
+        path = Path(directory) / "image.tar"
+        _run(engine, "image", "save", "--output", str(path), source)
+        yield path
+
+
+def _has(engine: str, image: str) -> bool:
+    """Say whether an engine has an image."""
+    if shutil.which(engine) is None:
+        return False
+    command = (engine, "image", "inspect", "--", image)
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
+def _run(*command: str) -> str:
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+    except FileNotFoundError as error:
+        raise ClusterError(f"{command[0]} is not installed") from error
+    if done.returncode != 0:
+        raise ClusterError(f"{' '.join(command[:2])}: {done.stderr.strip()}")
+    return done.stdout

@@ -1,0 +1,97 @@
+"""The container's main process: serves the tunnel, and stops the cluster on SIGTERM."""
+
+import asyncio
+import hmac
+import json
+import os
+import re
+import signal
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import closing, suppress
+from functools import lru_cache
+from pathlib import Path
+
+from pybernetes.cluster import data_dirs, run_dir
+from pybernetes.cluster.spec import LOOPBACK
+
+from . import tunnel
+
+POLL_S = 0.25
+"""The kernel has no event for a new listener."""
+RESCAN_S = 3
+"""One socket may replace another between two polls."""
+GREETING_TIMEOUT_S = 10
+STOP_TIMEOUT_S = 50
+"""Shorter than Docker's, which kills the container."""
+LISTEN = "0A"
+REACHED_FROM_LOOPBACK = ("0100007F", "0" * 8, "0" * 32)
+"""127.0.0.1, 0.0.0.0 and :: in /proc/net."""
+
+
+def listening(table: Iterable[str]) -> Iterator[int]:
+    """Yield the ports in the rows of /proc/net/tcp or tcp6 that accept connections to 127.0.0.1."""
+    for row in table:
+        _, local, _, state, *_ = row.split()
+        if state != LISTEN:  # listeners come first
+            return
+        address, port = local.split(":")
+        if address in REACHED_FROM_LOOPBACK:
+            yield int(port, 16)
+
+
+def _sockets_in_use() -> tuple[str, ...]:
+    """Return the numbers of TCP sockets in this network namespace."""
+    text = "".join(each.read_text() for each in Path("/proc/net").glob("sockstat*"))
+    return tuple(re.findall(r"TCP6?: inuse (\d+)", text))
+
+
+@lru_cache(maxsize=1)
+def _ports(_version: object) -> list[int]:
+    """Return the listening ports. That takes 10 ms, so the result is kept for a `_version`."""
+    ports: set[int] = set()
+    for name in ("tcp", "tcp6"):
+        with suppress(FileNotFoundError), open(f"/proc/net/{name}") as table:  # IPv6 may be off
+            next(table)
+            ports.update(listening(table))
+    return sorted(ports - {tunnel.PORT})
+
+
+def _report(data: Path) -> bytes:
+    ports = _ports((_sockets_in_use(), time.monotonic() // RESCAN_S))
+    files = {}
+    for name in tunnel.FILES:
+        with suppress(FileNotFoundError):
+            files[name] = (data / name).read_text()
+    return json.dumps({"ports": ports, "files": files}).encode() + b"\n"
+
+
+async def _serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    # A client that fails or is refused learns it from the closed connection.
+    with closing(writer), suppress(OSError, ValueError):
+        token, port = (await asyncio.wait_for(reader.readline(), GREETING_TIMEOUT_S)).split()
+        if not hmac.compare_digest(token, os.environ[tunnel.TOKEN_VARIABLE].encode()):
+            return
+        if int(port) != tunnel.REPORTS:
+            await tunnel.join((reader, writer), await asyncio.open_connection(LOOPBACK, int(port)))
+            return
+        sent = b""
+        while not reader.at_eof():
+            if (report := _report(data_dirs.home())) != sent:
+                writer.write(sent := report)
+            await writer.drain()
+            await asyncio.sleep(POLL_S)
+
+
+async def _main() -> None:
+    stopping = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
+    await asyncio.start_server(_serve, "0.0.0.0", tunnel.PORT, backlog=tunnel.BACKLOG)
+    await stopping.wait()
+    if supervisor := run_dir.locked_by(data_dirs.home() / "run"):
+        await asyncio.to_thread(run_dir.end, [supervisor], STOP_TIMEOUT_S)
+
+
+if __name__ == "__main__":
+    tunnel.raise_descriptor_limit()
+    asyncio.run(_main())

@@ -1,0 +1,221 @@
+"""A cluster's container and volume, and commands and files in them."""
+
+import hashlib
+import json
+import os
+import re
+import secrets
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import IO, Any
+
+from pybernetes.cluster import data_dirs, launch
+from pybernetes.cluster.spec import CLUSTERS, LOOPBACK, ClusterError
+from pybernetes.component.files import replace_file
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.host_restrictions import Restriction
+
+from ..up import STOP_TIMEOUT_S
+from . import engine, image, tunnel
+from .engine import docker
+
+VOLUME = "/var/lib/pybernetes"
+DATA = f"{VOLUME}/data"
+HOST_FILES = f"{VOLUME}/host"
+"""Followed by its absolute path on the host, the place for the copy of a file."""
+ON_HOST = re.compile(rf"{DATA}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])")
+"""The data directory, in paths that the host has too."""
+DATA_VARIABLE = "PYBERNETES_DATA_DIR"
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """The content of `places.IN_DOCKER`."""
+
+    directory: Path
+    """The data directory on the host."""
+    name: str
+    """Of the container and of its volume."""
+    base_image: str = ""
+    ingress: str = "auto"
+    """The flag as it was given. The cluster itself gets the ports that were chosen for `auto`."""
+
+    def save(self) -> None:
+        """Write the file. Raises OSError."""
+        self.directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+        self.directory.chmod(0o700)  # it may have been made by hand
+        content = asdict(self)
+        del content["directory"]
+        replace_file(self.directory / data_dirs.IN_DOCKER, json.dumps(content, indent=2).encode())
+
+    def inspect(self) -> dict[str, Any] | None:
+        """Return Docker's description of the container; None if there is none."""
+        done = engine.attempt("container", "inspect", self.name)
+        return json.loads(done.stdout)[0] if done.returncode == 0 else None
+
+    def is_running(self) -> bool:
+        """Return whether the container runs."""
+        return bool(
+            shutil.which("docker") and (found := self.inspect()) and found["State"]["Running"]
+        )
+
+    def replace(self, wanted: str) -> None:
+        """Create the container, unless it exists and has this image. The volume is kept."""
+        found = self.inspect()
+        if found is not None:
+            if found["Config"]["Image"] == wanted:
+                return
+            if found["State"]["Running"]:
+                print("The image has changed: restarting the cluster and its pods.", flush=True)
+                self.stop()
+            docker("container", "rm", self.name)
+        # In the environment, so that the process list does not show it.
+        os.environ[tunnel.TOKEN_VARIABLE] = secrets.token_hex(tunnel.TOKEN_BYTES)
+        self._run_privileged(
+            *("create", f"--name={self.name}", "--hostname=pybernetes", "--init", "--tmpfs=/run"),
+            *("--privileged", "--userns=host", "--cgroupns=private", "--no-healthcheck"),
+            f"--stop-timeout={STOP_TIMEOUT_S}",
+            f"--volume={self.name}:{VOLUME}",
+            f"--publish={LOOPBACK}::{tunnel.PORT}",
+            *(f"--env={DATA_VARIABLE}={DATA}", f"--env={tunnel.TOKEN_VARIABLE}"),
+            *("--entrypoint=python3", wanted, "-m", f"{__package__}.agent"),
+        )
+        image.remove_unused([found["Config"]["Image"]] if found else [])
+
+    def start(self) -> None:
+        """Start the container, but not yet the cluster in it. Raises ClusterError."""
+        if self.inspect() is None:
+            raise ClusterError(f"the container {self.name} is missing; run `pybernetes up`")
+        self._run_privileged("start", self.name)
+
+    def _run_privileged(self, *arguments: str) -> None:
+        done = engine.attempt(*arguments)
+        if done.returncode != 0:
+            error = done.stderr.strip().partition("\n")[0]
+            refusal = Restriction(
+                f"Docker cannot {arguments[0]} a privileged container: {error}",
+                "use an engine that allows `docker run --privileged`, or on Linux run `pybernetes"
+                " down --purge` and `pybernetes up --full`",
+            )
+            raise ClusterError(str(refusal))
+
+    def stop(self) -> None:
+        """Stop the container. As after a reboot, the cluster keeps its settings."""
+        docker("stop", self.name)
+
+    @contextmanager
+    def started(self) -> Iterator[None]:
+        """Run the container during the block, if the cluster is down."""
+        if self.is_running():
+            yield
+            return
+        self.start()
+        try:
+            yield
+        finally:
+            self.stop()
+
+    def lines(self, arguments: Sequence[str]) -> Iterator[str]:
+        """Run `pybernetes` inside; yield its output, with the host's paths. Raises Failed."""
+        variables = self._variables()
+        command = ("docker", "exec", *(f"--env={each}" for each in variables), self.name)
+        with (
+            TemporaryFile("w+", errors="replace") as errors,
+            subprocess.Popen(
+                (*command, "pybernetes", *arguments),
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                env=os.environ | variables,  # values stay out of the process list
+                errors="replace",
+            ) as process,
+        ):
+            yield from map(self._on_host, process.stdout or ())
+            code = process.wait()
+            errors.seek(0)
+            print(self._on_host(errors.read()), end="", file=sys.stderr)
+        if code != 0:
+            raise Failed(code)
+
+    def run(self, arguments: Sequence[str]) -> None:
+        """Run `pybernetes` inside, and print its output. Raises Failed."""
+        for line in self.lines(arguments):
+            print(line, end="", flush=True)
+
+    def _on_host(self, text: str) -> str:
+        directory = str(self.directory)
+        if text.startswith(("{", "[")):
+            directory = json.dumps(directory)[1:-1]
+        return ON_HOST.sub(lambda _: directory, text.replace(HOST_FILES, ""))
+
+    def _variables(self) -> dict[str, str]:
+        """Return the variables to pass on; copy the files that they name."""
+        found = {
+            name: value
+            for name, value in os.environ.items()
+            if name in image.PROXY_VARIABLES or name.startswith("PYBERNETES_")
+        }
+        found.pop(DATA_VARIABLE, None)
+        for name, value in launch.settings_of(os.environ).items():
+            if os.path.isabs(value) and os.path.isfile(value):
+                found[name] = self.copy(value)
+        return found
+
+    def copy(self, path: str) -> str:
+        """Copy a file of the host into the volume; return its path there. Raises OSError."""
+        with open(path, "rb") as file:
+            return self.write(path, file)
+
+    def write(self, path: str, content: IO[bytes]) -> str:
+        """Write the copy of a host's file; return its path in the container."""
+        script = 'umask 077 && mkdir -p "${1%/*}" && cat >"$1.partial" && mv "$1.partial" "$1"'
+        target = HOST_FILES + path
+        docker("exec", "--interactive", self.name, "sh", "-c", script, "sh", target, stdin=content)
+        return target
+
+    @contextmanager
+    def temporary(self, path: str) -> Iterator[str]:
+        """Yield a path in the container, and delete its file afterwards."""
+        try:
+            yield path
+        finally:
+            docker("exec", self.name, "rm", "-f", path)
+
+    def save_logs(self) -> None:
+        """Copy the services' logs to the host, where messages point. There may be none yet."""
+        engine.attempt("cp", f"{self.name}:{DATA}/logs", str(self.directory))
+
+
+class Failed(Exception):
+    """A command in the container has printed why it failed."""
+
+    def __init__(self, code: int) -> None:
+        self.code = code
+
+
+def name_of(directory: Path) -> str:
+    """Return the --name of a cluster; empty if it has none."""
+    return directory.name if directory.parent.name == CLUSTERS else ""
+
+
+def of(directory: Path) -> Container:
+    """Return the container that a data directory names, or that it would get.
+
+    Raises ClusterError.
+    """
+    file = directory / data_dirs.IN_DOCKER
+    try:
+        return Container(directory, **json.loads(file.read_bytes()))
+    except FileNotFoundError:
+        digest = hashlib.sha256(os.fsencode(directory)).hexdigest()[:8]
+        return Container(
+            directory, f"pybernetes-{name_of(directory) or data_dirs.DEFAULT}-{digest}"
+        )
+    except (ValueError, TypeError) as error:
+        raise ClusterError(f"{file} is damaged, or from a newer release: {error}") from error

@@ -1,0 +1,108 @@
+"""A process on the host: repeats the container's loopback ports, and copies the credentials.
+
+It holds the data directory's lock, as a supervisor does, and exits when the container stops.
+"""
+
+import asyncio
+import json
+import os
+import socket
+import sys
+from contextlib import closing, suppress
+from functools import partial
+from pathlib import Path
+
+from pybernetes.cluster import data_dirs, kubeconfig, run_dir
+from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.component.files import replace_file
+
+from . import ports, tunnel
+
+REPORT_BYTES_MAX = 4 << 20
+FIRST_REPORT_TIMEOUT_S = 60
+
+
+class Forwarder:
+    """Follows the agent's reports."""
+
+    def __init__(self, directory: Path, tunnel_port: int, token: str) -> None:
+        self._directory = directory
+        self._tunnel_port = tunnel_port
+        self._token = token
+        self._files: dict[str, str] = {}
+        self._spec: ClusterSpec | None = None
+        self._servers: dict[int, asyncio.Server] = {}
+        self._host_ports: dict[int, int] = {}
+        """By the container's port. They are kept, so that a restarted service gets the same one."""
+
+    async def run(self) -> None:
+        """Run until the container stops. Closing standard output tells `up` that all is ready."""
+        reader, writer = await self._connect(tunnel.REPORTS)
+        with closing(writer):
+            first = await asyncio.wait_for(reader.readline(), FIRST_REPORT_TIMEOUT_S)
+            if not first:
+                raise ConnectionError("the container has closed the connection")
+            await self._follow(first)
+            print("ready", flush=True)
+            os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
+            async for line in reader:
+                try:
+                    await self._follow(line)
+                except (OSError, ClusterError) as error:  # on a full disk, ports keep working
+                    print(error, file=sys.stderr)
+
+    async def _connect(self, port: int) -> tunnel.Stream:
+        stream = await asyncio.open_connection(LOOPBACK, self._tunnel_port, limit=REPORT_BYTES_MAX)
+        stream[1].write(f"{self._token} {port}\n".encode())
+        return stream
+
+    async def _forward(
+        self, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        with closing(writer), suppress(OSError):  # the container is stopping
+            # asyncio sets this only on sockets that were created with the protocol number.
+            writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            await tunnel.join((reader, writer), await self._connect(port))
+
+    async def _follow(self, line: bytes) -> None:
+        report = json.loads(line)
+        if report["files"] != self._files:
+            self._copy(report["files"])
+        wanted = [*ports.fixed(self._spec), *report["ports"]]
+        for port in self._servers.keys() - wanted:
+            self._servers.pop(port).close()
+        for port in wanted:
+            if port not in self._servers:
+                listener = ports.listen(port, self._host_ports.get(port, port))
+                self._host_ports[port] = listener.getsockname()[1]
+                self._servers[port] = await asyncio.start_server(
+                    partial(self._forward, port), sock=listener, backlog=tunnel.BACKLOG
+                )
+        ports.save(self._directory, {port: self._host_ports[port] for port in self._servers})
+
+    def _copy(self, files: dict[str, str]) -> None:
+        before = data_dirs.mirrored(self._directory)
+        for name in tunnel.FILES:
+            path = self._directory / (
+                f"{data_dirs.MIRROR}/{name}" if name == "cluster.json" else name
+            )
+            path.parent.mkdir(exist_ok=True, mode=0o700)
+            if name in files:
+                replace_file(path, files[name].encode())
+            else:
+                path.unlink(missing_ok=True)
+        self._spec = spec = data_dirs.mirrored(self._directory)
+        if spec is not None:
+            is_same = before and (before.api_port, before.context) == (spec.api_port, spec.context)
+            (kubeconfig.renew if is_same else kubeconfig.write)(spec)
+        self._files = files
+
+
+if __name__ == "__main__":
+    tunnel.raise_descriptor_limit()
+    try:
+        run_dir.lock(Path(sys.argv[1], "run"))
+        token = os.environ[tunnel.TOKEN_VARIABLE]
+        asyncio.run(Forwarder(Path(sys.argv[1]), int(sys.argv[2]), token).run())
+    except (OSError, ClusterError) as error:
+        sys.exit(str(error) or "no response")

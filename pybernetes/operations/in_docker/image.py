@@ -1,0 +1,117 @@
+"""Builds the container's image from deploy/Dockerfile and the installed package."""
+
+import hashlib
+import json
+import os
+import subprocess
+import zipfile
+from collections.abc import Iterator
+from importlib import metadata
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.machinery.host_restrictions import Restriction
+
+from . import engine
+
+REPOSITORY = "pybernetes-in-docker"
+PACKAGE = Path(__file__).parents[2]
+BUILD_FILES = ("deploy/Dockerfile", "deploy/entrypoint.sh", "constraints.txt")
+"""A wheel has them in the package, and a checkout beside it."""
+PROXY_VARIABLES = tuple(
+    spell(f"{kind}_proxy")
+    for kind in ("http", "https", "all", "no")
+    for spell in (str.lower, str.upper)
+)
+WHEEL = b"Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+ERROR_LINES = 15
+TAG_LENGTH = 12
+
+
+def ensure(base: str) -> str:
+    """Return the name of the installed package's image; build it if it is missing.
+
+    `base` is empty for the Dockerfile's default. Raises ClusterError.
+    """
+    try:
+        package = metadata.distribution("pybernetes")
+    except metadata.PackageNotFoundError:
+        raise ClusterError("the package is not installed; run `pip install -e .`") from None
+    context, wheel = _context(package), _wheel(package)
+    digest = hashlib.sha256(base.encode())
+    for name, content in sorted({**context, **wheel}.items()):
+        digest.update(f"\0{name}\0{len(content)}\0".encode() + content)
+    image = f"{REPOSITORY}:{digest.hexdigest()[:TAG_LENGTH]}"
+    if engine.has("image", image):
+        return image
+    print(f"Building the image {image}. The first build may take minutes.", flush=True)
+    with TemporaryDirectory(prefix="pybernetes-") as scratch:
+        Path(scratch, "deploy").mkdir()
+        for name, content in context.items():
+            Path(scratch, name).write_bytes(content)
+            Path(scratch, name).chmod(0o644)  # the build cache compares modes
+        wheel_name = f"pybernetes-{package.version}-py3-none-any.whl"
+        with zipfile.ZipFile(Path(scratch, wheel_name), "w") as archive:
+            for name, content in wheel.items():
+                archive.writestr(name, content)
+        proxies = [each for each in PROXY_VARIABLES if each in os.environ]
+        values = [f"PACKAGE=/src/{wheel_name}", *([f"BASE={base}"] if base else ()), *proxies]
+        _build(image, scratch, values)
+    return image
+
+
+def _context(package: metadata.Distribution) -> dict[str, bytes]:
+    """Return the files that the Dockerfile needs besides the wheel."""
+    root = PACKAGE if (PACKAGE / BUILD_FILES[0]).exists() else PACKAGE.parent
+    dependencies = [each for each in package.requires or () if "extra ==" not in each]
+    return {
+        **{name: (root / name).read_bytes() for name in BUILD_FILES},
+        "pyproject.toml": f"[project]\ndependencies = {json.dumps(dependencies)}\n".encode(),
+    }
+
+
+def _wheel(package: metadata.Distribution) -> dict[str, bytes]:
+    """Return the files of a wheel. Unlike its dependencies, the package is pure Python."""
+    files = {str(each.relative_to(PACKAGE.parent)): each.read_bytes() for each in _files(PACKAGE)}
+    info = {
+        name: (package.read_text(name) or "").encode() for name in ("METADATA", "entry_points.txt")
+    }
+    for name, content in {**info, "WHEEL": WHEEL, "RECORD": b""}.items():
+        files[f"pybernetes-{package.version}.dist-info/{name}"] = content
+    return files
+
+
+def _files(directory: Path) -> Iterator[Path]:
+    for each in directory.iterdir():
+        if each.name != "__pycache__" and not each.name.startswith("."):
+            yield from _files(each) if each.is_dir() else [each]
+
+
+def _build(image: str, directory: str, values: list[str]) -> None:
+    command = (
+        *("docker", "build", "--force-rm", f"--tag={image}"),
+        *(f"--build-arg={each}" for each in values),
+        *(f"--file={directory}/{BUILD_FILES[0]}", directory),
+    )
+    # Without a deadline: it downloads a few hundred megabytes.
+    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    if done.returncode != 0:
+        last = done.stdout.decode(errors="replace").strip().splitlines()[-ERROR_LINES:]
+        failure = Restriction(
+            "The build needs the base image's registry and PyPI",
+            "set HTTPS_PROXY, or choose an image with Python 3.11 or newer and pip with"
+            " `pybernetes up --in-docker --base-image IMAGE`",
+        )
+        raise ClusterError("\n  ".join(["cannot build the image:", *last]) + f"\n{failure}")
+
+
+def remove_unused(images: list[str]) -> None:
+    """Remove images, except those that a container uses: Docker refuses that."""
+    if images:
+        engine.attempt("image", "rm", *images)
+
+
+def all_images() -> list[str]:
+    """Return the images of all clusters."""
+    return engine.docker("image", "ls", "--format={{.Repository}}:{{.Tag}}", REPOSITORY).split()

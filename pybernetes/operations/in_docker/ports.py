@@ -1,0 +1,60 @@
+"""Chooses ports on the host's loopback. A port has the same number inside and outside if it can."""
+
+import json
+import socket
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.component.files import replace_file
+from pybernetes.component.rootless_network import port_on_host
+from pybernetes.machinery import ingress_ports
+
+FILE = "run/ports.json"
+"""The host's port for each forwarded port of the container."""
+ALTERNATIVES = 100
+"""How many ports after the usual one are tried."""
+
+
+def fixed(spec: ClusterSpec | None) -> list[int]:
+    """Return the ports that a cluster holds even while nothing listens on them inside."""
+    return [spec.api_port, *ingress_ports.parse(spec.ingress).values()] if spec else []
+
+
+def is_free(port: int) -> bool:
+    """Return whether this user can listen on a port."""
+    with suppress(OSError, OverflowError), socket.create_server((LOOPBACK, port)):
+        return True
+    return False
+
+
+def choose(usual: int, earlier: int | None, taken: Collection[int]) -> int:
+    """Return a free port: the earlier one, the usual one, or one after it. Raises ClusterError."""
+    first = port_on_host(usual)
+    candidates: list[int] = [earlier or usual, usual, *range(first, first + ALTERNATIVES)]
+    for port in candidates:
+        if port not in taken and is_free(port):
+            return port
+    raise ClusterError(f"the ports from {first} to {first + ALTERNATIVES - 1} are all in use")
+
+
+def listen(port: int, earlier: int) -> socket.socket:
+    """Return the host's listener for a port of the container. Raises OSError."""
+    for each in (port, earlier, port_on_host(port)):
+        with suppress(OSError):
+            return socket.create_server((LOOPBACK, each))
+    return socket.create_server((LOOPBACK, 0))
+
+
+def save(directory: Path, forwarded: Mapping[int, int]) -> None:
+    """Record the forwarded ports. Raises OSError."""
+    replace_file(directory / FILE, json.dumps(forwarded).encode(), fsync=False)
+
+
+def moved(directory: Path) -> dict[int, int]:
+    """Return the host's port for each port of the container that is not free on the host."""
+    with suppress(FileNotFoundError, ValueError):
+        forwarded = json.loads((directory / FILE).read_bytes())
+        return {int(port): it for port, it in forwarded.items() if int(port) != it}
+    return {}

@@ -1,0 +1,143 @@
+"""Joining nodes: bootstrap tokens and their RBAC permissions.
+
+Source: https://kubernetes.io/docs/reference/access-authn-authz/kubelet-tls-bootstrapping/, whose
+names the bindings have.
+"""
+
+import ipaddress
+import secrets
+import string
+from base64 import b64decode
+from collections.abc import Container, Mapping
+from contextlib import suppress
+from datetime import timedelta
+from typing import Final
+
+from pybernetes.api.core_v1 import Node, Secret
+from pybernetes.api.rbac_v1 import ClusterRole, ClusterRoleBinding
+from pybernetes.client.connect import connect
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster import kubeconfig
+from pybernetes.cluster.plan import HEARTBEAT_S
+from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery import timestamps
+from pybernetes.machinery.errors import AlreadyExists
+from pybernetes.machinery.resource import Json
+from pybernetes.machinery.signers import PROXY_RENEWAL, PROXY_USER
+
+TOKEN_LIFE: Final = timedelta(days=1)
+TOKEN_ID_CHARACTERS: Final = 6
+TOKEN_SECRET_CHARACTERS: Final = 16
+ALPHABET: Final = string.ascii_lowercase + string.digits
+TOKEN_TYPE: Final = "bootstrap.kubernetes.io/token"
+NAMESPACE: Final = "kube-system"
+POD_CIDR: Final = "pybernetes.io-pod-cidr"
+"""In a token's Secret: addresses that are kept for whoever joins with it."""
+SUBNETS: Final = 256
+"""Each node has one of the pod network."""
+PORT: Final = 10250
+NEWCOMERS: Final = "system:bootstrappers"
+BINDINGS: Final = {
+    "create-csrs-for-bootstrapping": ("system:node-bootstrapper", NEWCOMERS),
+    "auto-approve-csrs-for-group": (
+        "system:certificates.k8s.io:certificatesigningrequests:nodeclient",
+        NEWCOMERS,
+    ),
+    "auto-approve-renewals-for-nodes": (
+        "system:certificates.k8s.io:certificatesigningrequests:selfnodeclient",
+        "system:nodes",
+    ),
+}
+PROXY_LABEL: Final = "pybernetes.io/proxy"
+"""On the bindings of one joined machine's proxy: the ID of its token, or of the machine."""
+PROXY_RENEWER: Final = "pybernetes:proxy-certificate-renewer"
+PROXY_ROLES: Final = ("system:node-proxier", "system:auth-delegator")
+
+
+async def invite(spec: ClusterSpec) -> str:
+    """Make a token, and let its owners become nodes; return the kubeconfig for one new node.
+
+    It says also which addresses the node has. Raises ApiError, ClusterError.
+    """
+    token_id, secret = random_text(TOKEN_ID_CHARACTERS), random_text(TOKEN_SECRET_CHARACTERS)
+    async with connect(spec.kubeconfig) as client:
+        for name, (role, group) in BINDINGS.items():
+            with suppress(AlreadyExists):
+                await client.create(ClusterRoleBinding, _binding(name, role, group))
+        nodes, kept = await client.list(Node), await client.list(Secret, NAMESPACE)
+        promised = [b64decode(each.data.get(POD_CIDR, "")).decode() for each in kept.items]
+        pod_cidr = free_cidr(spec, {*promised, *(node.spec.pod_cidr for node in nodes.items)})
+        held = {
+            "token-id": token_id,
+            "token-secret": secret,
+            "expiration": timestamps.format(SystemClock().now() + TOKEN_LIFE),
+            "usage-bootstrap-authentication": "true",
+            POD_CIDR: pod_cidr,
+        }
+        metadata = {"name": f"bootstrap-token-{token_id}"}
+        tree = {"metadata": metadata, "type": TOKEN_TYPE, "stringData": held}
+        await client.create(Secret, tree, NAMESPACE)
+        await authorize_proxy(client, token_id, can_renew=True)
+    return kubeconfig.for_node(spec, f"{token_id}.{secret}", node_settings(spec, pod_cidr))
+
+
+async def authorize_proxy(client: ObjectsClient, id: str, *, can_renew: bool) -> None:
+    """Bind one machine's proxy to its roles: deleting these bindings revokes its certificate."""
+    if can_renew:
+        csrs = "certificatesigningrequests"
+        verbs = {csrs: ["create", "get", "watch"], f"{csrs}/{PROXY_RENEWAL}": ["create"]}
+        rules = [
+            {"apiGroups": ["certificates.k8s.io"], "resources": [resource], "verbs": allowed}
+            for resource, allowed in verbs.items()
+        ]
+        with suppress(AlreadyExists):
+            await client.create(ClusterRole, {"metadata": {"name": PROXY_RENEWER}, "rules": rules})
+    for role in (*PROXY_ROLES, PROXY_RENEWER) if can_renew else PROXY_ROLES:
+        tree = _binding(f"{role}:{id}", role, PROXY_USER + id, "User")
+        tree["metadata"]["labels"] = {PROXY_LABEL: id}
+        with suppress(AlreadyExists):
+            await client.create(ClusterRoleBinding, tree)
+
+
+def free_cidr(spec: ClusterSpec, taken: Container[str]) -> str:
+    """Return a /24 of the pod network that no node has, nor one that `up` may yet make.
+
+    Raises ClusterError when all are taken.
+    """
+    for number in range(NODES_MAX + 1, SUBNETS):
+        if spec.subnet(number) not in taken:
+            return spec.subnet(number)
+    raise ClusterError(f"no pod CIDR is left for another node in {spec.pod_cidr}")
+
+
+def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:
+    """Return what a node agent of this cluster is to be told, as its flags."""
+    address = str(ipaddress.ip_network(pod_cidr)[1])
+    return {
+        "node-ip": address,
+        "listen": f"{address}:{PORT}",
+        "pod-cidr": pod_cidr,
+        "cluster-cidr": spec.pod_cidr,
+        "service-cidr": spec.service_cidr,
+        "dns-address": spec.dns_address,
+        "cluster-domain": spec.cluster_domain,
+        "bridge": spec.bridge,
+        **({"no-masquerade": spec.no_masquerade} if spec.no_masquerade else {}),
+        **({"vxlan": spec.vxlan} if spec.vxlan != "auto" else {}),
+        "heartbeat-s": str(HEARTBEAT_S),
+    }
+
+
+def _binding(name: str, role: str, subject: str, kind: str = "Group") -> Json:
+    rbac = "rbac.authorization.k8s.io"
+    return {
+        "metadata": {"name": name},
+        "roleRef": {"apiGroup": rbac, "kind": "ClusterRole", "name": role},
+        "subjects": [{"apiGroup": rbac, "kind": kind, "name": subject}],
+    }
+
+
+def random_text(length: int) -> str:
+    """Return a part of a token."""
+    return "".join(secrets.choice(ALPHABET) for _ in range(length))

@@ -1,0 +1,106 @@
+"""Starts a cluster from kind's config."""
+
+import asyncio
+import io
+import os
+from collections.abc import Callable, Iterator
+from contextlib import aclosing, redirect_stdout
+from pathlib import Path
+from typing import Any
+
+from pybernetes.cluster import ports, preflight
+from pybernetes.cluster.spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.machinery.errors import ApiError
+
+from ..up import bring_up
+from . import config
+from .config import CONTROL_PLANE
+
+TAINT = f"node-role.kubernetes.io/{CONTROL_PLANE}:NoSchedule"
+SETTINGS = {
+    "PYBERNETES_KIND_RUNTIME": "runtime",
+    "PYBERNETES_KIND_IMAGES": "images",
+    "PYBERNETES_KIND_ROOTLESS_NETWORK": "rootless_network",
+}
+"""Environment variables for flags of `pybernetes up` that kind does not have."""
+
+
+def shape(name: str, cluster: config.Cluster, say: Callable[[str], None]) -> dict[str, Any]:
+    """Return the fields of ClusterSpec for a config. Raises ClusterError."""
+    names = config.node_names(name, cluster)
+    roles: list[str] = [node.role for node in cluster.nodes]
+    nodes = [
+        {
+            "name": names[index],
+            "taints": [TAINT] if node.role == CONTROL_PLANE and "worker" in roles else [],
+            "mirrors": index == roles.index(CONTROL_PLANE),
+            "port_mappings": list(_port_mappings(names[index], node, say)),
+        }
+        for index, node in enumerate(cluster.nodes)
+    ]
+    networking = cluster.networking
+    port = networking.api_server_port
+    settings = {field: os.environ[each] for each, field in SETTINGS.items() if os.environ.get(each)}
+    if settings.get("runtime", "auto") in ("auto", "process"):
+        settings.setdefault("rootless_network", ISOLATED)  # as kind's pods expect
+    return {
+        "nodes": len(nodes),
+        "kind_nodes": nodes,
+        "context": f"kind-{name}",
+        "api_address": config.api_address(networking),
+        "api_port": port if port > 0 else ports.free_port(),
+        **config.subnets(networking, is_privileged=preflight.is_privileged()),
+        **settings,
+    }
+
+
+def _port_mappings(name: str, node: config.Node, say: Callable[[str], None]) -> Iterator[list[Any]]:
+    """Yield address, host port, node port and protocol of each mapping that needs a route."""
+    for each in node.extra_port_mappings:
+        port = each.host_port if each.host_port > 0 else ports.free_port()
+        protocol = each.protocol.upper()
+        if protocol == "SCTP":
+            continue
+        if not ports.is_free(port, each.address, is_udp=protocol == "UDP"):
+            say(f"WARNING: hostPort {port} is in use or needs root: {name} cannot listen there")
+        else:
+            say(f" • Port {each.address}:{port}/{protocol} leads to {name}:{each.container_port}")
+        # NodePorts and hostPorts answer on 127.0.0.1 anyway.
+        if (each.address, port) != (LOOPBACK, each.container_port):
+            yield [each.address, port, each.container_port, protocol]
+
+
+def start(
+    directory: Path, given: dict[str, Any], cluster: config.Cluster, timeout_s: float
+) -> ClusterSpec:
+    """Start a cluster; return when its nodes and mirror pods are ready. Raises ClusterError."""
+    with redirect_stdout(io.StringIO()):  # its progress names processes, not kind's nodes
+        spec = bring_up(directory, directory.name, given, timeout_s)
+    try:
+        asyncio.run(asyncio.wait_for(_finish(spec, cluster), timeout_s))
+    except ApiError as error:
+        raise ClusterError(error.message) from error
+    except TimeoutError as error:
+        raise ClusterError(f"the pods in kube-system are not ready in {timeout_s:.0f} s") from error
+    return spec
+
+
+async def _finish(spec: ClusterSpec, cluster: config.Cluster) -> None:
+    """Label the nodes, which may not give themselves a role; wait for the mirror pods."""
+    from pybernetes.api.core_v1 import Node, Pod
+    from pybernetes.client.connect import connect
+
+    from .mirror_pods import COMPONENTS, NAMESPACE
+
+    async with connect(spec.kubeconfig) as client:
+        for number, node in enumerate(cluster.nodes, 1):
+            patch = {"metadata": {"labels": config.labels(node)}}
+            await client.patch(Node, spec.node_name(number), patch)
+        while True:
+            pods = await client.list(Pod, NAMESPACE)
+            ready = [it for pod in pods.items for it in pod.status.container_statuses if it.ready]
+            if len(ready) >= len(COMPONENTS):
+                return
+            version = pods.resource_version
+            async with aclosing(client.watch(Pod, NAMESPACE, resource_version=version)) as events:
+                await anext(events, None)

@@ -1,0 +1,116 @@
+"""Adds a cluster to the user's kubeconfig and removes it again; other entries stay."""
+
+import os
+import stat
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from pybernetes.client.kubeconfig import default_paths
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.component import yaml_text
+from pybernetes.component.files import replace_file
+from pybernetes.machinery import yaml_values
+from pybernetes.machinery.resource import Json
+
+SECTIONS = ("clusters", "users", "contexts")
+LOCK_WAIT_S = 10.0
+LOCK_POLL_S = 0.02
+
+
+def paths(explicit: str) -> list[Path]:
+    """Return the files that kubectl reads: the flag, else $KUBECONFIG, else ~/.kube/config."""
+    return [Path(explicit)] if explicit else default_paths()
+
+
+def target(explicit: str) -> Path:
+    """Return the file for new entries: the first that exists, else the last."""
+    files = paths(explicit)
+    return next((each for each in files if each.exists()), files[-1])
+
+
+def merged(tree: Json, ours: Json) -> Json:
+    """Return a kubeconfig with our entries, which share one name, as the current context."""
+    name = ours["current-context"]
+    rest = without(tree, name)
+    sections = {each: [*(rest.get(each) or ()), *ours[each]] for each in SECTIONS}
+    return {**ours, **rest, **sections, "current-context": name}
+
+
+def without(tree: Json, name: str) -> Json:
+    """Return a kubeconfig without the cluster, user and context of a name."""
+    rest = dict(tree)
+    for section in SECTIONS:
+        if rest.get(section):
+            rest[section] = [each for each in rest[section] if each.get("name") != name]
+    if rest.get("current-context") == name:
+        del rest["current-context"]
+    return rest
+
+
+def add(path: Path, ours: Json) -> None:
+    """Merge a cluster's entries into a file. Raises ClusterError, OSError."""
+    if path.exists() and not path.is_file():  # such as /dev/null, which must not be replaced
+        path.write_bytes(_encode(ours))
+        return
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with _locked(path):
+        _write(path, merged(read(path), ours))
+
+
+def remove(path: Path, name: str) -> None:
+    """Remove a cluster's entries from a file, if it has them. Raises ClusterError, OSError."""
+    tree = read(path)
+    if without(tree, name) != tree:
+        with _locked(path):
+            _write(path, without(read(path), name))
+
+
+def read(path: Path) -> Json:
+    """Return a kubeconfig; an empty one if there is no such file. Raises ClusterError."""
+    try:
+        tree = (yaml_text.read(path) if path.is_file() else None) or {}
+    except ValueError as error:
+        raise ClusterError(f"{path}: {error}") from error
+    if not isinstance(tree, dict):
+        raise ClusterError(f"{path}: not a kubeconfig: expected an object")
+    for section in SECTIONS:
+        entries = tree.get(section) or []
+        if not isinstance(entries, list) or not all(isinstance(it, dict) for it in entries):
+            raise ClusterError(f"{path}: {section}: expected a list of objects")
+    return tree
+
+
+def _write(path: Path, tree: Json) -> None:
+    """Replace a file, keeping its mode, its owner and a symbolic link to it."""
+    real = Path(os.path.realpath(path))
+    before = real.stat() if real.exists() else None
+    replace_file(real, _encode(tree))
+    if before is not None:
+        real.chmod(stat.S_IMODE(before.st_mode))
+        if os.geteuid() == 0:  # with sudo
+            os.chown(real, before.st_uid, before.st_gid)
+
+
+def _encode(tree: Json) -> bytes:
+    return yaml_values.dump(tree).encode()
+
+
+@contextmanager
+def _locked(path: Path) -> Iterator[None]:
+    """Hold the lock file that kubectl and kind use; nothing announces its removal."""
+    lock = path.with_name(f"{path.name}.lock")
+    deadline_s = time.monotonic() + LOCK_WAIT_S
+    while True:
+        try:
+            lock.touch(exist_ok=False)
+            break
+        except FileExistsError as error:
+            if time.monotonic() > deadline_s:
+                raise ClusterError(f"{lock} exists; delete it if no program uses it") from error
+            time.sleep(LOCK_POLL_S)
+    try:
+        yield
+    finally:
+        lock.unlink()

@@ -1,0 +1,116 @@
+"""The node agent of a kind cluster: the usual one, with port mappings and mirror pods."""
+
+import asyncio
+import socket
+from collections.abc import AsyncGenerator
+from contextlib import AsyncExitStack, closing, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.client.informer import Informer
+from pybernetes.cluster.plan import processes
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.run import Service, run
+from pybernetes.machinery.host_ports import Claim
+from pybernetes.services.nodeagent.app import start
+from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.core.pods.mirrors import mirrors
+from pybernetes.services.nodeagent.core.pods.status import difference
+from pybernetes.services.nodeagent.pods.reporter import MirrorReporter
+from pybernetes.services.nodeagent.runtime.protocol import LogLine
+
+from . import service_logs
+from .mirror_pods import COMPONENTS, NAMESPACE, pod_of, status_of
+
+RETRY_FIRST_S = 0.1
+RETRY_MAX_S = 5.0
+
+
+def main() -> int:
+    """Run until SIGTERM, in the cluster's data directory; return the exit code."""
+    return run("pybernetes-nodeagent", Config, _start)
+
+
+async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
+    spec = load(Path.cwd())
+    if spec is None:
+        raise ClusterError(f"there is no cluster in {Path.cwd()}")
+    (node,) = (each for each in spec.kind_nodes if each["name"] == config.node_name)
+    config = replace(config, register_with_taints=(*config.register_with_taints, *node["taints"]))
+    return await start(config, tasks, resources, KindNode(spec, node, config.node_ip))
+
+
+class KindNode:
+    """A node agent's Extension; `node` is an item of `ClusterSpec.kind_nodes`."""
+
+    def __init__(self, spec: ClusterSpec, node: dict[str, Any], node_ip: str) -> None:
+        self._spec = spec
+        self._node_ip = node_ip
+        self.host_ports = [
+            Claim(f"{NAMESPACE}/{node['name']}", "", port, f"{node_ip}:{to}", address, protocol)
+            for address, port, to, protocol in node["port_mappings"]
+        ]
+        shown = [each for each in processes(spec) if each.name in COMPONENTS]
+        self._pods = {each.name: pod_of(each, node["name"]) for each in shown if node["mirrors"]}
+        """By the name of the process."""
+        self._processes: dict[str, Any] = {}
+        self._changed = asyncio.Event()
+
+    def find(self, namespace: str, name: str) -> Pod | None:
+        """Return the pod of a service."""
+        pods = self._pods.values() if namespace == NAMESPACE else ()
+        return next((each for each in pods if each.metadata.name == name), None)
+
+    def logs(self, pod: Pod, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:
+        """Yield the log of a service."""
+        (process,) = (name for name, each in self._pods.items() if each is pod)
+        return service_logs.read(self._spec.logs / f"{process}.log", follow=follow, tail=tail)
+
+    async def run(self, pods: Informer[Pod], reporter: MirrorReporter) -> None:
+        """Keep the mirror pods in line with what the supervisor reports."""
+        if not self._pods:
+            return
+        await pods.synced.wait()
+        pods.add_handler(self._on_pod)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._follow_supervisor())
+            delay_s: float | None = None
+            while True:
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._changed.wait(), delay_s)
+                self._changed.clear()
+                is_current = await self._sync(pods, reporter)
+                delay_s = (
+                    None if is_current else min(2 * (delay_s or 0) + RETRY_FIRST_S, RETRY_MAX_S)
+                )
+
+    def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
+        if (pod := new or old) and self.find(pod.metadata.namespace, pod.metadata.name):
+            self._changed.set()
+
+    async def _follow_supervisor(self) -> None:
+        """Follow until the supervisor dies; its successor restarts this agent."""
+        with socket.socket(socket.AF_UNIX) as control, suppress(ConnectionError):
+            control.connect(self._spec.control_address)  # uvloop cannot, to an abstract address
+            reader, writer = await asyncio.open_unix_connection(sock=control)
+            with closing(writer):
+                async for line in reader:
+                    self._processes = {it["name"]: it for it in orjson.loads(line)["processes"]}
+                    self._changed.set()
+
+    async def _sync(self, pods: Informer[Pod], reporter: MirrorReporter) -> bool:
+        """Write what differs; return whether nothing did."""
+        is_current, now = True, SystemClock().now().replace(microsecond=0)
+        for name, pod in self._pods.items() if self._processes else ():
+            found = pods.get(NAMESPACE, pod.metadata.name)
+            mirror = found if found is not None and mirrors(found, pod) else None
+            wanted = status_of(mirror or pod, self._processes[name], self._node_ip, now)
+            if mirror is None or difference(mirror, wanted):
+                is_current = False
+                await reporter.tell(pod, wanted)
+        return is_current

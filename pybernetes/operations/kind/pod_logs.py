@@ -1,0 +1,55 @@
+"""Saves the log of every container, for `kind export logs`. It works with every runtime."""
+
+import asyncio
+from pathlib import Path
+
+import aiohttp
+
+from pybernetes.cluster.plan import grpc_access
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.component.tls import TlsFiles, client_ssl_context
+
+READ_TIMEOUT_S = 30.0
+
+
+def export(spec: ClusterSpec, directory: Path) -> list[str]:
+    """Write NODE/pods/NAMESPACE_POD_UID/CONTAINER/RESTARTS.log; return what went wrong."""
+    try:
+        return asyncio.run(_export(spec, directory))
+    except aiohttp.ClientError as error:
+        return [str(error)]
+
+
+async def _export(spec: ClusterSpec, directory: Path) -> list[str]:
+    access, problems = grpc_access(spec), []
+    tls = client_ssl_context(TlsFiles(*(Path(access[each]) for each in ("ca", "cert", "key"))))
+    async with aiohttp.ClientSession(
+        f"https://{access['address']}",
+        connector=aiohttp.TCPConnector(ssl=tls),
+        timeout=aiohttp.ClientTimeout(sock_connect=READ_TIMEOUT_S, sock_read=READ_TIMEOUT_S),
+        raise_for_status=True,
+    ) as session:
+        async with session.get("/api/v1/pods") as answer:
+            pods = (await answer.json())["items"]
+        for pod in pods:
+            meta, status = pod["metadata"], pod["status"]
+            name = "{namespace}_{name}_{uid}".format_map(meta)
+            for each in status.get("initContainerStatuses", []) + status.get(
+                "containerStatuses", []
+            ):
+                if not each.get("containerID"):  # it has not started
+                    continue
+                url = "/api/v1/namespaces/{namespace}/pods/{name}/log".format_map(meta)
+                folder = directory / pod["spec"]["nodeName"] / "pods" / name / each["name"]
+                file = folder / f"{each.get('restartCount', 0)}.log"
+                try:
+                    async with session.get(url, params={"container": each["name"]}) as answer:
+                        await asyncio.to_thread(_write, file, await answer.read())
+                except aiohttp.ClientError as error:
+                    problems.append(f"{name}: {error}")
+    return problems
+
+
+def _write(file: Path, content: bytes) -> None:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_bytes(content)

@@ -1,0 +1,115 @@
+"""The process `machine`: keeps a machine's list of API servers and its certificates current.
+
+On a control-plane machine it also serves the Machines service.
+"""
+
+import asyncio
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from pybernetes.cluster import run_dir
+from pybernetes.cluster.plan import ROTATION
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+from pybernetes.component.config import option
+from pybernetes.component.logs import get_logger
+from pybernetes.component.run import Service, run
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import ApiError
+from pybernetes.rpc.machines import v1_pb2 as pb
+from pybernetes.transport import activation
+
+from . import client as calls
+from . import local
+
+WAIT_S: Final = 20.0
+"""Between two reports; a tenth of the certificates' lifetime if that is shorter."""
+RETRY_S: Final = 10.0
+"""How long a call is retried before its error is logged."""
+
+log = get_logger("machine")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Config:
+    """The agent reads its settings from cluster.json in its working directory."""
+
+    fenced: bool = option(False, "changes with cluster.json, so that the supervisor restarts it")
+
+
+def main() -> int:
+    """Run until SIGTERM; return the exit code."""
+    return run("pybernetes-machine", Config, _start)
+
+
+async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
+    spec = load(Path.cwd())
+    if spec is None:
+        raise ClusterError(f"there is no cluster in {Path.cwd()}")
+    service = Service()
+    polls: set[asyncio.Timeout] = set()
+
+    def report_now() -> None:
+        while polls:
+            polls.pop().reschedule(asyncio.get_running_loop().time())
+
+    if not spec.worker:
+        from . import fencing, server
+
+        if spec.fenced_by:
+            fencing.enforce(spec)  # the previous agent may have died before it did
+            return await server.start_fenced(spec, tasks)
+        service = await server.start(spec, tasks, resources, report_now)
+    client = await resources.enter_async_context(
+        calls.connect(calls.all_servers(spec), spec.pki / calls.CA)
+    )
+    tasks.create_task(_sync(spec, client, polls), name="sync")
+    return service
+
+
+async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Timeout]) -> None:
+    """While a call waits, `polls` holds what ends it, so that a new report can be sent."""
+    servers: list[pb.Server] = []  # unknown, so the first call returns at once
+    wait_s = min(WAIT_S, spec.certificate_lifetime_s / 10)
+    while True:
+        try:
+            request = pb.SyncRequest(
+                secret=local.secret(spec),
+                report=calls.report(spec),
+                servers=servers,
+                certificates=calls.certificates(spec),
+                wait_seconds=wait_s,
+                epoch=spec.epoch,
+            )
+            async with asyncio.timeout(None) as poll:
+                polls.add(poll)
+                try:
+                    reply = await client.call(client.stub.Sync, request, RETRY_S, wait_s)
+                finally:
+                    polls.discard(poll)
+            if reply.removed:
+                log.error("this machine was removed from the cluster; stopping it and its pods")
+                return local.stop_removed(spec)
+            calls.save(spec, request, reply)
+            if reply.epoch > spec.epoch:
+                spec = _follow_restore(spec, reply.epoch)
+        except TimeoutError:
+            continue
+        except (ApiError, ClusterError, OSError) as error:
+            log.warning("cannot sync with the control plane", error=str(error))
+            await asyncio.sleep(calls.RETRY_MAX_S)
+            continue
+        servers = list(reply.servers)
+        activation.notify(activation.SERVING)
+
+
+def _follow_restore(spec: ClusterSpec, epoch: int) -> ClusterSpec:
+    """Restart a worker's services, not its pods: in an external etcd, revisions go backwards."""
+    log.info("the cluster was restored; restarting the node agent and the proxy", epoch=epoch)
+    services = run_dir.living(spec.run).items()
+    run_dir.end([pid for name, pid in services if name.startswith(("node-", "proxy"))], 0)
+    (spec.pki / ROTATION).unlink(missing_ok=True)  # the backup may be from an earlier phase
+    spec = replace(load(spec.data_dir) or spec, epoch=epoch)
+    save(spec)
+    return spec

@@ -1,0 +1,134 @@
+"""Calls the Machines service."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import grpc
+
+import pybernetes
+from pybernetes.client.calls import api_error
+from pybernetes.cluster import plan
+from pybernetes.cluster.pki import renewal, rotation_state
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.component.files import replace_file, sync_directory
+from pybernetes.component.rpc_channel import dial, fail_over
+from pybernetes.component.trust import TlsFiles
+from pybernetes.machinery.errors import Timeout, Unavailable
+from pybernetes.rpc.machines import v1_pb2 as pb
+from pybernetes.rpc.machines.v1_pb2_grpc import MachinesStub
+
+from ..backup import history
+from . import local
+
+T = TypeVar("T")
+
+CALL_TIMEOUT_S: Final = 10.0
+RETRY_FIRST_S: Final = 0.05
+RETRY_MAX_S: Final = 1.0
+CA: Final = "ca.crt"
+
+
+class Client:
+    """A channel to the Machines service of one or several control-plane machines."""
+
+    def __init__(self, channel: grpc.aio.Channel) -> None:
+        self._channel = channel
+        self.stub = MachinesStub(channel)
+
+    async def call(
+        self, method: Callable[..., Awaitable[T]], request: Any, retry_s: float, wait_s: float = 0
+    ) -> T:
+        """Call a method of `stub`, again and on other servers for `retry_s` while that may help.
+
+        The server may take `wait_s` longer than usual. Raises ApiError.
+        """
+        loop = asyncio.get_running_loop()
+        until_s, delay_s = loop.time() + retry_s, RETRY_FIRST_S
+        while True:
+            try:
+                return await method(request, timeout=CALL_TIMEOUT_S + wait_s)
+            except grpc.aio.AioRpcError as broken:
+                error = api_error(broken)
+                if not isinstance(error, Unavailable | Timeout):
+                    raise error from None
+                fail_over(self._channel)
+                if loop.time() + delay_s > until_s:
+                    raise error from None
+            await asyncio.sleep(delay_s)
+            delay_s = min(delay_s * 2, RETRY_MAX_S)
+
+
+@asynccontextmanager
+async def connect(target: str, tls: TlsFiles | Path) -> AsyncIterator[Client]:
+    """Yield a client; the arguments are as for `dial`."""
+    async with dial(target, tls, server_name=plan.MACHINES_NAME) as channel:
+        yield Client(channel)
+
+
+def all_servers(spec: ClusterSpec) -> str:
+    """Return the target of all control-plane machines that a machine knows."""
+    return f"file:{local.servers_file(spec)}"
+
+
+def report(spec: ClusterSpec) -> pb.Report:
+    """Return what a machine says about itself."""
+    found = pb.Report(
+        address=spec.api_address,
+        version=pybernetes.__version__,
+        certificates_expire=renewal.expiry(spec)["expires"],
+        last_backup=history.read(spec).time,
+        rotation=rotation_state.installed(spec),
+    )
+    if not spec.worker:
+        found.api_port, found.port = spec.api_port, spec.ports["machine"]
+        found.peer_port = spec.ports["store-1-peer"] if spec.stores else 0
+    return found
+
+
+def certificates(spec: ClusterSpec) -> dict[str, bytes]:
+    """Return the files in pki/ that a worker gets from the control plane. Raises OSError."""
+    if not spec.worker:
+        return {}
+    files = {CA: (spec.pki / CA).read_bytes()}
+    for each in plan.certificates(spec):
+        path = spec.pki / f"{each.file_name}.crt"
+        files[path.name] = _new_public_key(path) if _next_key(path).exists() else path.read_bytes()
+    rotation = spec.pki / plan.ROTATION
+    return {**files, plan.ROTATION: rotation.read_bytes() if rotation.exists() else b""}
+
+
+def _next_key(certificate: Path) -> Path:
+    """Return the file of the private key that waits for a certificate of a new CA."""
+    return certificate.with_suffix(".next.key")
+
+
+def _new_public_key(certificate: Path) -> bytes:
+    from pybernetes.cluster.pki import issuer as pki  # loads the cryptography package
+
+    return issuer.public_key(_next_key(certificate))
+
+
+def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> None:
+    """Write what a reply has: the CA, its certificates, and the phase last. Raises OSError."""
+    names = (name for name in request.certificates if name in reply.certificates)
+    for name in sorted(names, key=lambda name: (name != CA, name == plan.ROTATION)):
+        path, content = spec.pki / name, reply.certificates[name]
+        if name == plan.ROTATION:
+            sync_directory(spec.pki)
+        if not content and name == plan.ROTATION:
+            path.unlink(missing_ok=True)
+        elif not content:
+            _new_public_key(path)
+        else:
+            if _next_key(path).exists() and request.certificates[name] == _new_public_key(path):
+                _next_key(path).rename(path.with_suffix(".key"))
+            replace_file(path, content, 0o644)
+    save_servers(spec, reply.servers)
+
+
+def save_servers(spec: ClusterSpec, servers: Iterable[pb.Server]) -> None:
+    """Save the addresses of the control-plane machines. Raises OSError."""
+    local.save_servers(spec, [(each.api, each.machines) for each in servers])

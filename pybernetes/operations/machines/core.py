@@ -1,0 +1,244 @@
+"""The machines of a cluster, and the rules for adding and removing one. Pure."""
+
+import hashlib
+import ipaddress
+from collections.abc import Container, Iterable, Mapping
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from pybernetes.cluster.spec import NODES_MAX, machine_name_problems
+from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
+
+JOINING, MEMBER, LEAVING, REMOVED = "Joining", "Member", "Leaving", "Removed"
+MUST_REJOIN = "MustRejoin"
+"""A control-plane machine of an earlier epoch."""
+REMOVED_MAX: Final = 500
+"""How many removed machines are remembered, so that they stop if they come back."""
+TEXT_MAX: Final = 64
+PORT_MAX: Final = 65_535
+
+
+class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What a machine says about itself; see protos/pybernetes/rpc/machines/v1.proto."""
+
+    address: str = ""
+    api_port: int = 0
+    port: int = 0
+    peer_port: int = 0
+    version: str = ""
+    certificates_expire: str = ""
+    last_backup: str = ""
+    rotation: int = 0
+
+
+class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The cluster's record of one machine."""
+
+    name: str
+    state: str
+    is_control_plane: bool = False
+    subnet: int = 0
+    """The /24 of the pod network that its first node has."""
+    nodes: int = 1
+    """More than one only on a machine that had them before others joined."""
+    report: Report = Report()
+    removed_at: str = ""
+    epoch: int = 0
+    """In which it last joined."""
+    unfenced: str = ""
+    """The address of its Machines service, until that has been told of a higher epoch."""
+
+    @property
+    def role(self) -> str:
+        """Its role as users see it."""
+        return "control-plane" if self.is_control_plane else "worker"
+
+    @property
+    def node_names(self) -> list[str]:
+        """The names of its Nodes."""
+        return [self.name, *(f"node-{number}" for number in range(2, self.nodes + 1))]
+
+    @property
+    def peer(self) -> str:
+        """The address of its store member; empty if it has none."""
+        report = self.report
+        has_member = self.is_control_plane and report.peer_port
+        return f"{report.address}:{report.peer_port}" if has_member else ""
+
+
+Machines = Mapping[str, Machine]
+"""By ID."""
+Changes = Mapping[str, Machine | None]
+"""By ID; None deletes a record."""
+
+
+def id_of(secret: str) -> str:
+    """Return the ID of the machine that has a secret. The secret itself is never stored."""
+    return hashlib.sha256(secret.encode()).hexdigest()[:32]
+
+
+def present(machines: Machines) -> dict[str, Machine]:
+    """Return those that have not been removed, by ID, in the order of their names."""
+    found = ((id, each) for id, each in machines.items() if each.state != REMOVED)
+    return dict(sorted(found, key=lambda item: item[1].name))
+
+
+def register(machines: Machines, id: str, own: Machine) -> Changes:
+    """Return the changes when a control-plane machine starts.
+
+    It adds itself if it is the first or its record was lost. After a restore it is the only one
+    of its epoch: the others must rejoin, or are removed if it has their name or address.
+    """
+    is_recorded = id in machines and machines[id].epoch >= own.epoch
+    if is_recorded or any(each.epoch > own.epoch for each in machines.values()):
+        return {}
+    changes = {id: own}
+    for other, each in present(machines).items():
+        if other == id or each.epoch >= own.epoch:
+            continue
+        is_here = each.report.address == own.report.address
+        is_server = each.is_control_plane and not is_here
+        unfenced = f"{each.report.address}:{each.report.port}" if is_server else ""
+        if is_here or each.name == own.name:
+            changes[other] = Machine(name=each.name, state=REMOVED, unfenced=unfenced)
+        elif is_server:
+            changes[other] = replace(each, state=MUST_REJOIN, unfenced=unfenced)
+    return changes
+
+
+def fenced(machines: Machines, reached: Container[str]) -> Changes:
+    """Return the changes after the machines at some addresses have learned of this epoch."""
+    return {id: replace(it, unfenced="") for id, it in machines.items() if it.unfenced in reached}
+
+
+def servers(machines: Machines) -> list[Machine]:
+    """Return the control-plane machines that clients should use, by name."""
+    members = (each for each in present(machines).values() if each.state == MEMBER)
+    return [each for each in members if each.is_control_plane]
+
+
+def check_report(report: Report, *, is_control_plane: bool) -> None:
+    """Raise BadRequest for a report that must not be stored or shown."""
+    try:
+        address = ipaddress.IPv4Address(report.address)
+    except ValueError as error:
+        raise BadRequest(f"address: Invalid value: {error}") from None
+    if address.is_loopback or address.is_unspecified or address.is_multicast:
+        raise BadRequest(f"address: Invalid value: other machines cannot reach {address}")
+    ports = (report.api_port, report.port, report.peer_port)
+    if not all(0 <= each <= PORT_MAX for each in ports) or (is_control_plane and 0 in ports[:2]):
+        raise BadRequest(f"ports: Invalid value: {ports}: must be 1 to {PORT_MAX}")
+    for text in (report.version, report.certificates_expire, report.last_backup):
+        if len(text) > TEXT_MAX or not text.isprintable():
+            raise BadRequest(f"a report's texts must be printable, and at most {TEXT_MAX} long")
+
+
+def admit(
+    machines: Machines, id: str, wanted: Machine, nodes: Mapping[str, int], *, is_node: bool = False
+) -> Machine:
+    """Return the record of a machine that joins, perhaps again. Raises ApiError.
+
+    `nodes` has the subnet of every Node by its name; 0 if it has none in the pod network.
+    `is_node`: the caller has the client certificate of the Node with its name.
+    """
+    if problems := machine_name_problems(wanted.name):
+        raise BadRequest(f"--machine-name: Invalid value: {wanted.name!r}: {problems[0]}")
+    check_report(wanted.report, is_control_plane=wanted.is_control_plane)
+    others = [each for other, each in present(machines).items() if other != id]
+    _require_unique(wanted, others)
+    if (known := machines.get(id)) is not None:
+        return _readmit(known, wanted)
+    # A machine that joined after a restored backup was taken has registered its Node again.
+    is_own_node = is_node and nodes.get(wanted.name) == wanted.subnet
+    if wanted.name in nodes and not is_own_node:
+        raise Conflict(
+            f"the cluster already has a Node named {wanted.name}; delete it if this machine"
+            " replaces it, or use another --machine-name"
+        )
+    taken = [subnet for name, subnet in nodes.items() if name != wanted.name]
+    subnet = free_subnet(wanted.subnet, others, taken)
+    return replace(wanted, state=JOINING, subnet=subnet)
+
+
+def _require_unique(wanted: Machine, others: Iterable[Machine]) -> None:
+    for other in others:
+        if wanted.name in other.node_names or other.report.address == wanted.report.address:
+            raise Conflict(
+                f"the cluster already has the machine {other.name} at {other.report.address}; if"
+                f" this one replaces it, first run `pybernetes remove {other.name}` on a"
+                " control-plane machine; otherwise use another --machine-name and --address"
+            )
+
+
+def _readmit(known: Machine, wanted: Machine) -> Machine:
+    if known.state in (LEAVING, REMOVED):
+        raise Forbidden(f"{known.name} is leaving or was removed; run `pybernetes leave` first")
+    if (known.name, known.role) != (wanted.name, wanted.role):
+        raise Conflict(
+            f"this machine has joined as the {known.role} machine {known.name}; to change its name"
+            " or role, run `pybernetes leave` first"
+        )
+    if known.state == MUST_REJOIN:
+        return replace(known, state=JOINING, epoch=wanted.epoch, report=wanted.report)
+    if known.peer and known.peer != wanted.peer:
+        raise Conflict(
+            f"this machine's store member is at {known.peer}; to change its address, run"
+            " `pybernetes leave` first"
+        )
+    return replace(known, report=wanted.report)
+
+
+def reported(machines: Machines, id: str, report: Report) -> Changes:
+    """Return the change after a report. Raises Conflict for another machine's address.
+
+    A machine is a member from its first report on; a store member has been promoted by then.
+    """
+    machine = machines.get(id)
+    if machine is None or machine.state in (LEAVING, REMOVED, MUST_REJOIN):
+        return {}
+    changed = replace(machine, state=MEMBER, report=report, unfenced="")
+    if report.address != machine.report.address:
+        _require_unique(changed, (each for other, each in present(machines).items() if other != id))
+    return {} if changed == machine else {id: changed}
+
+
+def free_subnet(preferred: int, others: Iterable[Machine], taken: Iterable[int] = ()) -> int:
+    """Return a subnet for a machine. Higher ones are for nodes with a bootstrap kubeconfig."""
+    theirs = (each.subnet + i for each in others for i in range(each.nodes))
+    free = set(range(1, NODES_MAX + 1)).difference(theirs, taken)
+    if not free:
+        raise Forbidden(f"the cluster is full: it can have {NODES_MAX} machines")
+    return preferred if preferred in free else min(free)
+
+
+def begin_leaving(machines: Machines, id: str) -> Changes:
+    """Return the change that takes a machine out of service. Raises Forbidden for the last one."""
+    machine = machines[id]
+    if servers(machines) == [machine]:
+        raise Forbidden(
+            f"{machine.name} is the only control-plane machine; to delete the cluster, run"
+            " `pybernetes down --purge` on every machine"
+        )
+    return {} if machine.state == REMOVED else {id: replace(machine, state=LEAVING)}
+
+
+def cancel_leaving(machines: Machines, id: str) -> Changes:
+    """Return the change that puts a machine back in service."""
+    return {id: replace(machines[id], state=MEMBER)} if machines[id].state == LEAVING else {}
+
+
+def forget(machines: Machines, id: str, now: str) -> Changes:
+    """Return the changes that leave only a note that a machine was removed."""
+    removed = [other for other, each in machines.items() if each.state == REMOVED and other != id]
+    removed.sort(key=lambda other: machines[other].removed_at, reverse=True)
+    machine = machines[id]
+    note = Machine(
+        name=machine.name,
+        state=REMOVED,
+        removed_at=now,
+        epoch=machine.epoch,
+        unfenced=machine.unfenced,
+    )
+    return {**dict.fromkeys(removed[REMOVED_MAX - 1 :]), id: note}

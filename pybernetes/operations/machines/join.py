@@ -1,0 +1,205 @@
+"""`pybernetes join`: registers this machine, and fills its data directory.
+
+Every step can be repeated. The secret is saved before the first call, so the cluster recognizes a
+machine whose join was interrupted.
+"""
+
+import asyncio
+import http.client
+import shutil
+import ssl
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import orjson
+
+from pybernetes.cluster import launch, plan, store_data
+from pybernetes.cluster.pki import issuer, renewal
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+from pybernetes.component.files import replace_file
+from pybernetes.component.trust import TlsFiles
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
+from pybernetes.rpc.machines import v1_pb2 as pb
+
+from .. import control_plane_files
+from . import client as calls
+from . import fencing, local, token_text
+from .token_text import Token
+
+CA_BYTES_MAX: Final = 64 << 10
+CONNECT_TIMEOUT_S: Final = 5.0
+
+
+class RefusedError(ClusterError):
+    """The cluster has not recorded this machine."""
+
+
+@dataclass(frozen=True, slots=True)
+class Invitation:
+    """Where and how a machine joins."""
+
+    host: str
+    port: int
+    token: Token | None
+    """None for a machine that the cluster knows."""
+    timeout_s: float
+
+    @property
+    def target(self) -> str:
+        """The address of the Machines service."""
+        return f"{self.host}:{self.port}"
+
+
+def join(spec: ClusterSpec, invitation: Invitation, given: frozenset[str]) -> None:
+    """Register, and save all that `up` needs. The fields in `given` override the cluster's.
+
+    Raises ClusterError, OSError.
+    """
+    target = invitation.target
+    with TemporaryDirectory(prefix="pybernetes-join-") as scratch:
+        ca, cluster_id = spec.pki / calls.CA, ""
+        if invitation.token is not None:
+            pinned = _pinned_ca(invitation, invitation.token)
+            if _is_new(spec):  # so that `leave` can undo an interrupted join
+                replace_file(ca, pinned, 0o644)
+                replace_file(local.servers_file(spec), f"{target}\n".encode())
+            elif invitation.token.fingerprint not in token_text.by_fingerprint(ca.read_bytes()):
+                cluster_id = spec.cluster_id  # another cluster, or its CA was rotated
+            ca = Path(scratch, calls.CA)
+            ca.write_bytes(pinned)
+        try:
+            asyncio.run(_join(spec, invitation, given, _tls(spec, invitation, ca), cluster_id))
+        except ApiError as error:
+            raise ClusterError(f"{target}: {error.message}") from error
+
+
+def _is_new(spec: ClusterSpec) -> bool:
+    return (spec.data_dir / local.JOINING).exists()
+
+
+def _tls(spec: ClusterSpec, invitation: Invitation, ca: Path) -> TlsFiles | Path:
+    """Return the CA, with the certificate that proves a rejoining machine's role or its Node."""
+    if _is_new(spec):
+        return ca
+    if invitation.token is None:
+        return ca if spec.worker else fencing.credentials(spec)
+    node = spec.pki / "node-1.crt"
+    is_valid = not renewal.has_expired(renewal.expiry(spec)) and issuer.is_issued_by(node, ca)
+    return TlsFiles(ca, node, node.with_suffix(".key")) if is_valid else ca
+
+
+def _pinned_ca(invitation: Invitation, token: Token) -> bytes:
+    """Download the CA without trusting the server; the token's fingerprint verifies it."""
+    target = invitation.target
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    connection = http.client.HTTPSConnection(
+        invitation.host, invitation.port, timeout=CONNECT_TIMEOUT_S, context=context
+    )
+    hint = "`pybernetes token create` prints the address and port"
+    try:
+        connection.request("GET", f"/{calls.CA}")
+        response = connection.getresponse()
+        bundle = response.read(CA_BYTES_MAX)
+    except (OSError, http.client.HTTPException) as error:
+        raise RefusedError(f"cannot reach a cluster at {target}: {error}; {hint}") from error
+    finally:
+        connection.close()
+    if response.status != http.HTTPStatus.OK:
+        raise RefusedError(
+            f"{target} is not a cluster's join port (HTTP {response.status}); {hint}"
+        )
+    if (ca := token_text.by_fingerprint(bundle).get(token.fingerprint)) is None:
+        raise RefusedError(
+            f"the CA at {target} does not match the token's fingerprint: that is another cluster,"
+            " or its CA was rotated after the token was created"
+        )
+    return ca
+
+
+async def _join(
+    spec: ClusterSpec,
+    invitation: Invitation,
+    given: frozenset[str],
+    tls: TlsFiles | Path,
+    cluster_id: str,
+) -> None:
+    is_new, target = _is_new(spec), invitation.target
+    request = pb.JoinRequest(
+        secret=local.secret(spec),
+        token=str(invitation.token or ""),
+        name=spec.machine,
+        control_plane=not spec.worker,
+        report=calls.report(spec),
+        subnet=0 if is_new else spec.first_subnet,
+        cluster_id=cluster_id,
+    )
+    async with calls.connect(target, tls) as client:
+        try:
+            reply = await client.call(client.stub.Join, request, invitation.timeout_s)
+        except (Unavailable, Timeout):
+            raise
+        except ApiError as error:
+            raise RefusedError(f"{target}: {error.message}") from error
+        if not is_new:
+            spec = _leave_epoch(spec, orjson.loads(reply.settings)["epoch"], target)
+        spec = _install(spec, reply, given)
+        calls.save_servers(spec, reply.servers)
+        if spec.worker:
+            keys = {
+                f"{each.file_name}.crt": issuer.public_key(spec.pki / f"{each.file_name}.key")
+                for each in plan.certificates(spec)
+            }
+            (spec.pki / plan.ROTATION).unlink(missing_ok=True)  # a restore may have undone it
+            sync = pb.SyncRequest(
+                secret=request.secret,
+                report=request.report,
+                certificates={calls.CA: b"", **keys, plan.ROTATION: b""},
+                epoch=spec.epoch,
+            )
+            calls.save(spec, sync, await client.call(client.stub.Sync, sync, invitation.timeout_s))
+    save(spec)
+    (spec.data_dir / local.JOINING).unlink(missing_ok=True)
+
+
+def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
+    """If the cluster has been restored, end the old control plane and keep its data and keys."""
+    if epoch < max(spec.epoch, spec.fenced_epoch):
+        raise RefusedError(f"{target} is from before the cluster was restored; join a current one")
+    if epoch == spec.epoch or spec.worker:
+        return spec
+    from ..backup import replacing  # loads the store's code, which other joins need not wait for
+
+    replacing.stop_control_plane(spec)
+    save(replace(load(spec.data_dir) or spec, fenced_by=target, fenced_epoch=epoch))
+    kept = replacing.new_directory(spec.data_dir)
+    shutil.copytree(spec.pki, kept / spec.pki.name)  # a copy: a repeated join needs them
+    replacing.set_aside(spec.data_dir, kept)
+    print(f"The store data and keys from before the restore are kept in {kept}")
+    return replace(spec, fenced_by="", fenced_epoch=0, store_peers="")
+
+
+def _install(spec: ClusterSpec, reply: pb.JoinReply, given: frozenset[str]) -> ClusterSpec:
+    settings = {name: it for name, it in orjson.loads(reply.settings).items() if name not in given}
+    shared = control_plane_files.Shared(settings, dict(reply.environment), dict(reply.files))
+    installed = control_plane_files.install(spec, shared)
+    environment = spec.environment
+    if reply.files:  # the variables come with the keys
+        environment = control_plane_files.with_variables(environment, installed.environment)
+        running = launch.read(spec).settings
+        launch.replace_settings(
+            spec, control_plane_files.with_variables(running, installed.environment)
+        )
+    spec = replace(
+        installed,
+        environment=environment,
+        first_subnet=reply.subnet,
+        stores=0 if installed.etcd_servers else spec.stores,
+    )
+    if reply.store_peers:
+        spec = replace(spec, store_peers=",".join(reply.store_peers))
+        store_data.allow_first_start(spec)
+    return spec

@@ -1,0 +1,81 @@
+"""`pybernetes leave` for this machine, and `pybernetes remove` for a dead one."""
+
+import asyncio
+import shutil
+import socket
+from dataclasses import replace
+from typing import Final
+
+from pybernetes.api.core_v1 import Node
+from pybernetes.client.connect import connect
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
+from pybernetes.machinery.errors import NotFound, Unauthorized
+from pybernetes.rpc.machines import v1_pb2 as pb
+
+from ..backup.settings import CREDENTIALS
+from ..control_plane_files import COPIES
+from . import client as calls
+from . import core, local, removal, roster, store_members
+
+RETRY_S: Final = 20.0
+PROBE_TIMEOUT_S: Final = 1.0
+
+
+async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
+    """Tell the cluster that this machine leaves. Raises ApiError, OSError."""
+    known = [spec.fenced_by] if spec.fenced_by else local.servers_file(spec).read_text().split()
+    others = [each for each in known if spec.worker or each != local.own_server(spec)]
+    request = pb.LeaveRequest(secret=local.secret(spec), has_stopped=has_stopped)
+    async with calls.connect(",".join(others or known), spec.pki / calls.CA) as client:
+        try:
+            await client.call(client.stub.Leave, request, RETRY_S)
+        except Unauthorized:  # the cluster does not know it, so there is nothing to remove
+            return
+
+
+def delete_credentials(spec: ClusterSpec) -> None:
+    """Delete a stopped machine's keys and data, except images, volumes, logs and replaced.*."""
+    (spec.data_dir / local.REMOVED).touch()
+    for name in (spec.pki.name, "store-1", COPIES):
+        if (spec.data_dir / name).exists():
+            shutil.rmtree(spec.data_dir / name)
+    for file in (
+        spec.kubeconfig,
+        spec.api_servers_file,
+        local.servers_file(spec),
+        spec.data_dir / local.ROSTER,
+        spec.data_dir / CREDENTIALS,
+    ):
+        file.unlink(missing_ok=True)
+    save(replace(spec, environment={}))
+    (spec.data_dir / local.JOINING).unlink(missing_ok=True)
+
+
+async def remove(spec: ClusterSpec, name: str, *, force: bool) -> None:
+    """Remove another machine, from a control-plane machine. Raises ApiError, ClusterError."""
+    if name == spec.machine:
+        raise ClusterError(f"{name} is this machine; run `pybernetes leave`")
+    async with connect(spec.kubeconfig) as client, store_members.connect(spec) as store:
+        machines = core.present(await roster.read(client))
+        ids = {each.name: id for id, each in machines.items()}
+        if name not in ids:
+            raise ClusterError(f"there is no machine {name!r}; the cluster has {', '.join(ids)}")
+        node_ip = replace(spec, first_subnet=machines[ids[name]].subnet).node_ip(1)
+        if not force and await _is_running(client, name, node_ip):
+            raise ClusterError(
+                f"{name} is still running; run `pybernetes leave` there. With --force, its pods"
+                " may be started elsewhere before they have stopped"
+            )
+        await removal.complete(client, store, ids[name])
+
+
+async def _is_running(client: ObjectsClient, name: str, node_ip: str) -> bool:
+    """Try its node agent's port: a Node is still Ready long after its machine has died."""
+    try:
+        port = (await client.get(Node, name)).status.daemon_endpoints.kubelet_endpoint.port
+        address = (node_ip, port)
+        (await asyncio.to_thread(socket.create_connection, address, PROBE_TIMEOUT_S)).close()
+    except (NotFound, OSError):
+        return False
+    return True

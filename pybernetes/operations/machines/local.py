@@ -1,0 +1,163 @@
+"""A machine's own files: its secret, the control-plane machines it knows, and markers."""
+
+import ipaddress
+import os
+import secrets
+import shlex
+import signal
+import socket
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from pybernetes.cluster import run_dir
+from pybernetes.cluster.ports import MACHINES_PORT
+from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.component.files import replace_file
+
+JOINING: Final = "join.partial"
+"""Marks an incomplete join. With this suffix, a directory that has only it counts as empty."""
+REMOVED: Final = "removed"
+"""Marks a machine that has left or was removed."""
+ROSTER: Final = "machines.json"
+"""A control-plane machine's copy of the roster, for backups and for use without a quorum."""
+ROUTES: Final = Path("/proc/net/route")
+
+
+def secret_file(spec: ClusterSpec) -> Path:
+    """Return the file with which the machine authenticates to the Machines service."""
+    return spec.pki / "machine.secret"
+
+
+def secret(spec: ClusterSpec) -> str:
+    """Return the machine's secret. Raises OSError."""
+    return secret_file(spec).read_text().strip()
+
+
+def make_secret(spec: ClusterSpec) -> None:
+    """Generate the machine's secret unless it has one. Raises OSError."""
+    if not secret_file(spec).exists():
+        spec.pki.mkdir(parents=True, exist_ok=True, mode=0o700)
+        replace_file(secret_file(spec), secrets.token_hex().encode())
+
+
+def servers_file(spec: ClusterSpec) -> Path:
+    """Return the file that lists the addresses of the Machines service."""
+    return spec.data_dir / "machine-servers"
+
+
+def own_server(spec: ClusterSpec) -> str:
+    """Return the address of a control-plane machine's own Machines service."""
+    return f"{spec.api_address}:{spec.ports['machine']}"
+
+
+def save_servers(spec: ClusterSpec, servers: Iterable[tuple[str, str]]) -> None:
+    """Save each server's API and Machines address, this machine's first. Raises OSError."""
+    own = "" if spec.worker else own_server(spec)
+    # Workers start at different servers, which spreads the load.
+    ordered = sorted(servers)
+    first = spec.first_subnet % max(1, len(ordered))
+    ordered = sorted(ordered[first:] + ordered[:first], key=lambda each: each[1] != own)
+    api = [each for each, machines in ordered if machines != own]
+    if not spec.worker:
+        api.insert(0, f"{LOOPBACK}:{spec.ports['apiserver-grpc']}")
+    _save(spec.api_servers_file, api)
+    _save(servers_file(spec), [machines for _, machines in ordered])
+
+
+def _save(file: Path, addresses: list[str]) -> None:
+    content = "".join(f"{each}\n" for each in addresses).encode()
+    if addresses and not (file.exists() and file.read_bytes() == content):
+        replace_file(file, content)
+
+
+def prepare(spec: ClusterSpec) -> None:
+    """Create or update the files of a control-plane machine, whose ports may have changed."""
+    if spec.worker:
+        return
+    make_secret(spec)
+    api, machines = (
+        file.read_text().split()[1:] if file.exists() else []
+        for file in (spec.api_servers_file, servers_file(spec))
+    )
+    _save(spec.api_servers_file, [f"{LOOPBACK}:{spec.ports['apiserver-grpc']}", *api])
+    if not machines and not spec.store_peers:
+        _save(servers_file(spec), [own_server(spec)])
+
+
+def require_member(spec: ClusterSpec) -> None:
+    """Raise ClusterError for a machine that must not start."""
+    if (spec.data_dir / JOINING).exists():
+        raise ClusterError("this machine has not finished joining; run `pybernetes join` again")
+    if (spec.data_dir / REMOVED).exists():
+        raise ClusterError(
+            "this machine is no longer in its cluster. `pybernetes join` adds it again;"
+            " `pybernetes down --purge` deletes its images and volumes"
+        )
+    if spec.fenced_by:
+        raise ClusterError(fenced_text(spec))
+
+
+def require_no_store_peers(spec: ClusterSpec) -> None:
+    """Raise ClusterError if other store members know this machine's address."""
+    servers = servers_file(spec).read_text().split() if servers_file(spec).exists() else []
+    if spec.stores and (spec.store_peers or len(servers) > 1):
+        raise ClusterError(
+            f"--api-address: this machine's store member is at {spec.api_address}; to change that,"
+            " run `pybernetes leave`, then `pybernetes join --address`"
+        )
+
+
+def fenced_text(spec: ClusterSpec) -> str:
+    """Return what `up` and `status` say on a fenced machine."""
+    return (
+        f"{spec.machine} has stopped its control plane, because the cluster was restored or"
+        " recovered on another machine. Its pods and data are kept. To rejoin, run:\n\n"
+        f"  {rejoin_command(spec.fenced_by)}\n"
+    )
+
+
+def rejoin_command(server: str) -> str:
+    """Return what a control-plane machine of an earlier epoch runs to join `server`."""
+    address = shlex.quote(server.removesuffix(f":{MACHINES_PORT}"))
+    return f"pybernetes join {address} --control-plane"
+
+
+def stop_removed(spec: ClusterSpec) -> None:
+    """Stop a machine that was removed, and its pods: they may have been started elsewhere."""
+    (spec.data_dir / REMOVED).touch()
+    if supervisor := run_dir.locked_by(spec.run):
+        os.kill(supervisor, signal.SIGTERM)
+
+
+def kill_control_plane(spec: ClusterSpec, *more: str) -> None:
+    """Kill the control plane of a machine without a supervisor, and the processes `more`."""
+    prefixes = ("store-", "apiserver", "scheduler", "controller", *more)
+    living = run_dir.living(spec.run).items()
+    run_dir.end([pid for name, pid in living if name.startswith(prefixes)], 0)
+
+
+def new_cluster_id() -> str:
+    """Return the ID of a cluster that no machine has joined yet."""
+    return secrets.token_hex(16)
+
+
+def default_name() -> str:
+    """Return the name of a machine whose user gives none."""
+    return socket.gethostname().lower()
+
+
+def address_towards(host: str) -> str:
+    """Return the address from which this machine reaches a host. Sends nothing. Raises OSError."""
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        probe.connect((host, 1))
+        return str(probe.getsockname()[0])
+
+
+def default_address() -> str:
+    """Return this machine's address on its default route. Raises ClusterError."""
+    for line in ROUTES.read_text().splitlines()[1:]:
+        _, destination, gateway, *_ = line.split()
+        if int(destination, 16) == 0 and int(gateway, 16):
+            return address_towards(str(ipaddress.IPv4Address(bytes.fromhex(gateway)[::-1])))
+    raise ClusterError("--api-address: Required value: this machine has no default gateway")

@@ -1,0 +1,37 @@
+"""Checks that the store keeps its quorum while this machine's member restarts."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+
+from ..backup import former
+from . import local
+
+MEMBERS_MIN: Final = 3
+"""With fewer, every restart pauses the API."""
+
+
+def would_lose_quorum(own: str, is_healthy: Mapping[str, bool]) -> bool:
+    """Say whether the member `own` is needed for a quorum that the others could have kept."""
+    quorum = len(is_healthy) // 2 + 1
+    is_needed = is_healthy.get(own, False) and sum(is_healthy.values()) <= quorum
+    return len(is_healthy) >= MEMBERS_MIN and is_needed
+
+
+def require_spare_member(spec: ClusterSpec) -> None:
+    """Raise ClusterError if the API would stop with this machine's store member."""
+    file, own = local.servers_file(spec), local.own_server(spec)
+    servers = file.read_text().split() if file.exists() else []
+    if len(servers) < MEMBERS_MIN:
+        return
+    healthy = former.with_quorum(spec, dict.fromkeys(servers, ""))
+    is_healthy = {each: each in healthy for each in servers}
+    if would_lose_quorum(own, is_healthy):
+        down = sorted(each.rpartition(":")[0] for each in servers if not is_healthy[each])
+        raise ClusterError(
+            f"restarting this machine would lose the store's quorum: {len(down)} of"
+            f" {len(servers)} control-plane machines did not respond ({', '.join(down)})."
+            " Nothing was restarted. Wait until `pybernetes up` has finished there, or replace"
+            " what has failed. --force restarts anyway, and the API pauses"
+        )

@@ -1,0 +1,96 @@
+"""Reads and changes the records of all machines, which are the keys of one Secret.
+
+One object makes names, addresses and subnets unique without a lock. It is a Secret because writing
+it admits a node, as writing a bootstrap token does.
+"""
+
+from base64 import b64decode, b64encode
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+
+from pybernetes.api.core_v1 import Secret
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.files import replace_file
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.errors import AlreadyExists, Conflict, NotFound
+
+from ..joining import NAMESPACE
+from . import local
+from .core import Changes, Machine, Machines
+
+NAME: Final = "pybernetes-machines"
+TYPE: Final = "pybernetes.io/machines"
+
+log = get_logger("machines")
+
+
+def decode(secret: Secret | None) -> Machines:
+    """Return the records. A damaged one is logged and left out."""
+    machines = {}
+    for id, value in (secret.data if secret else {}).items():
+        try:
+            machines[id] = msgspec.json.decode(b64decode(value), type=Machine)
+        except msgspec.DecodeError as error:
+            log.error("ignoring a damaged record", secret=NAME, key=id, error=str(error))
+    return machines
+
+
+def save_copy(spec: ClusterSpec, machines: Machines) -> None:
+    """Keep the records on this machine's disk; a failure is logged."""
+    try:
+        replace_file(spec.data_dir / local.ROSTER, msgspec.json.encode(machines))
+    except OSError as error:
+        log.warning("cannot save a copy of the roster", error=str(error))
+
+
+def saved_copy(spec: ClusterSpec) -> dict[str, Machine]:
+    """Return the records that this machine has last seen, if any. Raises OSError."""
+    file = spec.data_dir / local.ROSTER
+    try:
+        return msgspec.json.decode(file.read_bytes(), type=dict[str, Machine])
+    except FileNotFoundError:
+        return {}
+    except msgspec.DecodeError as error:
+        raise ClusterError(f"{file} is damaged ({error}); delete it") from None
+
+
+async def read(client: ObjectsClient) -> Machines:
+    """Return the current records. Raises ApiError."""
+    return decode(await _get(client))
+
+
+async def change(client: ObjectsClient, decide: Callable[[Machines], Changes]) -> Machines:
+    """Apply what `decide` returns for the current records, atomically; return the new records.
+
+    Raises ApiError, and what `decide` raises.
+    """
+    while True:
+        secret = await _get(client)
+        machines = decode(secret)
+        changes = {id: new for id, new in decide(machines).items() if new != machines.get(id)}
+        if not changes:
+            return machines
+        data = {
+            id: new and b64encode(msgspec.json.encode(new)).decode() for id, new in changes.items()
+        }
+        try:
+            if secret is None:
+                tree = {"metadata": {"name": NAME}, "type": TYPE, "data": data}
+                return decode(await client.create(Secret, tree, NAMESPACE))
+            patch = {
+                "metadata": {"resourceVersion": secret.metadata.resource_version},
+                "data": data,
+            }
+            return decode(await client.patch(Secret, NAME, patch, NAMESPACE))
+        except (AlreadyExists, Conflict):
+            continue
+
+
+async def _get(client: ObjectsClient) -> Secret | None:
+    try:
+        return await client.get(Secret, NAME, NAMESPACE)
+    except NotFound:
+        return None

@@ -1,0 +1,135 @@
+"""The port of the Machines service: gRPC, and the CA for machines that do not have it yet."""
+
+import asyncio
+import random
+from collections.abc import Callable
+from contextlib import AsyncExitStack
+from typing import Final
+
+from pybernetes.api.core_v1 import Node, Secret
+from pybernetes.client.informer import Informer
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.component import run
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.logs import get_logger
+from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc_server import RpcServer
+from pybernetes.component.tls import status_ssl_context
+from pybernetes.machinery.errors import ApiError
+from pybernetes.rpc.machines import v1_pb2 as pb
+from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer, add_MachinesServicer_to_server
+from pybernetes.transport.http.front import Front
+from pybernetes.transport.http.reply import Reply
+from pybernetes.transport.http.request import Request
+
+from ..joining import NAMESPACE
+from ..rotation import follower
+from . import fencing, local, roster, store_members
+from .client import CA, RETRY_FIRST_S, RETRY_MAX_S
+from .service import Service
+
+REQUEST_BYTES_MAX: Final = 64 << 10
+API_TIMEOUT_S: Final = 5.0
+"""Shorter than the clients' timeout, so that they learn the cause."""
+DRAIN_S: Final = 1.0
+ROLE_LABEL: Final = "node-role.kubernetes.io/control-plane"
+
+log = get_logger("machines")
+
+
+async def start(
+    spec: ClusterSpec,
+    tasks: asyncio.TaskGroup,
+    resources: AsyncExitStack,
+    on_new_keys: Callable[[], None],
+) -> run.Service:
+    """Serve; calls are refused until the store and the API are available. Raises OSError."""
+    tls = fencing.credentials(spec)
+    channel = await resources.enter_async_context(dial(f"file:{spec.api_servers_file}", tls))
+    client = ObjectsClient(channel, field_manager="pybernetes-machine", timeout_s=API_TIMEOUT_S)
+    store = await resources.enter_async_context(store_members.connect(spec))
+    selector = f"metadata.name={roster.NAME}"
+    records = Informer(
+        client, Secret, namespace=NAMESPACE, field_selector=selector, rng=random.Random()
+    )
+    service = Service(spec, client, store, records)
+    rpc, running = await _listen(spec, service, tasks, service.wake)
+    tasks.create_task(records.run(), name="roster")
+    tasks.create_task(_label_node(client, spec.machine), name="label")
+    tasks.create_task(_register(service, rpc), name="register")
+    tasks.create_task(service.keep_fencing(), name="fencing")
+
+    def keys_installed() -> None:
+        service.wake()
+        on_new_keys()
+
+    tasks.create_task(follower.follow(spec, client, keys_installed), name="rotation")
+    return running
+
+
+async def start_fenced(spec: ClusterSpec, tasks: asyncio.TaskGroup) -> run.Service:
+    """Serve only the news of a higher epoch. Raises OSError."""
+    rpc, running = await _listen(spec, fencing.Fenced(spec), tasks, lambda: None)
+    rpc.set_serving(True)
+    return running
+
+
+async def _listen(
+    spec: ClusterSpec, service: MachinesServicer, tasks: asyncio.TaskGroup, wake: Callable[[], None]
+) -> tuple[RpcServer, run.Service]:
+    """`wake` ends the calls that wait, when the process stops."""
+    tls = fencing.credentials(spec)
+    rpc = RpcServer(local.own_server(spec), tls, receive_max=REQUEST_BYTES_MAX)
+    add_MachinesServicer_to_server(service, rpc.server)
+    rpc.add(pb.DESCRIPTOR.services_by_name["Machines"].full_name)
+
+    async def serve_ca(request: Request, reply: Reply) -> None:
+        if (request.method, request.path) == ("GET", f"/{CA}"):
+            headers = (("Content-Type", "application/x-pem-file"),)
+            await reply.respond(200, headers, tls.ca.read_bytes())
+        else:
+            await reply.respond(404, (("Content-Type", "text/plain"),), b"404 page not found\n")
+
+    front = Front(serve_ca, tasks, SystemClock(), context=status_ssl_context(tls), grpc=rpc.accept)
+    await front.start(rpc.listen)
+    await rpc.start(is_serving=False, binds=False)
+
+    async def drain() -> None:
+        rpc.health.end()
+        wake()
+        await front.drain(DRAIN_S)
+        await rpc.drain(DRAIN_S)
+
+    return rpc, run.Service(drain)
+
+
+async def _label_node(client: ObjectsClient, name: str) -> None:
+    """Give this machine's Node its role whenever it lacks it; a node may not set that label."""
+    nodes = Informer(client, Node, field_selector=f"metadata.name={name}", rng=random.Random())
+    changed = asyncio.Event()
+    nodes.add_handler(lambda _old, _new: changed.set())
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(nodes.run())
+        while await changed.wait():
+            changed.clear()
+            if any(ROLE_LABEL not in node.metadata.labels for node in nodes.list()):
+                try:
+                    await client.patch(Node, name, {"metadata": {"labels": {ROLE_LABEL: ""}}})
+                except ApiError as error:
+                    log.warning("cannot label the Node", error=error.message)
+                    await asyncio.sleep(RETRY_MAX_S)
+                    changed.set()
+
+
+async def _register(service: Service, rpc: RpcServer) -> None:
+    delay_s = RETRY_FIRST_S
+    while True:
+        try:
+            await service.register()
+        except ApiError as error:  # as while the store member is a learner
+            log.info("not serving yet", error=error.message)
+            await asyncio.sleep(delay_s)
+            delay_s = min(delay_s * 2, RETRY_MAX_S)
+        else:
+            return rpc.set_serving(True)

@@ -1,0 +1,261 @@
+"""pybernetes.machines.v1.Machines, which every control-plane machine serves."""
+
+import asyncio
+import ipaddress
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+import msgspec
+import orjson
+
+from pybernetes.api.core_v1 import Node, Secret
+from pybernetes.client.informer import Informer
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.component.logs import get_logger
+from pybernetes.component.rpc_server import Context, Identity, peer_identity
+from pybernetes.machinery.errors import ApiError, BadRequest, Conflict, Unauthorized, Unavailable
+from pybernetes.rpc.machines import v1_pb2 as pb
+from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
+
+from .. import control_plane_files, joining
+from ..nodes import is_ready
+from . import client as calls
+from . import core, fencing, local, removal, roster, tokens
+from .core import Machine, Machines
+from .store_members import StoreMembers
+
+WAIT_MAX_S: Final = 20.0
+SECRET_CHARACTERS_MIN: Final = 32
+
+log = get_logger("machines")
+
+
+class Service(MachinesServicer):
+    """Handlers raise ApiError."""
+
+    def __init__(
+        self,
+        spec: ClusterSpec,
+        client: ObjectsClient,
+        store: StoreMembers | None,
+        records: Informer[Secret],
+    ) -> None:
+        """`records` follows the roster's Secret."""
+        self._spec = spec
+        self._client = client
+        self._store = store
+        self._machines: Machines = {}
+        """The roster, which may be stale."""
+        self._servers: list[pb.Server] = []
+        self._changed = asyncio.Event()
+        self._is_registered = False
+        self._fence = fencing.Fence(spec)
+        records.add_handler(lambda _old, new: self._update(roster.decode(new)))
+
+    async def register(self) -> None:
+        """Prepare to serve; see `core.register`."""
+        spec, id = self._spec, core.id_of(local.secret(self._spec))
+        own = Machine(
+            name=spec.machine,
+            state=core.MEMBER,
+            is_control_plane=True,
+            subnet=spec.first_subnet,
+            nodes=spec.nodes,
+            report=_report(calls.report(spec)),
+            epoch=spec.epoch,
+        )
+        if self._store is not None:
+            await self._store.advertise(own.peer)
+        before = await roster.read(self._client)
+        for other, after in core.register(before, id, own).items():
+            if after is not None and after.state == core.REMOVED:
+                nodes = [name for name in before[other].node_names if name not in own.node_names]
+                await removal.revoke(self._client, other, nodes)
+        await roster.change(self._client, lambda found: core.register(found, id, own))
+        self._is_registered = True
+
+    async def keep_fencing(self) -> None:
+        """Exchange epochs with the other control-plane machines, present and former, forever."""
+        while True:
+            changed = self._changed
+            former = [each for each in self._machines.values() if each.unfenced]
+            servers = [each.unfenced for each in former if each.state != core.REMOVED]
+            servers += local.servers_file(self._spec).read_text().split()
+            servers += [each.machines for each in self._servers]
+            removed = {each.unfenced for each in former}.difference(servers)
+            reached = await self._fence.exchange(servers, removed)
+            if core.fenced(self._machines, reached):
+                try:
+                    await roster.change(self._client, partial(core.fenced, reached=reached))
+                except ApiError as error:
+                    log.warning("cannot record who was fenced", error=error.message)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(changed.wait(), fencing.INTERVAL_S)
+
+    async def Fence(self, request: pb.FenceRequest, context: Context) -> pb.FenceReply:
+        """Exchange epochs."""
+        return self._fence.respond(request, context)
+
+    def wake(self) -> None:
+        """Let waiting Sync calls look for news."""
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    def _update(self, machines: Machines) -> None:
+        def states(found: Machines) -> dict[str, str]:
+            return {id: each.state for id, each in found.items()}
+
+        before = self._servers, states(self._machines)
+        self._machines, self._servers = machines, self._servers_of(machines)
+        roster.save_copy(self._spec, machines)
+        if before != (self._servers, states(machines)):
+            self.wake()
+
+    async def Join(self, request: pb.JoinRequest, context: Context) -> pb.JoinReply:
+        """Add a machine."""
+        self._require_registered()
+        if len(request.secret) < SECRET_CHARACTERS_MIN:
+            raise BadRequest(f"secret: must have at least {SECRET_CHARACTERS_MIN} characters")
+        spec, client, id = self._spec, self._client, core.id_of(request.secret)
+        if request.token:
+            await tokens.check(client, spec, request.token, is_control_plane=request.control_plane)
+        elif id not in await roster.read(client):
+            raise Unauthorized("the cluster does not know this machine: it needs a --token")
+        if request.cluster_id not in ("", spec.cluster_id):
+            raise Conflict(
+                f"{request.name} belongs to another cluster; nothing was changed. First run"
+                " `pybernetes leave` on it, or `pybernetes down --purge` if it is that cluster's"
+                " only control-plane machine, which deletes that cluster"
+            )
+        report = _report(request.report)
+        wanted = Machine(
+            name=request.name,
+            state=core.JOINING,
+            is_control_plane=request.control_plane,
+            subnet=request.subnet,
+            report=report if self._store else msgspec.structs.replace(report, peer_port=0),
+            epoch=spec.epoch,
+        )
+        listed = await client.list(Node)
+        nodes = {each.metadata.name: _subnet(spec, each.spec.pod_cidr) for each in listed.items}
+        is_node = peer_identity(context) == Identity(
+            f"system:node:{wanted.name}", ("system:nodes",)
+        )
+        machines = await roster.change(
+            client, lambda it: {id: core.admit(it, id, wanted, nodes, is_node=is_node)}
+        )
+        machine = machines[id]
+        log.info("machine joins", name=machine.name, role=machine.role, address=report.address)
+        reply = pb.JoinReply(subnet=machine.subnet, servers=self._servers_of(machines))
+        settings = control_plane_files.settings_of(spec, control_plane_files.WORKER_SETTINGS)
+        if not machine.is_control_plane:
+            await joining.authorize_proxy(client, id, can_renew=False)
+        elif request.token or (machine.state == core.JOINING and fencing.holds_keys(context)):
+            # The roster alone never gives access to keys.
+            shared = control_plane_files.collect(spec)
+            settings = shared.settings
+            reply.environment.update(shared.environment)
+            reply.files.update(shared.files)
+        if self._store is not None and machine.peer and machine.state == core.JOINING:
+            reply.store_peers.extend(await self._store.add_learner(machine.peer))
+        reply.settings = orjson.dumps(settings)
+        return reply
+
+    async def Sync(self, request: pb.SyncRequest, context: Context) -> pb.SyncReply:
+        """Record a report, and wait until there is something new for the machine."""
+        id, machines = await self._authenticate(request.secret)
+        is_behind = request.epoch < self._spec.epoch and machines[id].is_control_plane
+        if machines[id].state != core.REMOVED and (is_behind or request.epoch > self._spec.epoch):
+            raise Unavailable(f"{self._spec.machine} is on the other side of a restore")
+        report = _report(request.report)
+        core.check_report(report, is_control_plane=machines[id].is_control_plane)
+        if machines[id].state == core.JOINING and self._store and machines[id].peer:
+            await self._store.promote(machines[id].peer)
+        if core.reported(machines, id, report):
+            machines = await roster.change(self._client, lambda it: core.reported(it, id, report))
+        changed, reply = self._changed, self._news(id, machines, request)
+        if reply == pb.SyncReply(servers=request.servers) and request.wait_seconds > 0:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(changed.wait(), min(request.wait_seconds, WAIT_MAX_S))
+            if id in self._machines:
+                reply = self._news(id, self._machines, request)
+        return reply
+
+    def _news(self, id: str, machines: Machines, request: pb.SyncRequest) -> pb.SyncReply:
+        machine = machines[id]
+        if machine.state == core.REMOVED:
+            return pb.SyncReply(removed=True)
+        servers = self._servers if machines is self._machines else self._servers_of(machines)
+        epoch = self._spec.epoch if request.epoch < self._spec.epoch else 0
+        reply = pb.SyncReply(servers=servers, epoch=epoch)
+        if not machine.is_control_plane:
+            from . import worker_certificates  # loads the cryptography package
+
+            worker = replace(self._spec, machine=machine.name, first_subnet=machine.subnet)
+            reply.certificates.update(worker_certificates.renew(worker, id, request.certificates))
+        return reply
+
+    async def Leave(self, request: pb.LeaveRequest, context: Context) -> pb.LeaveReply:
+        """Remove the calling machine."""
+        id, machines = await self._authenticate(request.secret)
+        step = removal.complete if request.has_stopped else removal.begin
+        await step(self._client, self._store, id)
+        log.info("machine leaves", name=machines[id].name, has_stopped=request.has_stopped)
+        return pb.LeaveReply()
+
+    async def List(self, request: pb.ListMachinesRequest, context: Context) -> pb.ListMachinesReply:
+        """List the machines."""
+        id, _ = await self._authenticate(request.secret)
+        machines = core.present(await roster.read(self._client))
+        if id not in machines:
+            raise Unauthorized("this machine was removed from the cluster")
+        nodes = (await self._client.list(Node)).items
+        ready = {each.metadata.name for each in nodes if is_ready(each)}
+        leader = await self._store.leader() if self._store else ""
+        reply = pb.ListMachinesReply()
+        for each in machines.values():
+            readiness = "Ready" if each.name in ready else "NotReady"
+            reply.machines.add(
+                name=each.name,
+                role=each.role,
+                state=readiness if each.state == core.MEMBER else each.state,
+                is_leader=bool(leader) and each.peer == leader,
+                report=pb.Report(**msgspec.structs.asdict(each.report)),
+                is_unfenced=bool(each.unfenced),
+            )
+        return reply
+
+    def _servers_of(self, machines: Machines) -> list[pb.Server]:
+        """Just after a restore, the cached roster may still have those of the earlier epoch."""
+        reports = (it.report for it in core.servers(machines) if it.epoch == self._spec.epoch)
+        return [
+            pb.Server(api=f"{it.address}:{it.api_port}", machines=f"{it.address}:{it.port}")
+            for it in reports
+        ]
+
+    def _require_registered(self) -> None:
+        if not self._is_registered:
+            raise Unavailable(f"{self._spec.machine} is starting, or its store has no quorum")
+
+    async def _authenticate(self, secret: str) -> tuple[str, Machines]:
+        """Return the caller's ID, and a roster that has it."""
+        self._require_registered()
+        id = core.id_of(secret)
+        machines = self._machines if id in self._machines else await roster.read(self._client)
+        if id not in machines:
+            raise Unauthorized("the cluster does not know this machine; join it with a new token")
+        return id, machines
+
+
+def _report(message: pb.Report) -> core.Report:
+    return core.Report(**{name: getattr(message, name) for name in core.Report.__struct_fields__})
+
+
+def _subnet(spec: ClusterSpec, cidr: str) -> int:
+    """Return which /24 of the pod network a Node's CIDR starts in; 0 if it is outside."""
+    pods, first = ipaddress.ip_network(spec.pod_cidr), cidr.partition("/")[0]
+    address = ipaddress.ip_address(first or pods.network_address)
+    return address.packed[2] if address in pods else 0

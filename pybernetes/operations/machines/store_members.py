@@ -1,0 +1,99 @@
+"""Changes the store's membership through this machine's member. Every step can be repeated."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from typing import Any, Final, TypeVar
+
+import grpc
+
+from pybernetes.cluster import plan
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.component.rpc_channel import dial
+from pybernetes.component.trust import TlsFiles
+from pybernetes.machinery.errors import Conflict, Unavailable
+from pybernetes.rpc.etcd import rpc_pb2 as pb
+from pybernetes.rpc.etcd.rpc_pb2_grpc import ClusterStub, MaintenanceStub
+
+T = TypeVar("T")
+
+TIMEOUT_S: Final = 5.0
+SCHEME: Final = "https://"
+UNHEALTHY: Final = "etcdserver: unhealthy cluster"
+
+
+class StoreMembers:
+    """Members are identified by their peer address, host:port. Methods raise Unavailable."""
+
+    def __init__(self, channel: grpc.aio.Channel) -> None:
+        self._cluster = ClusterStub(channel)
+        self._maintenance = MaintenanceStub(channel)
+
+    async def add_learner(self, peer: str) -> list[str]:
+        """Add a member unless it exists; return the other voters, as name=host:port."""
+        members = await self._members()
+        if peer not in members:
+            for other, member in members.items():
+                if member.isLearner:
+                    raise Unavailable(
+                        f"the machine at {other} is still joining; if it has failed, run"
+                        " `pybernetes join` there again, or `pybernetes remove` it"
+                    )
+            request = pb.MemberAddRequest(peerURLs=[SCHEME + peer], isLearner=True)
+            await _call(self._cluster.MemberAdd, request)
+        return [f"{each.ID:x}={at}" for at, each in members.items() if at != peer]
+
+    async def promote(self, peer: str) -> None:
+        """Make a learner a voter; that is refused until it has caught up."""
+        member = (await self._members()).get(peer)
+        if member is None:
+            raise Unavailable(f"the store has no member at {peer}; run `pybernetes join` again")
+        if member.isLearner:
+            await _call(self._cluster.MemberPromote, pb.MemberPromoteRequest(ID=member.ID))
+
+    async def remove(self, peer: str) -> None:
+        """Remove a member if it exists. Raises Conflict if the others would have no quorum."""
+        if (member := (await self._members()).get(peer)) is None:
+            return
+        try:
+            await _call(self._cluster.MemberRemove, pb.MemberRemoveRequest(ID=member.ID))
+        except Unavailable as error:
+            if not error.message.endswith(UNHEALTHY):
+                raise
+            raise Conflict(
+                "the store would lose its quorum, because another control-plane machine is down;"
+                " start it, or remove the dead machine first with `pybernetes remove NAME`"
+            ) from None
+
+    async def advertise(self, peer: str) -> None:
+        """Set the address of this machine's member, which was on loopback in a local cluster."""
+        own = (await _call(self._maintenance.Status, pb.StatusRequest())).header.member_id
+        if own not in (each.ID for at, each in (await self._members()).items() if at == peer):
+            request = pb.MemberUpdateRequest(ID=own, peerURLs=[SCHEME + peer])
+            await _call(self._cluster.MemberUpdate, request)
+
+    async def leader(self) -> str:
+        """Return the leader; empty if there is none."""
+        leader = (await _call(self._maintenance.Status, pb.StatusRequest())).leader
+        return next((at for at, each in (await self._members()).items() if leader == each.ID), "")
+
+    async def _members(self) -> dict[str, pb.Member]:
+        reply = await _call(self._cluster.MemberList, pb.MemberListRequest(linearizable=True))
+        return {each.peerURLs[0].removeprefix(SCHEME): each for each in reply.members}
+
+
+@asynccontextmanager
+async def connect(spec: ClusterSpec) -> AsyncIterator[StoreMembers | None]:
+    """Yield the members of a control-plane machine's store; None with an external etcd."""
+    if not spec.stores:
+        yield None
+        return
+    files = TlsFiles(*plan.store_tls_files(spec, plan.STORE_PROBE))
+    async with dial(plan.store_endpoints(spec), files) as channel:
+        yield StoreMembers(channel)
+
+
+async def _call(method: Callable[..., Awaitable[T]], request: Any) -> T:
+    try:
+        return await method(request, timeout=TIMEOUT_S, wait_for_ready=True)
+    except grpc.aio.AioRpcError as error:
+        raise Unavailable(f"the store: {error.details() or error.code().name}") from None

@@ -1,0 +1,51 @@
+"""The text of a join token: ID.SECRET.FINGERPRINT. Pure."""
+
+import base64
+import hashlib
+import re
+from typing import Final
+
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.machinery.dataclass import dataclass
+
+FINGERPRINT_CHARACTERS: Final = 26
+"""Of base32: 130 bits."""
+_TOKEN: Final = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})\.([a-z2-7]{26})")
+_CERTIFICATE: Final = re.compile(
+    rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Token:
+    """Admits a machine, and lets that machine verify the cluster first."""
+
+    id: str
+    secret: str
+    fingerprint: str
+    """Of the cluster's CA."""
+
+    def __str__(self) -> str:
+        """Return its text."""
+        return f"{self.id}.{self.secret}.{self.fingerprint}"
+
+
+def parse(text: str) -> Token:
+    """Return a token. Raises ClusterError, which does not repeat the text."""
+    match = _TOKEN.fullmatch(text.strip())
+    if match is None:
+        raise ClusterError(
+            "the token is malformed or incomplete; `pybernetes token create` on a control-plane"
+            " machine prints one"
+        )
+    return Token(*match.groups())
+
+
+def by_fingerprint(bundle: bytes) -> dict[str, bytes]:
+    """Return the certificates of a PEM bundle, in their order."""
+    return {_fingerprint(pem): pem + b"\n" for pem in _CERTIFICATE.findall(bundle)}
+
+
+def _fingerprint(pem: bytes) -> str:
+    digest = hashlib.sha256(b"".join(pem.split())).digest()
+    return base64.b32encode(digest).decode().lower()[:FINGERPRINT_CHARACTERS]

@@ -1,0 +1,118 @@
+"""Creates, lists, revokes and checks join tokens.
+
+Each is a Secret in kube-system that holds only a hash, so reading Secrets reveals no token.
+"""
+
+import hashlib
+import hmac
+from base64 import b64decode
+from contextlib import suppress
+from datetime import timedelta
+from typing import Final
+
+from pybernetes.api.core_v1 import Secret
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery import timestamps
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import Forbidden, NotFound, Unauthorized
+
+from ..joining import NAMESPACE, TOKEN_ID_CHARACTERS, TOKEN_SECRET_CHARACTERS, random_text
+from . import token_text
+from .token_text import Token
+
+TYPE: Final = "pybernetes.io/join-token"
+PREFIX: Final = "join-token-"
+CONTROL_PLANE, WORKER = "control-plane", "worker"
+
+
+@dataclass(frozen=True, slots=True)
+class Stored:
+    """What the cluster knows of a token."""
+
+    id: str
+    role: str
+    expiration: str
+    hash: str
+
+    @property
+    def has_expired(self) -> bool:
+        """Whether it is no longer valid. One with a damaged expiration is not."""
+        try:
+            return timestamps.parse(self.expiration) <= SystemClock().now()
+        except ValueError:
+            return True
+
+
+async def create(client: ObjectsClient, spec: ClusterSpec, role: str, ttl: timedelta) -> Token:
+    """Create a token, and delete the expired ones. Raises ApiError, OSError."""
+    fingerprint = _fingerprints(spec)[0]
+    token = Token(
+        random_text(TOKEN_ID_CHARACTERS), random_text(TOKEN_SECRET_CHARACTERS), fingerprint
+    )
+    expiration = timestamps.format(SystemClock().now() + ttl)
+    data = {"role": role, "expiration": expiration, "hash": _hash(token)}
+    for each in await _all(client):
+        if each.has_expired:
+            with suppress(NotFound):
+                await client.delete(Secret, PREFIX + each.id, NAMESPACE)
+    tree = {"metadata": {"name": PREFIX + token.id}, "type": TYPE, "stringData": data}
+    await client.create(Secret, tree, NAMESPACE)
+    return token
+
+
+async def valid(client: ObjectsClient) -> list[Stored]:
+    """Return the tokens that have not expired. Raises ApiError."""
+    return [each for each in await _all(client) if not each.has_expired]
+
+
+async def revoke(client: ObjectsClient, id: str) -> None:
+    """Delete a token. Machines that have joined with it stay. Raises ApiError, ClusterError."""
+    if id not in {each.id for each in await _all(client)}:
+        raise ClusterError(f"there is no token {id!r}; `pybernetes token list` shows the IDs")
+    await client.delete(Secret, PREFIX + id, NAMESPACE)
+
+
+async def check(
+    client: ObjectsClient, spec: ClusterSpec, text: str, *, is_control_plane: bool
+) -> None:
+    """Return if a token admits a machine in this role. Raises ApiError."""
+    unknown = Unauthorized("the token is unknown: it was revoked, has expired, or is mistyped")
+    try:
+        token = token_text.parse(text)
+        secret = await client.get(Secret, PREFIX + token.id, NAMESPACE)
+    except (ClusterError, NotFound):
+        raise unknown from None
+    stored = _stored(secret)
+    if secret.type != TYPE or not hmac.compare_digest(stored.hash.encode(), _hash(token).encode()):
+        raise unknown
+    if stored.has_expired:
+        raise Unauthorized(f"the token expired at {stored.expiration}")
+    if token.fingerprint not in _fingerprints(spec):
+        raise Unauthorized("the token is from before the CA was rotated; create a new one")
+    if is_control_plane and stored.role != CONTROL_PLANE:
+        raise Forbidden(
+            "this token admits only workers; create one with `pybernetes token create"
+            " --control-plane`"
+        )
+
+
+async def _all(client: ObjectsClient) -> list[Stored]:
+    listed = await client.list(Secret, NAMESPACE, field_selector=f"type={TYPE}")
+    return [_stored(each) for each in listed.items]
+
+
+def _stored(secret: Secret) -> Stored:
+    values = (b64decode(secret.data.get(key, "")) for key in ("role", "expiration", "hash"))
+    texts = (each.decode(errors="replace") for each in values)
+    return Stored(secret.metadata.name.removeprefix(PREFIX), *texts)
+
+
+def _fingerprints(spec: ClusterSpec) -> list[str]:
+    """Return those of the trusted CAs, the signing one first."""
+    return list(token_text.by_fingerprint((spec.pki / "ca.crt").read_bytes()))
+
+
+def _hash(token: Token) -> str:
+    return hashlib.sha256(str(token).encode()).hexdigest()

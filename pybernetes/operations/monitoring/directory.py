@@ -1,0 +1,86 @@
+"""Writes files into a user's directory, and replaces only what an earlier run wrote there."""
+
+import hashlib
+import os
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.component.files import replace_file
+
+RECORD: Final = ".pybernetes-monitoring.json"
+"""The SHA-256 digests that each file may have if nobody has edited it."""
+SPECIAL: Final = "$*?[\\"
+
+
+def check_path(directory: Path) -> None:
+    """Raise ClusterError for a path in which Prometheus or Grafana would not find their files."""
+    for character in str(directory):
+        if character in SPECIAL or not character.isprintable():
+            raise ClusterError(
+                f"DIR: Invalid value: {str(directory)!r}: must not contain {character!r}:"
+                " Prometheus and Grafana would read the path as a pattern, a variable or other text"
+            )
+
+
+class Directory:
+    """The output directory, and the record of what was written to it."""
+
+    def __init__(self, path: Path) -> None:
+        """Raises ClusterError, OSError."""
+        self._path = path
+        try:
+            record = (path / RECORD).read_bytes()
+            self._digests = msgspec.json.decode(record, type=dict[str, list[str]])
+        except FileNotFoundError:
+            self._digests = {}
+        except NotADirectoryError:
+            raise ClusterError(f"{path} is not a directory") from None
+        except msgspec.DecodeError as error:
+            raise ClusterError(f"{path / RECORD} is damaged ({error}); use a new DIR") from None
+
+    def check(self, names: Iterable[str]) -> None:
+        """Raise ClusterError if a file of the user's is in the way of one of these."""
+        new = [name for name in names if name not in self._digests]
+        # `replace_file` writes to NAME.partial first.
+        wanted = (self._path / f"{name}{suffix}" for name in new for suffix in ("", ".partial"))
+        if found := [str(each) for each in wanted if os.path.lexists(each)]:
+            raise ClusterError(
+                f"not overwriting what `pybernetes monitoring` did not write: {', '.join(found)};"
+                " move it away, or use another DIR"
+            )
+
+    def write(self, files: Mapping[str, bytes], private: str) -> list[Path]:
+        """Write files, of which only the owner may read `private`. Raises OSError.
+
+        Returns those that were left as they are, because the user has edited them.
+        """
+        edited = [name for name in files if self._is_edited(name)]
+        new = {name: [_digest(content)] for name, content in files.items() if name not in edited}
+        self._path.mkdir(parents=True, exist_ok=True)
+        # Both versions first: after an interruption, neither looks like the user's.
+        self._record({name: [*self._digests.get(name, ()), *new[name]] for name in new})
+        for name in new:
+            path = self._path / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.with_name(f"{path.name}.partial").unlink(missing_ok=True)  # and with it its mode
+            replace_file(path, files[name], 0o600 if name == private else 0o666)
+        self._record(new)
+        return [self._path / name for name in edited]
+
+    def _is_edited(self, name: str) -> bool:
+        path = self._path / name
+        if path.is_symlink() or not path.is_file():
+            return os.path.lexists(path)
+        return _digest(path.read_bytes()) not in self._digests.get(name, ())
+
+    def _record(self, digests: Mapping[str, list[str]]) -> None:
+        self._digests |= digests
+        replace_file(self._path / RECORD, msgspec.json.encode(self._digests), 0o666)
+
+
+def _digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()

@@ -1,0 +1,71 @@
+"""Adds nodes to a running cluster, or removes them."""
+
+import os
+import signal
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from pybernetes.cluster import cleanup, ports
+from pybernetes.cluster.pki import certificates
+from pybernetes.cluster.plan import listeners
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, save
+from pybernetes.machinery.errors import ApiError, NotFound
+
+if TYPE_CHECKING:
+    from pybernetes.client.objects import ObjectsClient
+
+
+def resize(spec: ClusterSpec, running: int, supervisor: int) -> ClusterSpec:
+    """Have the supervisor start or end node agents; return the cluster as it will be.
+
+    `running` is how many there are. Raises ClusterError.
+    """
+    listening = listeners(replace(spec, nodes=running))
+    spec = replace(spec, ports=ports.choose(spec, listening))
+    certificates.Issuing(spec, is_running=True).wait()
+    save(spec)
+    os.kill(supervisor, signal.SIGUSR1)
+    return spec
+
+
+def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
+    """Remove what is left of nodes whose agents have ended, here and in the API.
+
+    Their pods run elsewhere then; their volumes are kept for when they come back. What an
+    interruption leaves undone here, `down` does. Raises ClusterError.
+    """
+    if not numbers:
+        return
+    import asyncio  # most calls of `up` need none
+
+    from pybernetes.client import KubeconfigError
+
+    cleanup.clean_nodes(spec, numbers)
+    try:
+        asyncio.run(_forget(spec, [spec.node_name(number) for number in numbers]))
+    except (ApiError, KubeconfigError) as error:
+        raise ClusterError(
+            f"cannot delete the Node objects of the removed nodes: {error}"
+        ) from error
+
+
+async def _forget(spec: ClusterSpec, names: Sequence[str]) -> None:
+    from pybernetes.client.connect import connect
+
+    async with connect(spec.kubeconfig) as client:
+        await delete_nodes(client, names)
+
+
+async def delete_nodes(client: "ObjectsClient", names: Sequence[str]) -> None:
+    """Delete Nodes, and their pods without waiting for an agent. Raises ApiError."""
+    from pybernetes.api.core_v1 import Node, Pod
+
+    for name in names:
+        with suppress(NotFound):
+            await client.delete(Node, name)  # first, so that no new pod is scheduled there
+        pods = await client.list(Pod, field_selector=f"spec.nodeName={name}")
+        for meta in (pod.metadata for pod in pods.items):
+            with suppress(NotFound):
+                await client.delete(Pod, meta.name, meta.namespace, grace_period_s=0)

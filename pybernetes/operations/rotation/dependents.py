@@ -1,0 +1,132 @@
+"""Finds what still depends on the old keys, as far as the API shows it. Pure."""
+
+import base64
+import hashlib
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Final
+
+import orjson
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+
+from pybernetes.api.core_v1 import Node, Pod, Secret
+from pybernetes.cluster.pki.phases import CA, SIGN, TOKEN_KEY, State, blocks
+from pybernetes.machinery import local_volumes, node_agents, node_labels, timestamps
+
+ROOT_CA: Final = "kube-root-ca.crt"
+TOKEN_RELOAD: Final = timedelta(minutes=2)
+"""Client libraries read a pod's token file again within a minute; the rest is for writing it."""
+NAMES_MAX: Final = 10
+
+
+def names(found: Sequence[str]) -> str:
+    """Return a list of names that fits into a message."""
+    more = f" and {len(found) - NAMES_MAX} more" if len(found) > NAMES_MAX else ""
+    return ", ".join(sorted(found)[:NAMES_MAX]) + more
+
+
+def key_id(state: State) -> str:
+    """Return the `kid` of the tokens that are signed in a phase."""
+    key = serialization.load_pem_private_key(blocks(state.files["sa.key"])[0].encode(), None)
+    form = serialization.PublicFormat.SubjectPublicKeyInfo
+    digest = hashlib.sha256(key.public_key().public_bytes(serialization.Encoding.DER, form))
+    return base64.urlsafe_b64encode(digest.digest()).rstrip(b"=").decode()
+
+
+def has_old_token(secret: Secret, new_key_id: str) -> bool:
+    """Say whether a token Secret holds a token that another key has signed."""
+    with suppress(ValueError, KeyError, TypeError):  # no token yet, or not a JWT
+        header = base64.b64decode(secret.data["token"]).partition(b".")[0]
+        return bool(orjson.loads(base64.urlsafe_b64decode(header + b"=="))["kid"] != new_key_id)
+    return False
+
+
+def has_agent(node: Node) -> bool:
+    """Say whether one of our node agents has registered a Node, and runs real pods on it."""
+    meta = node.metadata
+    return node_labels.SIMULATED not in meta.labels and local_volumes.ROOT in meta.annotations
+
+
+def with_old_tokens(nodes: Iterable[Node], new_key_id: str) -> list[Node]:
+    """Return the Nodes that have not reported that their pods have new tokens."""
+    return [
+        node
+        for node in nodes
+        if has_agent(node)
+        and node.metadata.annotations.get(node_agents.TOKENS_REFRESHED) != new_key_id
+    ]
+
+
+def find(
+    state: State,
+    own_nodes: Iterable[str],
+    nodes: Sequence[Node],
+    pods: Sequence[Pod],
+    secrets: Sequence[Secret],
+    now: datetime,
+) -> Iterator[str]:
+    """Yield a sentence for each kind of dependent. `own_nodes` get certificates from us."""
+    assert state.phase == SIGN
+    since = timestamps.parse(state.since)
+    if CA in state.keys:
+        if found := _joined_with_old_ca(state, set(own_nodes), nodes):
+            yield (
+                "Nodes that joined with a bootstrap kubeconfig, whose agent and proxy have the old"
+                f" CA: {names(found)}. Join them again with a new `pybernetes token`."
+            )
+        if found := [_name(it) for it in pods if _mounts_ca(it) and _started_by(it, since)]:
+            yield (
+                f"Pods that started before {state.since}, and may have read ca.crt only once:"
+                f" {names(found)}. Restart those that call the API."
+            )
+    if TOKEN_KEY in state.keys:
+        new = key_id(state)
+        if found := [node.metadata.name for node in with_old_tokens(nodes, new)]:
+            yield (
+                f"Nodes that have not replaced their pods' tokens: {names(found)}. Start or upgrade"
+                " their agents, or delete the Nodes."
+            )
+        if found := [_name(each) for each in secrets if has_old_token(each, new)]:
+            yield f"Immutable Secrets with an old token: {names(found)}. Create them again."
+        found = [_name(it) for it in pods if _mounts_token(it) and _started_by(it, since)]
+        if found and now < since + TOKEN_RELOAD:
+            yield (
+                f"Pods that may not have read their new token yet: {names(found)}. Wait until"
+                f" {timestamps.format(since + TOKEN_RELOAD)}."
+            )
+
+
+def _joined_with_old_ca(state: State, own: set[str], nodes: Iterable[Node]) -> list[str]:
+    ca = x509.load_pem_x509_certificate(state.files["ca.crt"].encode())
+    name = ca.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value
+    return [
+        node.metadata.name
+        for node in nodes
+        if has_agent(node)
+        and node.metadata.name not in own
+        and node.metadata.annotations.get(node_agents.CA) != name
+    ]
+
+
+def _mounts_ca(pod: Pod) -> bool:
+    volumes = pod.spec.volumes
+    sources = [it for volume in volumes if volume.projected for it in volume.projected.sources]
+    maps = [*(it.config_map for it in sources), *(volume.config_map for volume in volumes)]
+    return any(each is not None and each.name == ROOT_CA for each in maps)
+
+
+def _mounts_token(pod: Pod) -> bool:
+    projected = (volume.projected for volume in pod.spec.volumes if volume.projected)
+    return any(source.service_account_token for each in projected for source in each.sources)
+
+
+def _started_by(pod: Pod, moment: datetime) -> bool:
+    statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
+    running = (each.state.running for each in statuses if each.state and each.state.running)
+    return any(it.started_at and it.started_at < moment for it in running)
+
+
+def _name(found: Pod | Secret) -> str:
+    return f"{found.metadata.namespace}/{found.metadata.name}"

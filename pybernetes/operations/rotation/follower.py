@@ -1,0 +1,62 @@
+"""Lets a control-plane machine's agent install the phases that any machine publishes."""
+
+import asyncio
+import random
+from base64 import b64decode
+from collections.abc import Callable
+from typing import Final
+
+from pybernetes.api.core_v1 import Secret
+from pybernetes.client.informer import Informer
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.pki import rotation_state
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+from pybernetes.component.logs import get_logger
+
+from ..joining import NAMESPACE
+
+NAME: Final = "pybernetes-rotation"
+"""The Secret with the latest phase."""
+SERIAL, SEALED = "serial", "sealed"
+"""Its keys. The serial is only a hint that saves decrypting."""
+RETRY_S: Final = 2.0
+
+log = get_logger("rotation")
+
+
+async def follow(spec: ClusterSpec, client: ObjectsClient, installed: Callable[[], None]) -> None:
+    """Run until cancelled; call `installed` whenever this machine may be in a new phase."""
+    selector, changed = f"metadata.name={NAME}", asyncio.Event()
+    secrets = Informer(
+        client, Secret, namespace=NAMESPACE, field_selector=selector, rng=random.Random()
+    )
+    secrets.add_handler(lambda _old, _new: changed.set())
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(secrets.run(), name="rotation-secret")
+        while True:
+            await changed.wait()
+            changed.clear()
+            try:
+                if (secret := secrets.get(NAMESPACE, NAME)) is not None:
+                    await _install(spec, secret)
+                installed()
+            except (ClusterError, OSError) as error:  # such as a full disk
+                log.error("cannot install the new keys", error=str(error))
+                await asyncio.sleep(RETRY_S)
+                changed.set()
+
+
+async def _install(spec: ClusterSpec, secret: Secret) -> None:
+    if b64decode(secret.data.get(SERIAL, "")) == str(rotation_state.installed(spec)).encode():
+        return
+    from . import (
+        keys,
+        sealing,  # they load the cryptography package
+    )
+
+    sealed = b64decode(secret.data.get(SEALED, ""))
+    if (state := sealing.unseal(sealed, (spec.pki / "ca.key").read_text())) is None:
+        log.error("ignoring a Secret that was not sealed with this cluster's CA key", secret=NAME)
+        return
+    state = await asyncio.to_thread(keys.install, load(spec.data_dir) or spec, state)
+    log.info("keys installed", phase=state.phase, serial=state.serial)

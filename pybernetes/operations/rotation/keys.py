@@ -1,0 +1,41 @@
+"""Generates new keys, and installs a phase on a control-plane machine. Everything here blocks."""
+
+from pybernetes.cluster.pki import certificates, issuer, phases, rotation_state
+from pybernetes.cluster.pki.phases import State
+from pybernetes.cluster.plan import AUTHORITIES
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery import timestamps
+
+
+def begin(spec: ClusterSpec, state: State, keys: tuple[str, ...]) -> State:
+    """Return the first phase of a new rotation. Raises ClusterError, OSError."""
+    now = SystemClock().now()
+    new: dict[str, str] = {}
+    for key in keys:
+        pems: tuple[bytes, ...] = (issuer.new_signing_key(),)
+        if (directory := phases.CA_DIRECTORIES.get(key)) is not None:
+            # The name differs from the old CA's, so that no verifier has to choose between them.
+            name = f"{AUTHORITIES[directory.rstrip('/')]}-{now:%Y%m%d%H%M%S}-{state.serial + 1}"
+            own_key, certificate, cross_signed = issuer.successor(
+                issuer.make_ca(spec.pki / directory), name, now
+            )
+            pems = (own_key, cross_signed, certificate)
+        new.update(zip(phases.FILES[key], map(bytes.decode, pems), strict=True))
+    return phases.begin(state, keys, new, timestamps.format(now))
+
+
+def install(spec: ClusterSpec, state: State | None = None) -> State:
+    """Install a phase unless this machine has a later one, and reissue what that outdates.
+
+    Without `state`, it only completes an interrupted installation. Returns the machine's state
+    with its files. Raises ClusterError, OSError.
+    """
+    with certificates.locked(spec):
+        if state is not None and state.serial > rotation_state.load(spec).serial:
+            rotation_state.save(spec, state)
+        try:
+            certificates.update(spec)
+        except ValueError as error:
+            raise ClusterError(f"cannot issue certificates: {error}") from error
+        return rotation_state.with_files(spec)

@@ -1,0 +1,77 @@
+"""The other machines of a cluster, as a rotation sees them. A single machine has none."""
+
+import asyncio
+from base64 import b64decode, b64encode
+from typing import Final
+
+from pybernetes.api.core_v1 import Secret
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.pki.phases import State
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.machinery.errors import AlreadyExists, Conflict, NotFound
+
+from ..joining import NAMESPACE
+from ..machines import core, roster
+from . import keys, sealing
+from .follower import NAME, SEALED, SERIAL
+
+TYPE: Final = "pybernetes.io/rotation"
+
+
+class Peers:
+    """Its methods raise ApiError, ClusterError and OSError."""
+
+    def __init__(self, spec: ClusterSpec, client: ObjectsClient) -> None:
+        self._spec = spec
+        self._client = client
+
+    async def synchronize(self, proposed: State | None = None) -> State:
+        """Publish and install the latest phase, and return it.
+
+        That is `proposed` or this machine's own, unless another machine has published one first.
+        """
+        own = await asyncio.to_thread(keys.install, self._spec)
+        state = proposed if proposed is not None and proposed.serial > own.serial else own
+        if self._spec.machine:
+            state = await self._publish(state)
+        return await asyncio.to_thread(keys.install, self._spec, state)
+
+    async def behind(self, state: State) -> list[str]:
+        """Return the names of the machines that have not installed a phase."""
+        return [it.name for it in await self._machines() if it.report.rotation != state.serial]
+
+    async def node_names(self) -> set[str]:
+        """Return the Nodes whose certificates the cluster's machines hold."""
+        own = (self._spec.node_name(number + 1) for number in range(self._spec.nodes))
+        return {*own, *(name for each in await self._machines() for name in each.node_names)}
+
+    async def _machines(self) -> list[core.Machine]:
+        machines = await roster.read(self._client) if self._spec.machine else {}
+        return list(core.present(machines).values())
+
+    async def _publish(self, state: State) -> State:
+        """Replace what is older, missing or forged. Raises Conflict if it has just changed."""
+        metadata = {"name": NAME, "namespace": NAMESPACE}
+        try:
+            secret = await self._client.get(Secret, NAME, NAMESPACE)
+        except NotFound:
+            pass
+        else:
+            metadata["resourceVersion"] = secret.metadata.resource_version
+            sealed = b64decode(secret.data.get(SEALED, ""))
+            theirs = sealing.unseal(sealed, (self._spec.pki / "ca.key").read_text())
+            if theirs is not None and theirs.serial >= state.serial:
+                return theirs
+        if not state.serial:  # there has never been a rotation
+            return state
+        content = {SERIAL: str(state.serial).encode(), SEALED: sealing.seal(state)}
+        data = {key: b64encode(value).decode() for key, value in content.items()}
+        if "resourceVersion" in metadata:
+            await self._client.patch(Secret, NAME, {"metadata": metadata, "data": data}, NAMESPACE)
+            return state
+        try:
+            tree = {"metadata": metadata, "type": TYPE, "data": data}
+            await self._client.create(Secret, tree, NAMESPACE)
+        except AlreadyExists as error:
+            raise Conflict(error.message) from error
+        return state

@@ -1,0 +1,205 @@
+"""Takes a running cluster through the phases of a rotation. Every step can be run again."""
+
+import asyncio
+import base64
+import ssl
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import Final
+
+from pybernetes.api.core_v1 import ConfigMap, Namespace, Node, Pod, Secret, ServiceAccount
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster import plan
+from pybernetes.cluster.pki import phases
+from pybernetes.cluster.pki.phases import CA, DONE, DROP, SIGN, TOKEN_KEY, TRUST, State
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.rpc_channel import dial
+from pybernetes.component.tls import TlsFiles
+from pybernetes.machinery import errors, node_agents, timestamps
+from pybernetes.services.controller.core.certificates import account_tokens
+from pybernetes.transport.ca_bundles import CHECK_S
+
+from ..nodes import is_ready
+from . import dependents, keys
+from .dependents import names
+from .peers import Peers
+
+POLL_S: Final = 0.25
+REPORT_AFTER_S: Final = 3.0
+"""A wait that takes longer is reported."""
+EXTENSION_TRUST: Final = ("extension-apiserver-authentication", "kube-system")
+_TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.Conflict, errors.TooManyRequests)
+
+
+@asynccontextmanager
+async def connect(spec: ClusterSpec, timeout_s: float) -> AsyncIterator["Procedure"]:
+    """Yield a procedure whose client follows the administrator's files through the rotation."""
+    await asyncio.to_thread(keys.install, spec)
+    access = plan.grpc_access(spec)
+    tls = TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
+    async with dial(access["address"], tls) as channel:
+        yield Procedure(spec, ObjectsClient(channel, field_manager="pybernetes-rotate"), timeout_s)
+
+
+class Procedure:
+    """One run of `pybernetes rotate`. Its methods raise ClusterError, ApiError and OSError."""
+
+    def __init__(self, spec: ClusterSpec, client: ObjectsClient, timeout_s: float) -> None:
+        self._spec = spec
+        self._client = client
+        self._peers = Peers(spec, client)
+        self._timeout_s = timeout_s
+        self._state = State()
+
+    async def start(self, wanted: tuple[str, ...], default: tuple[str, ...]) -> State:
+        """Begin or continue a rotation, until everything is signed by the new keys."""
+        await self._until(self._synchronize)
+        if self._state.phase == DONE:
+            first = await asyncio.to_thread(keys.begin, self._spec, self._state, wanted or default)
+            await self._enter(first)
+        state = self._state
+        if state.phase == DROP or set(wanted or state.keys) != set(state.keys):
+            raise ClusterError(f"finish the current rotation first. {phases.describe(state)}")
+        if state.phase == TRUST:
+            if CA in state.keys:
+                await self._until(self._ca_is_published)
+            # Containers' start times are whole seconds, and are compared with that of the phase.
+            await asyncio.sleep(1 - SystemClock().now().timestamp() % 1)
+            await self._advance()
+        await self._reissue_tokens()
+        return self._state
+
+    async def dependents(self) -> list[str]:
+        """Return what `finish` would break."""
+        await self._until(self._synchronize)
+        if self._state.phase == TRUST:
+            raise ClusterError("the new keys do not sign yet: run `pybernetes rotate start` again")
+        if self._state.phase == DONE:
+            raise ClusterError("no rotation is in progress; `pybernetes rotate start` begins one")
+        if self._state.phase == DROP:
+            return []
+        await self._reissue_tokens()
+        client, own = self._client, await self._peers.node_names()
+        nodes, pods = (await client.list(Node)).items, (await client.list(Pod)).items
+        secrets, now = await self.token_secrets(), SystemClock().now()
+        return list(dependents.find(self._state, own, nodes, pods, secrets, now))
+
+    async def finish(self) -> State:
+        """Drop the old keys; to be called after `dependents`."""
+        if self._state.phase == SIGN:
+            await self._advance()
+        if self._state.phase == DROP:
+            await self._until(self._remove_extension_trust)
+            await asyncio.sleep(CHECK_S)  # services report nothing when they close connections
+            await self._advance()
+        return self._state
+
+    async def token_secrets(self) -> list[Secret]:
+        """Return the Secrets that hold a service account token."""
+        listed = await self._client.list(Secret, field_selector=f"type={account_tokens.TYPE}")
+        return list(listed.items)
+
+    async def _advance(self) -> None:
+        await self._enter(phases.advance(self._state, timestamps.format(SystemClock().now())))
+
+    async def _enter(self, state: State) -> None:
+        """Take every machine to the next phase."""
+        await self._until(lambda: self._synchronize(state))
+
+    async def _synchronize(self, proposed: State | None = None) -> str:
+        self._state = await self._peers.synchronize(proposed)
+        behind = await self._peers.behind(self._state)
+        advice = "if one is down, start it, or remove it with `pybernetes remove`"
+        return f"machines to install the keys: {names(behind)} ({advice})" if behind else ""
+
+    async def _ca_is_published(self) -> str:
+        """Containers that start in the next phase must find the new CA."""
+        selector = f"metadata.name={dependents.ROOT_CA}"
+        published = await self._client.list(ConfigMap, field_selector=selector)
+        namespaces = (await self._client.list(Namespace)).items
+        active = {it.metadata.name for it in namespaces if not it.metadata.deletion_timestamp}
+        bundle = self._state.files["ca.crt"]
+        old = [it.metadata.namespace for it in published.items if it.data.get("ca.crt") != bundle]
+        found = sorted(active.intersection(old))
+        return f"the controller to update {dependents.ROOT_CA} in {names(found)}" if found else ""
+
+    async def _reissue_tokens(self) -> None:
+        if TOKEN_KEY in self._state.keys:
+            await self._until(self._reissue_secrets)
+            await self._until(self._reissue_projected_tokens)
+
+    async def _reissue_secrets(self) -> str:
+        new = dependents.key_id(self._state)
+        for secret in await self.token_secrets():
+            if secret.immutable or not dependents.has_old_token(secret, new):
+                continue
+            meta = secret.metadata
+            with suppress(errors.NotFound):  # it is being deleted with its account
+                issued = await self._client.create_raw(
+                    ServiceAccount.resource,
+                    account_tokens.request(secret),
+                    meta.namespace,
+                    subresource="token",
+                    name=meta.annotations[account_tokens.NAME],
+                )
+                token = base64.b64encode(issued["status"]["token"].encode()).decode()
+                current = {"resourceVersion": meta.resource_version}
+                patch = {"metadata": current, "data": {"token": token}}
+                await self._client.patch(Secret, meta.name, patch, meta.namespace)
+        return ""
+
+    async def _reissue_projected_tokens(self) -> str:
+        """Ask every node agent, and wait for those that run; `dependents` names the others."""
+        new = dependents.key_id(self._state)
+        behind = dependents.with_old_tokens((await self._client.list(Node)).items, new)
+        request = {"metadata": {"annotations": {node_agents.REFRESH_TOKENS: new}}}
+        for meta in (node.metadata for node in behind):
+            if meta.annotations.get(node_agents.REFRESH_TOKENS) != new:
+                with suppress(errors.NotFound):
+                    await self._client.patch(Node, meta.name, request)
+        own = await self._peers.node_names()  # others may run a version that never reports
+        found = [it.metadata.name for it in behind if is_ready(it)]
+        found = sorted(own.intersection(found))
+        return f"nodes to replace their pods' tokens: {names(found)}" if found else ""
+
+    async def _remove_extension_trust(self) -> str:
+        """API servers only add CAs to this ConfigMap: each may have its own."""
+        name, namespace = EXTENSION_TRUST
+        dropped = set(map(ssl.PEM_cert_to_DER_cert, phases.blocks(self._state.dropped)))
+        with suppress(errors.NotFound):
+            found = await self._client.get(ConfigMap, name, namespace)
+            data = {
+                key: "".join(
+                    each
+                    for each in phases.blocks(bundle)
+                    if ssl.PEM_cert_to_DER_cert(each) not in dropped
+                )
+                for key, bundle in found.data.items()
+                if key.endswith("ca-file")
+            }
+            patch = {"metadata": {"resourceVersion": found.metadata.resource_version}, "data": data}
+            await self._client.patch(ConfigMap, name, patch, namespace)
+        return ""
+
+    async def _until(self, step: Callable[[], Awaitable[str]]) -> None:
+        """Repeat a step while it returns what it waits for."""
+        loop = asyncio.get_running_loop()
+        began_s, reported = loop.time(), ""
+        while True:
+            try:
+                awaited = await step()
+            except _TRANSIENT as error:
+                awaited = f"the API server: {error.message}"
+            if not awaited:
+                return
+            waited_s = loop.time() - began_s
+            if waited_s >= self._timeout_s:
+                raise ClusterError(
+                    f"timed out waiting for {awaited}. The cluster keeps working; run this command"
+                    " again to continue"
+                )
+            if waited_s >= REPORT_AFTER_S and awaited != reported:
+                print(f"Waiting for {awaited}.", flush=True)
+                reported = awaited
+            await asyncio.sleep(POLL_S)

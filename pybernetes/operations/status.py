@@ -1,0 +1,87 @@
+"""`pybernetes status`: a cluster's processes, also if its supervisor is dead or frozen."""
+
+import json
+from collections.abc import Mapping
+
+from pybernetes.cluster import control, launch, run_dir
+from pybernetes.cluster.control import Status
+from pybernetes.cluster.plan import processes
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery.ingress_ports import URLS_FILE
+
+RESPONSE_TIMEOUT_S = 5.0
+
+PROBLEMS = {
+    "dead": "The supervisor is dead: nothing restarts a service that fails. `pybernetes up`"
+    " replaces it; pods keep running.",
+    "unresponsive": "The supervisor does not respond: nothing restarts a service that fails. Kill"
+    " it (pid {pid}) and run `pybernetes up`; pods keep running.",
+    "outdated": "The package has changed since the services started. `pybernetes up` restarts them"
+    " on the new code; pods keep running.",
+}
+"""By the state of the supervisor. The state without a problem is `running`."""
+
+
+def observe(spec: ClusterSpec) -> Status | None:
+    """Return the supervisor's status with its own state and pid; None if the cluster is down."""
+    pid = run_dir.locked_by(spec.run)
+    status = None if pid is None else _ask(spec)
+    if status is not None:
+        state = "running" if launch.read(spec).code == launch.code_version() else "outdated"
+        return {**status, "supervisor": {"state": state, "pid": pid}}
+    pid, living = run_dir.locked_by(spec.run), run_dir.living(spec.run)
+    if pid is None and not living:
+        return None
+    rows = [
+        {
+            "name": each.name,
+            "state": "unsupervised" if each.name in living else "stopped",
+            "pid": living.get(each.name, 0),
+            "restarts": 0,
+            "detail": "",
+        }
+        for each in processes(spec)
+    ]
+    supervisor = {"state": "dead" if pid is None else "unresponsive", "pid": pid or 0}
+    return {"stopping": False, "processes": rows, "nodes_ready": [], "supervisor": supervisor}
+
+
+def _ask(spec: ClusterSpec) -> Status | None:
+    try:
+        return next(control.statuses(spec, RESPONSE_TIMEOUT_S), None)
+    except ClusterError:
+        return None
+
+
+def format_status(status: Status) -> str:
+    """Return the table of processes, followed by what is wrong."""
+    lines = [f"{'PROCESS':<14}{'STATE':<14}{'PID':<9}{'RESTARTS':<10}LAST EXIT"]
+    lines += [
+        f"{each['name']:<14}{each['state']:<14}{each['pid'] or '-':<9}{each['restarts']:<10}"
+        f"{each['detail']}".rstrip()
+        for each in status["processes"]
+    ]
+    supervisor = status["supervisor"]
+    if supervisor["state"] in PROBLEMS:
+        lines.append(PROBLEMS[supervisor["state"]].format(pid=supervisor["pid"]))
+    return "\n".join(lines)
+
+
+def format_grpc(access: Mapping[str, str]) -> str:
+    """Return where gRPC clients connect, and with which credentials."""
+    labels = {"address": "gRPC address", "ca": "CA", "cert": "Certificate", "key": "Key"}
+    return "\n".join(f"{labels[name] + ':':<14}{access[name]}" for name in access)
+
+
+def urls(spec: ClusterSpec) -> dict[str, list[str]]:
+    """Return where the host reaches the Ingress controller and each Gateway, as the proxy saved."""
+    try:
+        found: dict[str, list[str]] = json.loads((spec.data_dir / "proxy" / URLS_FILE).read_text())
+    except (FileNotFoundError, ValueError):  # none is in use, or a power failure emptied the file
+        return {}
+    return found
+
+
+def format_urls(found: Mapping[str, list[str]]) -> list[str]:
+    """Return a line for the Ingress controller and each Gateway."""
+    return [f"{name + ':':<13} {' '.join(each)}" for name, each in found.items()]

@@ -1,0 +1,107 @@
+"""Moves a rootless supervisor into a delegated scope of the user's systemd instance.
+
+There its nodes may create cgroups, and with lingering it outlives the login. systemd removes the
+scope and its cgroups when the last process has exited. Source: org.freedesktop.systemd1(5).
+"""
+
+import hashlib
+import os
+import select
+import shutil
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from pybernetes.cluster import forks
+from pybernetes.component.pids import pidfd_open
+from pybernetes.component.process_title import set_process_title
+from pybernetes.services.nodeagent.cgroups import delegation
+
+SYSTEMD: Final = "org.freedesktop.systemd1"
+SLICE: Final = "app.slice"
+TIMEOUT_S: Final = 5
+UNLIMITED: Final = str(2**64 - 1)
+
+
+def enter(directory: Path) -> Callable[[], None]:
+    """Start to move this process; the result waits for that, and logs a failure.
+
+    A cluster whose pods still run gets the scope that they are in. Where there can be no scope,
+    nothing happens: the node agent reports why.
+    """
+    if delegation.scope_restriction() or shutil.which("busctl") is None:
+        return lambda: None
+    prefix = f"pybernetes-{hashlib.sha256(os.fsencode(directory)).hexdigest()[:10]}"
+    parent, pid = delegation.user_manager() / SLICE, str(os.getpid())
+    if scope := next(filter(_is_populated, parent.glob(f"{prefix}-*.scope")), None):
+        with suppress(FileExistsError, FileNotFoundError):  # busctl reports a scope that is gone
+            (scope / delegation.LEAF).mkdir()
+        call = ["AttachProcessesToUnit", "ssau", scope.name, f"/{delegation.LEAF}", "1", pid]
+    else:
+        scope = parent / f"{prefix}-{pid}.scope"  # systemd may still be removing the previous one
+        call = _start_call(scope.name, pid)
+        if "/session-" in delegation.own_cgroup() and not delegation.is_lingering():
+            forks.fork(lambda: _keep_session(directory, scope, int(pid)))
+    response = _busctl("call", SYSTEMD, "/org/freedesktop/systemd1", f"{SYSTEMD}.Manager", *call)
+    return lambda: _wait(response())
+
+
+def _start_call(name: str, pid: str) -> list[str]:
+    properties = (
+        ("Description", "s", "Pybernetes cluster"),
+        ("Slice", "s", SLICE),
+        ("Delegate", "b", "true"),
+        ("TasksMax", "t", UNLIMITED),
+        ("CollectMode", "s", "inactive-or-failed"),
+        ("PIDs", "au", "1", pid),
+    )
+    array = [str(len(properties)), *(word for each in properties for word in each)]
+    return ["StartTransientUnit", "ssa(sv)a(sa(sv))", name, "fail", *array, "0"]
+
+
+def _busctl(*arguments: str) -> Callable[[], str]:
+    """Start busctl; the result waits for it, and returns its output or its error."""
+    import subprocess
+
+    options = (f"--address=unix:path={delegation.user_bus()}", f"--timeout={TIMEOUT_S}")
+    child = subprocess.Popen(
+        ["busctl", *options, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    )
+    return lambda: child.communicate()[0].decode(errors="replace").strip()
+
+
+def _wait(response: str) -> None:
+    """Wait until we are moved, or the job that a response names has ended."""
+    job = response.removeprefix("o ").strip('"')
+    is_pending, until_s = response.startswith("o "), time.monotonic() + TIMEOUT_S
+    while is_pending and not delegation.own_scope() and time.monotonic() < until_s:
+        state = _busctl("get-property", SYSTEMD, job, f"{SYSTEMD}.Job", "State")()
+        is_pending = state.startswith("s ")
+    if not delegation.own_scope():
+        print(f"cannot enter a systemd scope, so limits are not enforced: {response}")
+
+
+def _is_populated(scope: Path) -> bool:
+    try:
+        return "populated 1" in (scope / "cgroup.events").read_text()
+    except OSError:  # systemd has just removed it
+        return False
+
+
+def _keep_session(directory: Path, scope: Path, supervisor: int) -> int:
+    """Stay in the login session until the cluster has stopped.
+
+    Without lingering, logind stops the user's systemd, and so the scope, with the last session.
+    After logout it keeps a session that still has a process, unless KillUserProcesses is set.
+    """
+    os.closerange(3, os.sysconf("SC_OPEN_MAX"))
+    set_process_title("session", f"pybernetes-session {directory}")
+    with suppress(ProcessLookupError):
+        select.select([pidfd_open(supervisor)], [], [])
+    # Pods outlive a supervisor that is killed. Reading fails once the scope is removed.
+    with suppress(OSError), (scope / "cgroup.events").open("rb") as events:
+        while b"populated 1" in os.pread(events.fileno(), 4096, 0):
+            select.select([], [], [events])
+    return 0

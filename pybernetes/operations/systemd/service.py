@@ -1,0 +1,200 @@
+"""Starts and stops the supervisor of an installed cluster through systemd.
+
+systemd restarts a killed supervisor whenever it likes. So whoever prepares a start (`up`, `join`,
+`recover`, the service itself) holds a lock on the data directory, and the others wait for it.
+"""
+
+import fcntl
+import os
+import socket
+import stat
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+import orjson
+
+from pybernetes.cluster import launch, run_dir
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.files import replace_file
+
+from . import unit
+
+BOOTED: Final = Path("/run/systemd/system")
+"""Exists while systemd is the init system. Source: sd_booted(3)."""
+UNITS: Final = Path("/etc/systemd/system")
+ENVIRONMENT: Final = "systemd-environment.json"
+"""In the data directory and not in the unit, which every user can read."""
+HOST_VARIABLES: Final = (
+    *("PATH", "HOME", "SUDO_USER", "SUDO_UID", "XDG_STATE_HOME", "XDG_CACHE_HOME", "TMPDIR"),
+    *("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "DOCKER_CERT_PATH", "DOCKER_TLS_VERIFY"),
+    *("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy"),
+    *("SSL_CERT_FILE", "SSL_CERT_DIR"),
+)
+"""What services read from the environment besides their PYBERNETES_* settings."""
+
+_held: list[int] = []
+"""The descriptor of the locked data directory, if this process holds the lock."""
+_notify_sockets: list[str] = []
+
+
+def find(directory: Path) -> Path | None:
+    """Return the unit file of a data directory; None if it is not installed."""
+    if os.geteuid() != 0 or not BOOTED.is_dir():
+        return None
+    line = os.fsencode(unit.identity(directory))
+    files = (each for each in sorted(UNITS.glob("pybernetes*.service")) if each.is_file())
+    return next((each for each in files if line in each.read_bytes().splitlines()), None)
+
+
+def writable_by_others(directory: Path) -> Path | None:
+    """Return a directory through which a user other than root can replace this one's files."""
+    for each in (directory, *directory.parents):
+        if each.exists():
+            found = each.stat()
+            is_sticky = each != directory and found.st_mode & stat.S_ISVTX
+            if found.st_uid != 0 or (found.st_mode & 0o022 and not is_sticky):
+                return each
+    return None
+
+
+def require_root_only(directory: Path) -> None:
+    """Raise ClusterError if another user could choose what the service runs as root."""
+    if unsafe := writable_by_others(directory):
+        raise ClusterError(
+            f"{unsafe} must be owned by root and writable only by root, because the service runs"
+            f" as root with the settings in {directory}; change that, or use a --data-dir such as"
+            " /var/lib/pybernetes"
+        )
+
+
+def lock(directory: Path) -> None:
+    """Keep the service from starting until `unlock`, or until this process exits."""
+    if not _held and directory.is_dir():
+        _held.append(os.open(directory, os.O_RDONLY | os.O_CLOEXEC))
+        fcntl.flock(_held[0], fcntl.LOCK_EX)
+
+
+def unlock() -> None:
+    """Release the lock, also for the forks that share it."""
+    while _held:
+        fcntl.flock(_held[0], fcntl.LOCK_UN)
+        os.close(_held.pop())
+
+
+def before_up(directory: Path, owner: int | None) -> None:
+    """If the cluster is installed, put its supervisor under systemd and take the lock.
+
+    Raises ClusterError.
+    """
+    if (file := find(directory)) is None:
+        return
+    if owner is not None:
+        raise ClusterError(f"--owner: {file.name} runs this cluster; see `pybernetes uninstall`")
+    require_root_only(directory)
+    if not _held and run_dir.locked_by(directory / "run") is not None:
+        systemctl("start", file.name)  # no effect if it is active
+    lock(directory)
+
+
+def start(spec: ClusterSpec, file: Path) -> int:
+    """Let systemd start a supervisor with this Python and environment; return its pid.
+
+    Raises ClusterError, OSError.
+    """
+    host = host_variables({**saved_environment(spec.data_dir), **os.environ})
+    save_environment(spec.data_dir, {**host, **launch.settings_of(os.environ)})
+    write_unit(spec.data_dir, file)
+    return restart(spec, file)
+
+
+def restart(spec: ClusterSpec, file: Path) -> int:
+    """Enable the service and start or replace its supervisor; return the pid."""
+    systemctl("enable", file.name)
+    unlock()
+    try:
+        systemctl("restart", file.name)  # unlike `start`, it does not wait for RestartSec
+    except ClusterError as error:
+        raise ClusterError(f"{error}\nLog: journalctl -u {file.name}") from error
+    if (pid := run_dir.locked_by(spec.run)) is None:
+        raise ClusterError(f"the supervisor has exited; see {spec.logs / 'supervisor.log'}")
+    return pid
+
+
+def stop(directory: Path) -> bool:
+    """Stop the service until the next `up`, also across reboots; return whether there is one."""
+    if (file := find(directory)) is not None:
+        systemctl("disable", "--now", file.name)
+    return file is not None
+
+
+def remove(directory: Path) -> None:
+    """Stop the service and delete its unit, if there is one. Raises ClusterError, OSError."""
+    if (file := find(directory)) is not None:
+        stop(directory)
+        systemctl("reset-failed", "--", f"{file.name}*")  # a pattern may match no loaded unit
+        file.unlink()
+        systemctl("daemon-reload")
+        (directory / ENVIRONMENT).unlink(missing_ok=True)
+
+
+def write_unit(directory: Path, file: Path) -> None:
+    """Create or update a unit, and let systemd read it. Raises ClusterError, OSError."""
+    content = unit.format_unit(sys.executable, directory).encode()
+    if not file.exists() or file.read_bytes() != content:
+        replace_file(file, content, 0o644)
+        systemctl("daemon-reload")
+
+
+def host_variables(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return those of HOST_VARIABLES that are set."""
+    return {name: environ[name] for name in HOST_VARIABLES if name in environ}
+
+
+def saved_environment(directory: Path) -> dict[str, str]:
+    """Return the variables of the service. Raises ClusterError."""
+    file = directory / ENVIRONMENT
+    try:
+        return dict(orjson.loads(file.read_bytes()))
+    except FileNotFoundError:
+        return {}
+    except (ValueError, TypeError) as error:
+        raise ClusterError(f"{file} is damaged; run `pybernetes install` again") from error
+
+
+def save_environment(directory: Path, variables: Mapping[str, str]) -> None:
+    """Save the variables of the service. Raises OSError."""
+    content = orjson.dumps(variables, option=orjson.OPT_SORT_KEYS | orjson.OPT_INDENT_2)
+    file = directory / ENVIRONMENT
+    if not file.exists() or file.read_bytes() != content:  # so that `up` works on a full disk
+        replace_file(file, content)
+
+
+def enter(directory: Path) -> None:
+    """In the service's process: wait for the lock, then load the saved environment.
+
+    Raises ClusterError.
+    """
+    require_root_only(directory)
+    if address := os.environ.pop("NOTIFY_SOCKET", ""):
+        _notify_sockets.append("\0" + address[1:] if address.startswith("@") else address)
+    lock(directory)
+    os.environ.update(saved_environment(directory))
+
+
+def notify_started() -> None:
+    """In the service's process: tell systemd and `up` that the supervisor runs."""
+    unlock()
+    while _notify_sockets:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifier:
+            notifier.sendto(b"READY=1", _notify_sockets.pop())
+
+
+def systemctl(*arguments: str) -> None:
+    """Run systemctl. Raises ClusterError with its message."""
+    import subprocess
+
+    done = subprocess.run(["systemctl", *arguments], capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise ClusterError(f"systemctl {' '.join(arguments)}: {done.stderr.strip()}")

@@ -1,0 +1,435 @@
+"""`pybernetes up`: forks the cluster's supervisor and waits for it."""
+
+import os
+import signal
+import socket
+import sys
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from pybernetes.cluster import (
+    cleanup,
+    control,
+    data_dirs,
+    forks,
+    launch,
+    networks,
+    old_proxy,
+    ports,
+    preflight,
+    programs,
+    rootless,
+    run_dir,
+    store_data,
+)
+from pybernetes.cluster.children import STOP_ORDER
+from pybernetes.cluster.log_file import last_line
+from pybernetes.cluster.pki import certificates
+from pybernetes.cluster.plan import NETWORK
+from pybernetes.cluster.spec import (
+    BACKUP_SCHEDULE,
+    CHANGEABLE,
+    CLUSTERS,
+    LOOPBACK,
+    ClusterError,
+    ClusterSpec,
+    load,
+    reconcile,
+    save,
+    validate,
+)
+from pybernetes.component.process_title import set_process_title
+from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
+
+from . import external_etcd, resizing
+from .backup import progress
+from .machines import local
+from .systemd import service as systemd
+
+STOP_TIMEOUT_S = 60
+TAKEOVER_GRACE_S = 3.0
+"""How long the services of a previous supervisor may drain."""
+FLAGS = {"tls_sans": "tls-san"}
+"""Those that are not named like their field of ClusterSpec."""
+STORE_METRICS_VARIABLE = "PYBERNETES_STORE_METRICS_LISTEN"
+"""If it is set, the store gets no metrics port from us: that flag would override it."""
+ATTEMPTS_MAX = 3
+"""`up` gives up when a process exits so often, even if it was ready in between."""
+
+
+def bring_up(
+    directory: Path,
+    name: str,
+    given: Mapping[str, Any],
+    timeout_s: float,
+    owner: int | None = None,
+    etcd_files: Mapping[str, Path] = {},
+    *,
+    force: bool = False,
+) -> ClusterSpec:
+    """Bring a cluster up, or find it up; return once all is ready, and say so on the way.
+
+    `given` are the fields of ClusterSpec that the user asked for; `owner` is the pid of a process
+    with which a cluster that is started now ends; `etcd_files` replace those in
+    `ClusterSpec.etcd_pki`; `force` restarts services even at the cost of the quorum.
+    Raises ClusterError.
+    """
+    started_s = time.monotonic()
+    if owner is not None and not 0 < owner < 2**31:
+        raise ClusterError(f"--owner: Invalid value: {owner}: there is no such process")
+    systemd.before_up(directory, owner)
+    saved = load(directory)
+    spec = _wanted(directory, name, given, saved)
+    etcd_content = external_etcd.check(spec, saved, etcd_files)
+    supervisor = run_dir.locked_by(spec.run)
+    if saved and _network_mode(saved) != _network_mode(spec) and launch.exists(spec):
+        _refuse_too_late(spec, saved)  # also without a supervisor: pods keep their networks
+    is_restart = supervisor is None or launch.read(spec).code != launch.code_version()
+    if saved and is_restart and not force:
+        require_spare_member(saved)
+    if supervisor is None or saved is None:
+        was_down = not (launch.exists(spec) or run_dir.living(spec.run))
+        spec, supervisor = _start(spec, saved, given, owner, etcd_content)
+        _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
+        return spec
+    local.require_member(spec)
+    _refuse_too_late(spec, saved)
+    launch.refuse_other_settings(spec, os.environ)
+    store_data.check(spec)
+    if given.keys() & BACKUP_SCHEDULE:
+        saved = replace(saved, **{name: getattr(spec, name) for name in BACKUP_SCHEDULE})
+        _save_backup_credentials(saved, given)
+        save(saved)
+        os.kill(supervisor, signal.SIGUSR1)
+    external_etcd.install(spec, etcd_content)
+    if is_restart:
+        _end_outdated(saved, supervisor)
+        saved, supervisor = _start(saved, saved, {}, owner)
+        spec = replace(spec, ports=saved.ports, transport=saved.transport)
+    if spec.transport != Pair.H2:  # for the calls of resizing
+        os.environ[VARIABLE] = spec.transport
+    running = control.nodes(spec, timeout_s)
+    if spec.nodes != running:
+        spec = resizing.resize(spec, running, supervisor)
+    _wait_ready(spec, timeout_s, started_s)
+    resizing.remove_nodes(spec, range(spec.nodes + 1, running + 1))
+    return spec
+
+
+def _network_mode(spec: ClusterSpec) -> tuple[bool, ...]:
+    """Return the settings whose traces on the host only `down` removes."""
+    is_default, is_isolated = spec.api_address == LOOPBACK, spec.api_address.startswith("127.")
+    return spec.has_rootless_network, is_default, is_isolated, bool(spec.machine)
+
+
+def require_spare_member(spec: ClusterSpec) -> None:
+    """Raise ClusterError if restarting this machine's services would cost the store's quorum."""
+    if spec.machine and run_dir.pid_of(spec.run, "store-1"):
+        from .machines import quorum
+
+        quorum.require_spare_member(spec)
+
+
+def _end_outdated(spec: ClusterSpec, supervisor: int) -> None:
+    """Kill a supervisor that runs old code, unless its successor could not start."""
+    certificates.require_cas(spec, is_running=False)
+    kept = launch.hand_over(spec, supervisor)  # fails on a full disk
+    print("The package has changed: restarting the services. Pods keep running.")
+    print(f"Settings that are kept: {', '.join(sorted(kept)) or 'none'}", flush=True)
+    run_dir.end([supervisor], 0)  # on SIGTERM it would stop the pods
+
+
+def _start(
+    spec: ClusterSpec,
+    saved: ClusterSpec | None,
+    given: Mapping[str, Any],
+    owner: int | None,
+    etcd_content: Mapping[str, bytes] = {},
+) -> tuple[ClusterSpec, int]:
+    """Start a supervisor; return the cluster and its pid."""
+    owner = launch.read(spec).living_owner if owner is None else owner
+    spec, held = prepare(spec, saved, given, owner)
+    external_etcd.install(spec, etcd_content)
+    return spec, _fork(spec, held, owner)
+
+
+def _refuse_too_late(spec: ClusterSpec, saved: ClusterSpec) -> None:
+    """Raise ClusterError for what a cluster that is up would not heed."""
+    if spec.machine != saved.machine:
+        raise ClusterError("--multi-machine: run `pybernetes down`, then `up` with this flag")
+    for name in CHANGEABLE:
+        old, new = getattr(saved, name), getattr(spec, name)
+        is_moot = name == "rootless_network" and spec.privileged
+        if name not in ("nodes", *BACKUP_SCHEDULE) and new != old and not is_moot:
+            raise ClusterError(
+                f"{flag_of(name)}: Invalid value: {new}: this cluster is running with"
+                f" {old or 'none'}; run `pybernetes down`, then `up` with this flag"
+            )
+
+
+def flag_of(field: str) -> str:
+    """Return the flag of `up` that sets a field of ClusterSpec."""
+    return "--" + FLAGS.get(field, field).replace("_", "-")
+
+
+def _wanted(
+    directory: Path, name: str, given: Mapping[str, Any], saved: ClusterSpec | None
+) -> ClusterSpec:
+    has_networks = preflight.is_privileged() and given.get("runtime") != "fake"
+    context = data_dirs.context_of(directory)
+    shape = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
+    spec = reconcile(saved, replace(shape, **given), frozenset(given))
+    if saved is None and spec.etcd_servers and "stores" not in given:
+        spec = replace(spec, stores=0)
+    if spec.machine and not (saved and saved.machine):  # its peer port moves off the loopback
+        own = {name: port for name, port in spec.ports.items() if name not in ports.WELL_KNOWN}
+        spec = replace(spec, ports=own, store_member="" if saved else spec.machine)
+        spec = replace(spec, cluster_id=local.new_cluster_id())
+    if saved and saved.machine and saved.api_address != spec.api_address:
+        local.require_no_store_peers(saved)
+    if spec.has_rootless_network and spec.runtime == "auto":
+        spec = replace(spec, runtime="process")
+    validate(spec)
+    preflight.check_flags(spec, given)
+    if spec.backup_to or given.keys() & BACKUP_SCHEDULE:
+        from .backup import settings
+
+        settings.check(spec, given)
+    return spec
+
+
+def _save_backup_credentials(spec: ClusterSpec, given: Mapping[str, Any]) -> None:
+    if "backup_to" in given:
+        from .backup import settings
+
+        settings.save_credentials(spec)
+
+
+def prepare(
+    spec: ClusterSpec,
+    saved: ClusterSpec | None,
+    given: Mapping[str, Any],
+    owner: int | None = None,
+) -> tuple[ClusterSpec, list[socket.socket]]:
+    """Make way for a cluster, and decide its addresses and ports: they are kept in cluster.json.
+
+    Returns it with what reserves its networks and its port. The environment gets the settings of
+    a cluster that was not taken down. Raises ClusterError.
+    """
+    progress.refuse_half_restored(spec.data_dir)
+    local.require_member(spec)
+    spec = _with_transport(_with_kept_variables(spec), given)
+    if spec.machine:  # the machines of a cluster must not drift apart because one was restarted
+        settings = launch.settings_of(os.environ)
+        spec = replace(spec, environment={it: settings[it] for it in settings if it != VARIABLE})
+    is_new = saved is None or not spec.pki.exists()
+    if not is_new:
+        store_data.check(spec)
+        certificates.require_cas(spec, is_running=False)
+    listening = _take_over(spec)
+    if saved is None:
+        others = [each.spec for each in data_dirs.find() if each.spec is not None]
+        taken = [cidr for other in others for cidr in (other.pod_cidr, other.service_cidr)]
+        fixed = given.keys() & networks.FLAGS.keys()
+        spec, held = networks.choose(spec, fixed, taken, data_dirs.networks_last_used())
+    else:
+        held = [networks.reserve(name, getattr(spec, name)) for name in networks.FLAGS]
+    claimed = ports.claim(spec.api_port, spec.api_address)
+    if claimed is not None:
+        held.append(claimed)
+    elif saved is None and "api_port" not in given:
+        spec = replace(spec, api_port=ports.free_port())
+    spec = replace(spec, ports=ports.choose(spec, listening))
+    if STORE_METRICS_VARIABLE in os.environ:
+        spec = replace(spec, ports=ports.without_store_metrics(spec.ports))
+    preflight.check(spec, listening)
+    for name in launch.overridden(spec, os.environ):
+        print(f"Warning: {name} is ignored: `pybernetes up` sets this flag", file=sys.stderr)
+    spec.data_dir.chmod(0o700)  # it may have been made by hand
+    if spec != saved:
+        save(spec)
+    if is_new:
+        store_data.allow_first_start(spec)
+    for directory in (spec.run, spec.logs, spec.pki):
+        directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+    _save_backup_credentials(spec, given)
+    if spec.machine:
+        local.prepare(spec)
+    launch.record(spec, owner)
+    return spec, held
+
+
+def _with_kept_variables(spec: ClusterSpec) -> ClusterSpec:
+    """Add the kept variables to the environment. An empty one is removed from cluster.json."""
+    settings = {**spec.environment, **launch.read(spec).settings, **launch.settings_of(os.environ)}
+    os.environ.update(settings)
+    for name, value in settings.items():
+        if not value and (spec.machine or name in spec.environment):
+            del os.environ[name]
+    return replace(spec, environment={k: v for k, v in spec.environment.items() if settings[k]})
+
+
+def _with_transport(spec: ClusterSpec, given: Mapping[str, Any]) -> ClusterSpec:
+    """Choose by the flag, the environment or cluster.json, in this order; tell the environment."""
+    if "transport" not in given and VARIABLE in os.environ:
+        try:
+            return replace(spec, transport=chosen_pair().value)
+        except ValueError as error:
+            raise ClusterError(str(error)) from error
+    if os.environ.get(VARIABLE, Pair.H2) != spec.transport:
+        os.environ[VARIABLE] = spec.transport
+    return spec
+
+
+def _take_over(spec: ClusterSpec) -> list[str]:
+    """End the services of a previous supervisor, not the pods; return the names of those left.
+
+    The proxy forwards traffic until its successor has taken over.
+    """
+    living = run_dir.living(spec.run)
+    agents = [pid for name, pid in living.items() if name.startswith("node-")]
+    run_dir.end(agents, 0)  # on SIGTERM they may be configured to stop their pods
+    kept = (*old_proxy.NAMES, NETWORK)
+    # In order: leaders release their Leases, requests finish, the store's leadership moves.
+    for prefixes in (*STOP_ORDER, ("",)):
+        left = (each for each in run_dir.living(spec.run).items() if each[0] not in kept)
+        run_dir.end([pid for name, pid in left if name.startswith(prefixes)], TAKEOVER_GRACE_S)
+    return list(run_dir.living(spec.run))
+
+
+def _fork(spec: ClusterSpec, held: list[socket.socket], owner: int | None) -> int:
+    """Start the supervisor in the background; return its pid."""
+    if (unit := systemd.find(spec.data_dir)) is not None:
+        for each in held:  # the service reserves them again
+            each.close()
+        return systemd.start(spec, unit)
+    held = [control.listen(spec), *held]
+
+    def run() -> int:
+        os.setsid()
+        programs.write_to(spec.logs / "supervisor.log")
+        os.chdir(spec.data_dir)
+        if spec.privileged or os.geteuid() == 0:
+            return supervise(spec, held, owner)
+        from .systemd import scope
+
+        return supervise(spec, held, owner, scope.enter(spec.data_dir))
+
+    pid = forks.fork(run)
+    for each in held:
+        each.close()
+    return pid
+
+
+def supervise(
+    spec: ClusterSpec,
+    held: list[socket.socket],
+    owner: int | None = None,
+    wait_for_scope: Callable[[], None] = lambda: None,
+) -> int:
+    """Run a cluster until SIGTERM; return the exit code.
+
+    `held` are its control socket and what `prepare` reserved.
+    """
+    try:
+        issuing = certificates.Issuing(spec)
+    except BlockingIOError:
+        print(f"pybernetes: {forks.TOO_MANY}", file=sys.stderr)
+        return 1
+    from pybernetes.cluster.supervisor import Supervisor
+
+    wait_for_scope()  # systemd has worked during the import
+    set_process_title("pybernetes", f"{run_dir.SUPERVISE}{spec.data_dir}")
+    try:
+        Supervisor(spec, held).run(issuing, owner)
+    except ClusterError as error:
+        print(f"pybernetes: {error}", file=sys.stderr)
+        return 1
+    return 0
+
+
+def _wait_ready(
+    spec: ClusterSpec, timeout_s: float, started_s: float, started: int | None = None
+) -> None:
+    """Wait until all is ready. Raises ClusterError.
+
+    `started` is the supervisor of a cluster that was down: a failure stops that cluster again.
+    Any other keeps running, with its pods.
+    """
+    told: set[str] = set()
+    restarts_before: dict[str, int] = {}
+
+    def tell(name: str, text: str) -> None:
+        if name not in told:
+            told.add(name)
+            print(f"  {time.monotonic() - started_s:5.2f} s  {text}", flush=True)
+
+    for status in control.statuses(spec, timeout_s):
+        if spec.machine:  # it may be fenced at any time
+            local.require_member(load(spec.data_dir) or spec)
+        for process in status["processes"]:
+            name = process["name"]
+            attempts = process["restarts"] - restarts_before.setdefault(name, process["restarts"])
+            if process["state"] == "ready":
+                tell(name, f"{name} is ready")
+            elif attempts >= ATTEMPTS_MAX:
+                local.require_member(spec)
+                raise _failure(spec, process, started)
+        for node in status["nodes_ready"]:
+            shown = spec.machine if spec.machine and node == "node-1" else node
+            tell(f"Node {node}", f"node {shown} is Ready")
+        if not control.unready(spec, status):
+            return
+    if started is not None and not run_dir.living(spec.run):
+        launch.forget(spec)
+    local.require_member(spec)
+    log = spec.logs / "supervisor.log"
+    line = last_line(log)
+    if line.startswith("pybernetes: "):
+        raise ClusterError(line.removeprefix("pybernetes: "))
+    raise ClusterError(f"the supervisor has exited. The last line of {log}: {line}")
+
+
+def _failure(spec: ClusterSpec, process: Mapping[str, Any], started: int | None) -> ClusterError:
+    name = process["name"]
+    text = f"{name} failed to start: {process['detail']}\nLog: {spec.logs / name}.log"
+    if name in store_data.lost(spec):  # replacing it needs the other members
+        text += f"\nThe other members keep the cluster running. See {store_data.GUIDE}."
+    elif started is not None:
+        stop(spec, started)
+    return ClusterError(text)
+
+
+def stop(spec: ClusterSpec, supervisor: int | None) -> None:
+    """End a cluster's processes, then what they made on this machine. Raises ClusterError."""
+    if systemd.stop(spec.data_dir):
+        supervisor = run_dir.locked_by(spec.run)
+    was_killed = supervisor is None or run_dir.end([supervisor], STOP_TIMEOUT_S)
+    if was_killed or any(spec.run.glob("*.pid")):  # otherwise it has cleaned up itself
+        run_dir.end_all(spec.run, STOP_TIMEOUT_S)
+        rootless.stop(spec)
+        cleanup.clean(spec)
+    launch.forget(spec)
+
+
+def purge(directory: Path) -> None:
+    """Remove a cluster's data; those with names, which live below the home directory, stay."""
+    from pybernetes.services.nodeagent.images.folders import remove
+    from pybernetes.services.nodeagent.node import private_dirs
+
+    systemd.remove(directory)
+    for each in directory.iterdir():
+        if each.is_dir() and not each.is_symlink():
+            if each.name != CLUSTERS:
+                remove(each)
+        else:
+            each.unlink()
+    private_dirs.prune()
+    named = [directory.parent, directory.parent.parent] if directory.parent.name == CLUSTERS else []
+    for each in (directory, *named):
+        if any(each.iterdir()):
+            return
+        each.rmdir()
