@@ -123,24 +123,24 @@ screenshots: clients console-tools  ## save a picture of each view of the consol
 
 chaos: RUNTIME = process
 chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio), or its machines, as root (MACHINES=3 STORE=ours|etcd)
-	$(BIN)/python -m pybernetes.testing$(if $(MACHINES),.machines).chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %) \
+	$(BIN)/python -m tests.support$(if $(MACHINES),.machines).chaos --seeds $(SEED) --seconds $(SECONDS) --runtime $(RUNTIME) --plant '$(PLANT)' $(TRANSPORT:%=--transport %) \
 		$(if $(MACHINES),--machines $(MACHINES) --store $(STORE))
 
 robustness: setup  ## inject faults into the store under load; some need root (SEEDS=1-10 STORE=ours|etcd)
 	$(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)
 
 soak: clients  ## check a cluster for leaks during upgrades, rotations and restarts (MINUTES=10)
-	$(BIN)/python -m pybernetes.testing.soak --minutes $(MINUTES)
+	$(BIN)/python -m tests.support.soak --minutes $(MINUTES)
 
 churn: RUNTIME = process
 churn: setup  ## create and delete pods while killing the node agent; needs root (PODS=3000 RUNTIME=process)
-	$(BIN)/python -m pybernetes.testing.pod_churn --pods $(PODS) --runtime $(RUNTIME)
+	$(BIN)/python -m tests.support.pod_churn --pods $(PODS) --runtime $(RUNTIME)
 
 fuzz: setup  ## fuzz a test API server with requests generated from its OpenAPI schema (SECONDS=60 SEED=1)
-	$(BIN)/python -m pybernetes.testing.api_fuzz --seconds $(SECONDS) --seed $(SEED)
+	$(BIN)/python -m tests.support.api_fuzz --seconds $(SECONDS) --seed $(SEED)
 
 simulation: setup  ## run deterministic simulations of the store, one per seed (SEEDS=1-10)
-	$(BIN)/python -m pybernetes.testing.simulated_store $(SEEDS)
+	$(BIN)/python -m tests.support.simulated_store $(SEEDS)
 
 imports: setup  ## check the import layering rules
 	$(BIN)/lint-imports

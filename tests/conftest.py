@@ -16,7 +16,7 @@ import hypothesis
 import pytest
 
 from pybernetes.component import crashes
-from pybernetes.testing.requirements import SKIP_PREFIX, remedy, require
+from tests.support.requirements import SKIP_PREFIX, remedy, require
 
 TESTS = Path(__file__).parent
 FETCHED = TESTS.parent / ".clients" / "bin"

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parents[1]
-DESCRIBE = ROOT / "pybernetes" / "testing" / "interpreter.py"
+DESCRIBE = ROOT / "tests" / "support" / "interpreter.py"
 NAME = re.compile(r"python3(\.\d+)?")
 ANSWER_S = 30.0
 

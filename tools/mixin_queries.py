@@ -19,8 +19,8 @@ import yaml
 
 from pybernetes.cluster.plan import COMPONENTS
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.testing.ports import free_port
+from tests.support.local_cluster import LocalCluster
 
 LOAD_S = 60
 """Several evaluations of each recording rule, some of which read other rules."""

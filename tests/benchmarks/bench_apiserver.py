@@ -23,10 +23,10 @@ import orjson
 import uvloop
 
 from pybernetes.component.tls import client_ssl_context
-from pybernetes.testing import interpreter
-from pybernetes.testing.api_session import MERGE
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
-from pybernetes.testing.local_cluster import memory_mib
+from tests.support import interpreter
+from tests.support.api_session import MERGE
+from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
+from tests.support.local_cluster import memory_mib
 
 PODS = int(os.environ.get("PODS", "10000"))
 CLIENTS = (1, 16, 64)

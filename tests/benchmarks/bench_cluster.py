@@ -17,8 +17,8 @@ from typing import Any
 
 from pybernetes.cluster import control
 from pybernetes.cluster.children import STABLE_AFTER_S
-from pybernetes.testing import interpreter
-from pybernetes.testing.local_cluster import LocalCluster, running
+from tests.support import interpreter
+from tests.support.local_cluster import LocalCluster, running
 
 PODS = 20
 STARTS = 6

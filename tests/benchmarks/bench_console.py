@@ -19,10 +19,10 @@ from scale_load import NAMESPACE, deployment, rolled_out
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.client.connect import connect
-from pybernetes.testing import interpreter
-from pybernetes.testing.browser import chromium, signed_in
-from pybernetes.testing.console_client import running_console
-from pybernetes.testing.local_cluster import LocalCluster, memory_mib, running
+from tests.support import interpreter
+from tests.support.browser import chromium, signed_in
+from tests.support.console_client import running_console
+from tests.support.local_cluster import LocalCluster, memory_mib, running
 
 REPLICAS = 100
 ROUNDS = 5

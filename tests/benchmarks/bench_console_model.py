@@ -28,10 +28,10 @@ from pybernetes.console.feeds import Feed
 from pybernetes.diagnosis.core import diagnose
 from pybernetes.diagnosis.core.findings import Ref
 from pybernetes.diagnosis.core.snapshot import BY_KIND, KINDS
-from pybernetes.testing import console_objects as objects
-from pybernetes.testing import interpreter
-from pybernetes.testing.local_cluster import memory_mib
-from pybernetes.testing.objects import FakeObjects
+from tests.support import console_objects as objects
+from tests.support import interpreter
+from tests.support.local_cluster import memory_mib
+from tests.support.objects import FakeObjects
 
 NODES, DEPLOYMENTS, REPLICAS = 5_000, 500, 100
 REPEATS = 5

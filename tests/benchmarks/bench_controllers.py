@@ -41,8 +41,8 @@ from pybernetes.api.core_v1 import PersistentVolumeClaim
 from pybernetes.client.kinds import Kind, T
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.resource import Json
-from pybernetes.testing import interpreter
-from pybernetes.testing.local_cluster import memory_mib
+from tests.support import interpreter
+from tests.support.local_cluster import memory_mib
 
 TURNS = 3
 PODS, PARALLELISM = 1_000, 50

@@ -21,9 +21,9 @@ import uvloop
 from bench_apiserver import Client, cpu_s, request
 
 from pybernetes.component.tls import client_ssl_context
-from pybernetes.testing import interpreter
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
-from pybernetes.testing.custom_resources import (
+from tests.support import interpreter
+from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
+from tests.support.custom_resources import (
     DEFINITIONS,
     GROUP,
     condition,
@@ -32,7 +32,7 @@ from pybernetes.testing.custom_resources import (
     resource,
     version,
 )
-from pybernetes.testing.local_cluster import memory_mib
+from tests.support.local_cluster import memory_mib
 
 FIELDS = 200
 OBJECTS = 500

@@ -20,10 +20,10 @@ from aiohttp import web
 
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.logs import configure
-from pybernetes.testing import interpreter
 from pybernetes.transport.http.front import Front
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
+from tests.support import interpreter
 
 BODY = b"x" * 1_500
 HEADERS = (("Cache-Control", "no-cache, private"), ("Content-Type", "application/json"))

@@ -22,8 +22,8 @@ import uvloop
 from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.images.pull import Puller
 from pybernetes.services.nodeagent.images.store import Store
-from pybernetes.testing.image_layers import Entry, image, layer
-from pybernetes.testing.image_registry import ImageRegistry
+from tests.support.image_layers import Entry, image, layer
+from tests.support.image_registry import ImageRegistry
 
 SOURCES = ("/usr/lib", "/usr/bin", "/usr/share")
 LAYERS_MB = (75, 45, 20, 8, 2)

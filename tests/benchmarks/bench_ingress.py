@@ -21,9 +21,9 @@ from ipaddress import IPv4Address
 
 from network_lab import Lab, Pod, compare, is_listening, lab, measure, until, wrk
 
-from pybernetes.testing import interpreter
-from pybernetes.testing.gateway_lab import certificate
-from pybernetes.testing.local_cluster import run
+from tests.support import interpreter
+from tests.support.gateway_lab import certificate
+from tests.support.local_cluster import run
 
 PROGRAMS = ("ip", "nginx", "wrk", "h2load", "traefik")
 HOSTS = [f"app{number}.example" for number in range(100)]

@@ -23,8 +23,8 @@ from http2_load import grpc_call, repeat, rest_get
 
 from pybernetes.component.tls import client_ssl_context
 from pybernetes.services.apiserver.servicers.descriptors import message_class
-from pybernetes.testing import interpreter
-from pybernetes.testing.apiserver_process import ADMIN
+from tests.support import interpreter
+from tests.support.apiserver_process import ADMIN
 
 TURN_S = 2.0
 NUMBERS = itertools.count(1)

@@ -23,10 +23,10 @@ from controller_load import NAMESPACE, Place, place, together
 
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery.resource import Json
-from pybernetes.testing import interpreter
-from pybernetes.testing.builders import node_tree, pod_tree
-from pybernetes.testing.local_cluster import memory_mib
 from pybernetes.testing.ports import free_port
+from tests.support import interpreter
+from tests.support.builders import node_tree, pod_tree
+from tests.support.local_cluster import memory_mib
 
 ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
 ZONES = 3

@@ -24,12 +24,12 @@ from typing import NamedTuple
 import numpy
 
 import pybernetes
-from pybernetes.testing.machines import clusters
-from pybernetes.testing.machines.api import CONFIGMAPS, FAILURES, NODES, Api, connect
-from pybernetes.testing.machines.chaos.workload import WEB, WEB_PORT, web
-from pybernetes.testing.machines.ha_cluster import STORES, HaCluster
-from pybernetes.testing.machines.lab import Lab, Machine
-from pybernetes.testing.requirements import remedy, unmet
+from tests.support.machines import clusters
+from tests.support.machines.api import CONFIGMAPS, FAILURES, NODES, Api, connect
+from tests.support.machines.chaos.workload import WEB, WEB_PORT, web
+from tests.support.machines.ha_cluster import STORES, HaCluster
+from tests.support.machines.lab import Lab, Machine
+from tests.support.requirements import remedy, unmet
 
 MIB = 1 << 20
 PAGE_BYTES = 4096

@@ -16,7 +16,7 @@ from typing import Any
 
 from network_lab import Lab, Sample, compare, cpu_s, is_listening, lab, until, wrk
 
-from pybernetes.testing.network_policies import app
+from tests.support.network_policies import app
 
 PODS_PER_NAMESPACE = 500
 """Their policies are within the limits of a namespace."""

@@ -11,9 +11,9 @@ import time
 from pathlib import Path
 
 from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
-from pybernetes.testing import interpreter
-from pybernetes.testing.live_pods import Pods, is_ready, pods_of
-from pybernetes.testing.local_cluster import LocalCluster, running
+from tests.support import interpreter
+from tests.support.live_pods import Pods, is_ready, pods_of
+from tests.support.local_cluster import LocalCluster, running
 
 ONE_BY_ONE = 20
 FULL = 110

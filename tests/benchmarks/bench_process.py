@@ -13,8 +13,8 @@ from typing import Any
 
 from pybernetes.services.nodeagent.runtime.process.shims import RUN, shims
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig
-from pybernetes.testing import interpreter
-from pybernetes.testing.runtime_bench import Bench, running
+from tests.support import interpreter
+from tests.support.runtime_bench import Bench, running
 
 STARTS = 50
 COMMANDS = 50

@@ -19,8 +19,8 @@ from ipaddress import IPv4Address
 
 from network_lab import Lab, compare, cpu_s, is_listening, lab, measure, until, wrk
 
-from pybernetes.testing import interpreter
-from pybernetes.testing.local_cluster import run
+from tests.support import interpreter
+from tests.support.local_cluster import run
 
 HTTP_PORT, BULK_PORT = 80, 5201
 DNS_SERVICES = 1_000

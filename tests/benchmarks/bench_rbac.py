@@ -15,8 +15,8 @@ from typing import Any
 import orjson
 from bench_apiserver import cpu_s
 
-from pybernetes.testing import interpreter
-from pybernetes.testing.apiserver_process import ADMIN, BOB, ApiServerProcess, running_apiserver
+from tests.support import interpreter
+from tests.support.apiserver_process import ADMIN, BOB, ApiServerProcess, running_apiserver
 
 ROLES, BINDINGS = 500, 1_000
 ROUNDS, REQUESTS = 12, 500

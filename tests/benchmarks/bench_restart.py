@@ -21,8 +21,8 @@ from control_plane import ControlPlane, running
 from pybernetes.component.rpc_channel import dial
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
-from pybernetes.testing import interpreter
-from pybernetes.testing.local_cluster import memory_mib
+from tests.support import interpreter
+from tests.support.local_cluster import memory_mib
 
 OBJECTS_PER_CRD = 500
 DATA = {f"field-{number:03}": f"{number:03} " * 19 for number in range(100)}

@@ -18,8 +18,8 @@ from pybernetes.api.apps_v1 import Deployment
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.tls import TlsFiles
-from pybernetes.testing import interpreter
-from pybernetes.testing.local_cluster import LocalCluster, running
+from tests.support import interpreter
+from tests.support.local_cluster import LocalCluster, running
 
 IDLE_S = 30.0
 SETTLE_S = 600.0

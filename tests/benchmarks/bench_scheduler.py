@@ -20,8 +20,8 @@ from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
 from pybernetes.services.scheduler.core.preemption import Preempting, Preemption
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable
-from pybernetes.testing import interpreter
-from pybernetes.testing.builders import node, pod
+from tests.support import interpreter
+from tests.support.builders import node, pod
 
 HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 PODS_PER_NODE, APPS = 30, 200

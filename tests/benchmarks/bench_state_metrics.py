@@ -19,9 +19,9 @@ from uuid import uuid4
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.services.controller.app import start
 from pybernetes.services.controller.config import Config
-from pybernetes.testing import builders, interpreter
-from pybernetes.testing.objects import FakeObjects
 from pybernetes.testing.ports import free_port
+from tests.support import builders, interpreter
+from tests.support.objects import FakeObjects
 
 SIZES = ((10, 100), (5_000, 50_000))
 """Nodes and pods."""

@@ -25,7 +25,7 @@ import uvloop
 from store_load import Figure, Servers
 
 from pybernetes.cluster.ports import free_port
-from pybernetes.testing import interpreter
+from tests.support import interpreter
 
 ROOT = Path(__file__).parents[2]
 ROUNDS = 3

@@ -20,8 +20,8 @@ from typing import Any
 import grpc
 import uvloop
 
-from pybernetes.testing import interpreter
 from pybernetes.transport import Channel, Server, light
+from tests.support import interpreter
 
 MESSAGE = b"x" * 64
 WARM_UP = 2_000

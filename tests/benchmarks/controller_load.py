@@ -16,8 +16,8 @@ from pybernetes.client.settle import components
 from pybernetes.component.rpc_channel import dial
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
 from pybernetes.testing.ports import free_port
+from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
 
 NAMESPACE = "default"
 NODE = "played"

@@ -8,9 +8,9 @@ from collections.abc import Iterable
 from bench_apiserver import Bench, Result, for_seconds
 
 from pybernetes.component.tls import rpc_client_ssl_context
-from pybernetes.testing.apiserver_process import ADMIN
 from pybernetes.transport.http2_client import ClientConnection
 from pybernetes.transport.limits import Limits
+from tests.support.apiserver_process import ADMIN
 
 Headers = tuple[tuple[bytes, bytes], ...]
 Request = tuple[Headers, bytes]

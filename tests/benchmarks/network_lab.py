@@ -18,8 +18,8 @@ from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pybernetes.testing.local_cluster import LocalCluster, run, running
-from pybernetes.testing.own_network import own_network
+from tests.support.local_cluster import LocalCluster, run, running
+from tests.support.own_network import own_network
 
 CORES = sorted(os.sched_getaffinity(0))
 LOAD_CORE, SERVER_CORE = CORES[0], CORES[-1]

@@ -18,7 +18,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 NAMESPACE = "default"
 PODS_KEY = f"/registry/pods/{NAMESPACE}/"

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from pybernetes.testing.api_session import ApiSession
-from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.api_session import ApiSession
+from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 
 NUMBERS = itertools.count(1)
 

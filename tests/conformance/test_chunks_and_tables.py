@@ -6,7 +6,7 @@ from itertools import islice
 
 import pytest
 
-from pybernetes.testing.api_session import ApiSession, names_of
+from tests.support.api_session import ApiSession, names_of
 
 SPEC = {"spec": {"containers": [{"name": "main", "image": "nginx:1"}]}}
 COUNT, LIMIT = 23, 7

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.api_session import APPLY, JSON_PATCH, ApiSession
-from pybernetes.testing.custom_resources import (
+from tests.support.api_session import APPLY, JSON_PATCH, ApiSession
+from tests.support.custom_resources import (
     ANYTHING,
     DEFINITIONS,
     WAIT_S,

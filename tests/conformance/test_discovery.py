@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from pybernetes.testing.api_session import ApiSession
+from tests.support.api_session import ApiSession
 
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v={};as=APIGroupDiscoveryList"
 V2, V2BETA1, V1 = (AGGREGATED.format(version) for version in ("v2", "v2beta1", "v1"))

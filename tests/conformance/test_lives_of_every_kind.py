@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.api_session import STRATEGIC, ApiSession, names_of
-from pybernetes.testing.apiserver_process import ApiServerProcess
-from pybernetes.testing.sample_kinds import SampleKind, sample_kinds
+from tests.support.api_session import STRATEGIC, ApiSession, names_of
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.sample_kinds import SampleKind, sample_kinds
 
 KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml")
 VERBS = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"]

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.api_session import MERGE, STRATEGIC, ApiSession
-from pybernetes.testing.sample_kinds import certificate_request
+from tests.support.api_session import MERGE, STRATEGIC, ApiSession
+from tests.support.sample_kinds import certificate_request
 
 POD = {"containers": [{"name": "main", "image": "nginx:1"}]}
 TEMPLATE = {"metadata": {"labels": {"app": "web"}}, "spec": POD}

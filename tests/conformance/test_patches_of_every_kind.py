@@ -5,14 +5,14 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.api_session import (
+from tests.support.api_session import (
     APPLY,
     JSON_PATCH,
     MERGE,
     STRATEGIC,
     ApiSession,
 )
-from pybernetes.testing.sample_kinds import SampleKind, sample_kinds
+from tests.support.sample_kinds import SampleKind, sample_kinds
 
 KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml")
 STRICT = "fieldValidation=Strict"

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.api_session import ApiSession, version_of
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.api_session import ApiSession, version_of
+from tests.support.apiserver_process import ApiServerProcess
 
 WRITERS, WRITES, NAMES = 3, 30, 8
 TEAMS = ("a", "b")

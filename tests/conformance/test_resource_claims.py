@@ -3,8 +3,8 @@
 from contextlib import closing
 from typing import Any
 
-from pybernetes.testing.api_session import MERGE, ApiSession
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.api_session import MERGE, ApiSession
+from tests.support.apiserver_process import ApiServerProcess
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 DEVICE = {"driver": "gpu.example.com", "pool": "pool", "device": "gpu-0"}

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.api_session import (
+from tests.support.api_session import (
     APPLY,
     JSON,
     JSON_PATCH,

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.api_session import APPLY, JSON_PATCH, MERGE, STRATEGIC, ApiSession
-from pybernetes.testing.sample_kinds import sample_kinds
+from tests.support.api_session import APPLY, JSON_PATCH, MERGE, STRATEGIC, ApiSession
+from tests.support.sample_kinds import sample_kinds
 
 KINDS = {kind.resource: kind for kind in sample_kinds(Path(__file__).parent / "kinds.yaml")}
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 
 OWN = ("name", "uid", "resourceVersion", "creationTimestamp", "managedFields")
 

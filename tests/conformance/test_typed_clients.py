@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.api_session import JUDGED, MERGE, ApiSession
-from pybernetes.testing.apiserver_process import ApiServerProcess
-from pybernetes.testing.kube_messages import closed, opened
-from pybernetes.testing.sample_kinds import SampleKind, sample_kinds
+from tests.support.api_session import JUDGED, MERGE, ApiSession
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.kube_messages import closed, opened
+from tests.support.sample_kinds import SampleKind, sample_kinds
 
 KINDS = sample_kinds(Path(__file__).parent / "kinds.yaml")
 PROTOBUF = "application/vnd.kubernetes.protobuf"

@@ -11,8 +11,8 @@ import pytest
 
 from pybernetes.rpc.etcd import rpc_pb2 as etcd_pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as etcd_grpc
-from pybernetes.testing.api_session import ApiSession, names_of, version_of
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.api_session import ApiSession, names_of, version_of
+from tests.support.apiserver_process import ApiServerProcess
 
 COUNT = 6
 

@@ -12,9 +12,9 @@ import pytest
 from wsproto.connection import Connection, ConnectionType
 from wsproto.events import CloseConnection, Message
 
-from pybernetes.testing import kube_messages
-from pybernetes.testing.api_session import ApiSession
-from pybernetes.testing.apiserver_process import ADMIN, BOB_TOKEN, ApiServerProcess
+from tests.support import kube_messages
+from tests.support.api_session import ApiSession
+from tests.support.apiserver_process import ADMIN, BOB_TOKEN, ApiServerProcess
 
 BEARER = "base64url.bearer.authorization.k8s.io."
 TOKEN = BEARER + base64.urlsafe_b64encode(BOB_TOKEN.encode()).decode().rstrip("=")

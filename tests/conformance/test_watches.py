@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.api_session import ApiSession, version_of
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.api_session import ApiSession, version_of
+from tests.support.apiserver_process import ApiServerProcess
 
 WRITERS, WRITES, WATCHERS = 4, 12, 6
 INITIAL = "watch=1&resourceVersionMatch=NotOlderThan&sendInitialEvents"

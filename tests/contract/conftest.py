@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 import uvloop
 
-from pybernetes.testing.grpc_pairs import End, Pairing
-from pybernetes.testing.one_host import OneHostLoop
+from tests.support.grpc_pairs import End, Pairing
+from tests.support.one_host import OneHostLoop
 
 PAIRINGS = {
     pairing.name: pairing

@@ -7,7 +7,7 @@ from typing import Any
 import grpc
 import pytest
 
-from pybernetes.testing.grpc_pairs import SERVICE, Pairing
+from tests.support.grpc_pairs import SERVICE, Pairing
 
 Code = grpc.StatusCode
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import grpc
 
-from pybernetes.testing.grpc_pairs import SERVICE, Pairing
+from tests.support.grpc_pairs import SERVICE, Pairing
 
 PIECE = bytes(64 << 10)
 PIECES = 1_500

@@ -8,8 +8,8 @@ from typing import Any
 import grpc
 import pytest
 
-from pybernetes.testing.grpc_pairs import MESSAGE_BYTES_MAX, SERVICE, Pairing
 from pybernetes.transport import light
+from tests.support.grpc_pairs import MESSAGE_BYTES_MAX, SERVICE, Pairing
 
 Code = grpc.StatusCode
 

@@ -8,8 +8,8 @@ import grpc
 import pytest
 from grpc._cython import cygrpc
 
-from pybernetes.testing.grpc_pairs import SERVICE, End, Pairing
 from pybernetes.transport import light
+from tests.support.grpc_pairs import SERVICE, End, Pairing
 
 Code = grpc.StatusCode
 DETAILS = [

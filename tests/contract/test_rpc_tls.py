@@ -9,7 +9,7 @@ import pytest
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.tls import TlsFiles
-from pybernetes.testing.grpc_pairs import SERVICE, Pairing
+from tests.support.grpc_pairs import SERVICE, Pairing
 
 pytestmark = pytest.mark.tls
 

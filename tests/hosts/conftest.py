@@ -2,7 +2,7 @@
 
 import pytest
 
-from pybernetes.testing.requirements import require
+from tests.support.requirements import require
 
 from . import image
 from .vm import booted

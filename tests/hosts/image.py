@@ -13,7 +13,7 @@ import tomllib
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from pybernetes.testing.image_layers import Entry, digest_of, layer
+from tests.support.image_layers import Entry, digest_of, layer
 
 ROOT = Path(__file__).parents[2]
 CACHE = Path.home() / ".cache/pybernetes/hosts"

@@ -2,7 +2,8 @@
 
 import json
 
-from ..integration.document_steps import steps
+from tests.support.document_steps import steps
+
 from .image import ROOT
 
 UP, *DEPLOY, FETCH, DOWN = (

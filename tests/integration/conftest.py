@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 
 from pybernetes.pytest import Cluster, Clusters
-from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
-from pybernetes.testing.kubectl_session import Session
-from pybernetes.testing.local_cluster import LocalCluster, run
-from pybernetes.testing.local_containerd import local_containerd
-from pybernetes.testing.machines.lab import Lab
-from pybernetes.testing.python_image import ensure_python_image
-from pybernetes.testing.requirements import require, require_runtime, unmet
-from pybernetes.testing.runtime_bench import KINDS, Bench, running
+from tests.support.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.kubectl_session import Session
+from tests.support.local_cluster import LocalCluster, run
+from tests.support.local_containerd import local_containerd
+from tests.support.machines.lab import Lab
+from tests.support.python_image import ensure_python_image
+from tests.support.requirements import require, require_runtime, unmet
+from tests.support.runtime_bench import KINDS, Bench, running
 
 RUNTIMES = ("process", pytest.param("docker", marks=pytest.mark.docker))
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.local_cluster import LocalCluster, run
+from tests.support.local_cluster import LocalCluster, run
 
 from .test_guestbook import guestbook, ingress_ports, on_one_runtime
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pybernetes.testing.local_cluster import PYBERNETES, run
+from tests.support.local_cluster import PYBERNETES, run
 
 ROOT = Path(__file__).parents[2]
 ACTION = yaml.safe_load((ROOT / "action.yml").read_text())

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.apiserver_process import ApiServerProcess
 
 CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
 TRACKING = (

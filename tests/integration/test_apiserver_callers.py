@@ -18,8 +18,8 @@ from pybernetes.component.clock import FakeClock
 from pybernetes.component.rpc_channel import dial
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
-from pybernetes.testing.apiserver_process import ADMIN, BOB_TOKEN, ApiServerProcess
-from pybernetes.testing.identity_provider import IdentityProvider, identity_provider
+from tests.support.apiserver_process import ADMIN, BOB_TOKEN, ApiServerProcess
+from tests.support.identity_provider import IdentityProvider, identity_provider
 
 POLICY = {
     "kind": "Policy",

@@ -13,7 +13,7 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from pybernetes.schema import openapi_wire, scheme, wire, wire_decode
-from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 
 V2_WIRE = openapi_wire.MEDIA_TYPES["v2"][0]
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v={};as=APIGroupDiscoveryList"

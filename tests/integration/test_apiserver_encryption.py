@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from pybernetes.services.apiserver.storage.etcd import Etcd
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.apiserver_process import ApiServerProcess
 
 PATH = "/api/v1/namespaces/default/secrets"
 

@@ -17,9 +17,9 @@ from pybernetes.component.rpc_pair import Pair
 from pybernetes.machinery import errors
 from pybernetes.services.apiserver.config import Config
 from pybernetes.services.apiserver.storage import etcd
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
-from pybernetes.testing.local_etcd import local_etcd
-from pybernetes.testing.local_store import local_store
+from tests.support.apiserver_process import ADMIN, ApiServerProcess
+from tests.support.local_etcd import local_etcd
+from tests.support.local_store import local_store
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 ENDPOINTS = "/api/v1/namespaces/default/endpoints/kubernetes"

@@ -12,8 +12,8 @@ from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client import ObjectsClient
 from pybernetes.cluster.pki import issuer
 from pybernetes.component.rpc_channel import dial
-from pybernetes.testing.apiserver_process import ApiServerProcess
-from pybernetes.testing.scrapes import Scrape
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.scrapes import Scrape
 
 NODE, FLOODER = "system:node:node-1", "flooder"
 GROUP = "flowcontrol.apiserver.k8s.io"

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.api_fuzz.__main__ import run
-from pybernetes.testing.apiserver_process import running_apiserver
+from tests.support.api_fuzz.__main__ import run
+from tests.support.apiserver_process import running_apiserver
 
 SEED = os.environ.get("PYBERNETES_FUZZ_SEED", "1")
 SECONDS = float(os.environ.get("PYBERNETES_FUZZ_S", "20"))

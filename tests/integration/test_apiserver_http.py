@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.apiserver_process import (
+from tests.support.apiserver_process import (
     BOB_TOKEN,
     ApiServerProcess,
     running_apiserver,

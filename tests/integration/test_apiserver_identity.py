@@ -9,7 +9,7 @@ from urllib.request import Request, urlopen
 import jwt
 import pytest
 
-from pybernetes.testing.apiserver_process import (
+from tests.support.apiserver_process import (
     BOB,
     BOB_TOKEN,
     ApiServerProcess,

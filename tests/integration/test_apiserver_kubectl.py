@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from pybernetes.testing.apiserver_process import (
+from tests.support.apiserver_process import (
     BOB,
     ApiServerProcess,
     running_apiserver,

@@ -16,9 +16,9 @@ from pybernetes.component.rpc_channel import dial
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
-from pybernetes.testing.scrapes import Scrape
-from pybernetes.testing.webhook_server import WebhookServer
+from tests.support.apiserver_process import ADMIN, ApiServerProcess
+from tests.support.scrapes import Scrape
+from tests.support.webhook_server import WebhookServer
 
 REQUESTS = "apiserver_request_total"
 SECONDS = "apiserver_request_duration_seconds"

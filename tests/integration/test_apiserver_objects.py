@@ -12,7 +12,7 @@ from pybernetes.api.core_v1 import ConfigMap, Namespace, Pod
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.component.rpc_channel import dial
 from pybernetes.machinery import errors
-from pybernetes.testing.apiserver_process import (
+from tests.support.apiserver_process import (
     ADMIN,
     BOB,
     ApiServerProcess,

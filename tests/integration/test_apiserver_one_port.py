@@ -11,7 +11,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc_channel import dial
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
-from pybernetes.testing.apiserver_process import (
+from tests.support.apiserver_process import (
     ADMIN,
     ApiServerProcess,
     engines,

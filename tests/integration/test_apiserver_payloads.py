@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
 from pybernetes.schema import scheme, wire
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
 
 CALL_S = 10.0
 PROTOBUF = pb.PAYLOAD_PROTOBUF

@@ -12,10 +12,10 @@ import pytest
 
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme, wire
-from pybernetes.testing import kube_messages
-from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
-from pybernetes.testing.kube_messages import closed, opened
-from pybernetes.testing.random_trees import tree_of
+from tests.support import kube_messages
+from tests.support.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.kube_messages import closed, opened
+from tests.support.random_trees import tree_of
 
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 STREAM = f"{PROTOBUF};stream=watch"

@@ -10,12 +10,12 @@ import pytest
 
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
-from pybernetes.testing.apiserver_process import (
+from tests.support.apiserver_process import (
     ApiServerProcess,
     engines,
     running_apiserver,
 )
-from pybernetes.testing.played_node import PODS, played_node
+from tests.support.played_node import PODS, played_node
 
 pytestmark = pytest.mark.usefixtures("kubectl")
 

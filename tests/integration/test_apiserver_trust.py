@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pybernetes.cluster.pki import issuer
-from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 
 CONFIG_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 PATH = f"{CONFIG_MAPS}/extension-apiserver-authentication"

@@ -7,8 +7,8 @@ import pytest
 import yaml
 
 from pybernetes.cluster.pki import issuer
-from pybernetes.testing.apiserver_process import BOB, ApiServerProcess
-from pybernetes.testing.identity_provider import IdentityProvider, identity_provider
+from tests.support.apiserver_process import BOB, ApiServerProcess
+from tests.support.identity_provider import IdentityProvider, identity_provider
 
 PODS = "/api/v1/namespaces/default/pods"
 REVIEWS = "/apis/authorization.k8s.io/v1"

@@ -16,9 +16,9 @@ import pytest
 
 from pybernetes.cluster import run_dir
 from pybernetes.operations.backup import history
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from pybernetes.testing.ports import free_port
-from pybernetes.testing.small_disk import small_disk
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from tests.support.small_disk import small_disk
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
 

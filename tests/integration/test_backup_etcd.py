@@ -15,9 +15,9 @@ from pybernetes.operations.backup import etcd
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
-from pybernetes.testing.local_etcd import local_etcd
 from pybernetes.testing.ports import free_port
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from tests.support.local_etcd import local_etcd
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("etcd")]
 

@@ -10,7 +10,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.operations.machines import client as calls
 from pybernetes.rpc.machines import v1_pb2 as pb
-from pybernetes.testing.machines.clusters import form_cluster, join, wait_until_ready
+from tests.support.machines.clusters import form_cluster, join, wait_until_ready
 
 from .test_machines import call
 

@@ -14,7 +14,7 @@ import pytest
 
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.pki import renewal
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
 

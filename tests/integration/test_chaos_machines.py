@@ -2,10 +2,10 @@
 
 import pytest
 
-from pybernetes.testing.machines.chaos.check import CHECKERS, violations
-from pybernetes.testing.machines.chaos.run import Plan, run
-from pybernetes.testing.machines.chaos.schedule import ISOLATE, KINDS, Fault, Round, schedule
-from pybernetes.testing.machines.lab import Lab
+from tests.support.machines.chaos.check import CHECKERS, violations
+from tests.support.machines.chaos.run import Plan, run
+from tests.support.machines.chaos.schedule import ISOLATE, KINDS, Fault, Round, schedule
+from tests.support.machines.lab import Lab
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400), pytest.mark.needs("busybox")]
 

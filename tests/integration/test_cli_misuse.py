@@ -8,7 +8,7 @@ import pytest
 
 from pybernetes.cli.main import main
 from pybernetes.cluster.spec import ClusterSpec, save
-from pybernetes.testing.local_cluster import PYBERNETES
+from tests.support.local_cluster import PYBERNETES
 
 
 @pytest.fixture(autouse=True)

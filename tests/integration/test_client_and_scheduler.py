@@ -19,8 +19,8 @@ from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import errors
-from pybernetes.testing.builders import node_tree, pod_tree
 from pybernetes.testing.ports import free_port
+from tests.support.builders import node_tree, pod_tree
 
 START_S = 20.0
 

@@ -16,8 +16,8 @@ from pybernetes.client import KubeconfigError, connect, tokens
 from pybernetes.client.connection import open_connection
 from pybernetes.client.rest import path_of
 from pybernetes.machinery import errors
-from pybernetes.testing.apiserver_process import BOB_TOKEN, ApiServerProcess, running_apiserver
 from pybernetes.testing.ports import free_port
+from tests.support.apiserver_process import BOB_TOKEN, ApiServerProcess, running_apiserver
 
 CONFIG_MAPS = path_of(ConfigMap.resource, "default")
 

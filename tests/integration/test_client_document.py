@@ -12,7 +12,7 @@ import yaml
 
 from pybernetes.client import KubeconfigError, connect
 from pybernetes.client.kubeconfig import load
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "client.md"
 EXAMPLES = re.findall(r"```python\n(.*?)```\n", DOCUMENT.read_text(), re.DOTALL)

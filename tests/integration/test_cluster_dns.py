@@ -14,8 +14,8 @@ import dnslib
 import pytest
 from dnslib.server import DNSLogger, DNSServer
 
-from pybernetes.testing.local_cluster import LocalCluster, run, running
-from pybernetes.testing.own_network import own_network
+from tests.support.local_cluster import LocalCluster, run, running
+from tests.support.own_network import own_network
 
 pytestmark = [pytest.mark.needs("root", "ip", "kubectl"), pytest.mark.timeout(300)]
 

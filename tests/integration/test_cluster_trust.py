@@ -12,7 +12,7 @@ from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.api.core_v1 import ConfigMap, Secret, ServiceAccount
 from pybernetes.api.rbac_v1 import ClusterRole
 from pybernetes.pytest import Cluster, Clusters, Pyb
-from pybernetes.testing.certificate_requests import private_key, request_tree
+from tests.support.certificate_requests import private_key, request_tree
 
 
 @pytest.fixture(scope="module")

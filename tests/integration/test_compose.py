@@ -10,11 +10,11 @@ import pytest
 import yaml
 
 from pybernetes.cli.main import build_parser
-from pybernetes.testing import base_image
-from pybernetes.testing.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive
-from pybernetes.testing.machines.endpoints import until
-from pybernetes.testing.machines.lab import Lab
-from pybernetes.testing.machines.systemd_machine import SystemdMachine
+from tests.support import base_image
+from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive
+from tests.support.machines.endpoints import until
+from tests.support.machines.lab import Lab
+from tests.support.machines.systemd_machine import SystemdMachine
 
 ROOT = Path(__file__).parents[2]
 SERVERS = ("server-1", "server-2", "server-3")

@@ -7,9 +7,9 @@ import pytest
 import yaml
 
 from pybernetes.machinery import errors
-from pybernetes.testing import custom_resources
-from pybernetes.testing.console_client import Console, Page, running_console
-from pybernetes.testing.local_cluster import LocalCluster, running
+from tests.support import custom_resources
+from tests.support.console_client import Console, Page, running_console
+from tests.support.local_cluster import LocalCluster, running
 
 pytestmark = [pytest.mark.needs("kubectl"), pytest.mark.timeout(120)]
 NODE = {"resource": "nodes", "namespace": "", "name": "node-1"}

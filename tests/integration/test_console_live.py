@@ -13,7 +13,7 @@ from pybernetes.console.live import Live, Sources
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import AsyncPyb, Cluster, Clusters
-from pybernetes.testing.console_client import Console, running_console
+from tests.support.console_client import Console, running_console
 
 NODES = 3
 SIMULATED = "simulated.pybernetes.io"

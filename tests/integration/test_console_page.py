@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Locator, Page, expect
 
-from pybernetes.testing.browser import accessibility_violations, checked_tab, chromium, signed_in
-from pybernetes.testing.console_client import Console, running_console
-from pybernetes.testing.local_cluster import LocalCluster, run, running
-from pybernetes.testing.own_network import own_network
+from tests.support.browser import accessibility_violations, checked_tab, chromium, signed_in
+from tests.support.console_client import Console, running_console
+from tests.support.local_cluster import LocalCluster, run, running
+from tests.support.own_network import own_network
 
 NODES = 40
 MARKUP = "<img src=x onerror=alert(1)><b>bold</b>"

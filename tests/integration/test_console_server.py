@@ -24,10 +24,10 @@ from pybernetes.console.cluster import Cluster
 from pybernetes.console.core.params import Nothing, Ref
 from pybernetes.console.core.sessions import Sessions
 from pybernetes.machinery import errors
-from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
-from pybernetes.testing.console_client import Console, running_console
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run
 from pybernetes.testing.ports import free_port
+from tests.support.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.console_client import Console, running_console
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
 
 
 @pytest.fixture(scope="module")

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import BrowserContext, Locator, Page, expect
 
-from pybernetes.testing import shop
-from pybernetes.testing.browser import accessibility_violations, checked_tab, chromium, signed_in
-from pybernetes.testing.console_client import Console, running_console
-from pybernetes.testing.local_cluster import LocalCluster, run, running
-from pybernetes.testing.own_network import own_network
-from pybernetes.testing.planted_faults import FAULTS, deploy_storefront, planted
+from tests.support import shop
+from tests.support.browser import accessibility_violations, checked_tab, chromium, signed_in
+from tests.support.console_client import Console, running_console
+from tests.support.local_cluster import LocalCluster, run, running
+from tests.support.own_network import own_network
+from tests.support.planted_faults import FAULTS, deploy_storefront, planted
 
 ROOT = Path(__file__).parents[2]
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet")

@@ -14,9 +14,9 @@ import yaml
 
 from pybernetes.console.core.log_lines import CUT, LINE_BYTES_MAX
 from pybernetes.machinery import errors
-from pybernetes.testing import custom_resources
-from pybernetes.testing.console_client import Console, Page, running_console, token_kubeconfig
-from pybernetes.testing.local_cluster import LocalCluster, running
+from tests.support import custom_resources
+from tests.support.console_client import Console, Page, running_console, token_kubeconfig
+from tests.support.local_cluster import LocalCluster, running
 
 pytestmark = [pytest.mark.needs("kubectl"), pytest.mark.timeout(120)]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, run
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run
 
 pytest_plugins = "pytester"
 

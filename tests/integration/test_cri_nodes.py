@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from pybernetes.services.nodeagent.core.pods.observed import Phase
-from pybernetes.testing.builders import pod_tree
-from pybernetes.testing.local_cluster import LocalCluster, run
-from pybernetes.testing.local_containerd import LocalContainerd, containers
-from pybernetes.testing.requirements import require_runtime
-from pybernetes.testing.runtime_bench import IMAGE, WITHIN_S, Bench, running
+from tests.support.builders import pod_tree
+from tests.support.local_cluster import LocalCluster, run
+from tests.support.local_containerd import LocalContainerd, containers
+from tests.support.requirements import require_runtime
+from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench, running
 
 ELSEWHERE = "10.99.0.7"
 PLUGIN = f"""#!/bin/sh

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pybernetes.testing.kubectl_session import Session
+from tests.support.kubectl_session import Session
 
 _DEFINITION = """
 apiVersion: apiextensions.k8s.io/v1

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from pybernetes.testing.api_session import APPLY, MERGE, STRATEGIC, ApiSession, names_of
-from pybernetes.testing.apiserver_process import ApiServerProcess
-from pybernetes.testing.custom_resources import (
+from tests.support.api_session import APPLY, MERGE, STRATEGIC, ApiSession, names_of
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.custom_resources import (
     DEFINITIONS,
     GROUP,
     WAIT_S,
@@ -19,7 +19,7 @@ from pybernetes.testing.custom_resources import (
     resource,
     version,
 )
-from pybernetes.testing.kubectl_session import Session
+from tests.support.kubectl_session import Session
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 PROTOBUF = "application/vnd.kubernetes.protobuf"

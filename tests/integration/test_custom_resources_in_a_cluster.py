@@ -8,7 +8,7 @@ import pytest
 from pybernetes.api.core_v1 import ConfigMap, ResourceQuota
 from pybernetes.machinery import errors
 from pybernetes.pytest import Cluster, Clusters, Pyb
-from pybernetes.testing.custom_resources import definition, resource, version
+from tests.support.custom_resources import definition, resource, version
 
 GROUP = "machines.example.com"
 SCALE = {"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.size"}

@@ -14,8 +14,8 @@ from lightkube.types import PatchType
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc_channel import dial
 from pybernetes.machinery.resource import Resource
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
-from pybernetes.testing.custom_resources import GROUP, define, resource, version
+from tests.support.apiserver_process import ADMIN, ApiServerProcess
+from tests.support.custom_resources import GROUP, define, resource, version
 
 STATUS = version(subresources={"status": {}})
 

@@ -17,9 +17,9 @@ from pybernetes.services.scheduler.core.plugins import profile_of
 from pybernetes.services.scheduler.core.preemption import Declined, Preempting
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
 from pybernetes.services.scheduler.core.settings import settings_of
-from pybernetes.testing import generated_clusters as generated
-from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
-from pybernetes.testing.kube_scheduler import KubeScheduler, program, running_kube_scheduler
+from tests.support import generated_clusters as generated
+from tests.support.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.kube_scheduler import KubeScheduler, program, running_kube_scheduler
 
 KUBE_SCHEDULER = program()
 pytestmark = pytest.mark.needs("kube-scheduler")

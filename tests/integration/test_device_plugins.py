@@ -17,9 +17,9 @@ from pybernetes.services.nodeagent.core.devices.cdi import Edits
 from pybernetes.services.nodeagent.devices.plugin_socket import PluginSocket
 from pybernetes.services.nodeagent.folder import short_path
 from pybernetes.services.nodeagent.runtime.protocol import Rejected, StartError
-from pybernetes.testing import builders, pod_bench
-from pybernetes.testing.pod_bench import SLEEP, PodBench, container
 from pybernetes.testing.ports import free_network
+from tests.support import builders, pod_bench
+from tests.support.pod_bench import SLEEP, PodBench, container
 
 GPU = "example.com/gpu"
 MESSAGE = "/dev/termination-log"

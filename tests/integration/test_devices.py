@@ -17,7 +17,7 @@ from pybernetes.machinery import local_volumes
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Pyb
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.timeout(60),

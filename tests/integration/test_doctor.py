@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.image_layers import Entry, busybox, image, layer
-from pybernetes.testing.image_registry import ImageRegistry
-from pybernetes.testing.local_cluster import PYBERNETES
-from pybernetes.testing.machines.endpoints import Endpoint, until
+from tests.support.document_steps import steps
+from tests.support.image_layers import Entry, busybox, image, layer
+from tests.support.image_registry import ImageRegistry
+from tests.support.local_cluster import PYBERNETES
+from tests.support.machines.endpoints import Endpoint, until
 
-from .document_steps import steps
 from .test_process_without_root import NOBODY, somebody
 from .test_rootless_network import NO_USER_NAMESPACES
 

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
-from pybernetes.testing.kubectl_session import Session
-from pybernetes.testing.local_cluster import LocalCluster, run
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.kubectl_session import Session
+from tests.support.local_cluster import LocalCluster, run
 
 pytestmark = pytest.mark.usefixtures("helm")
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from pybernetes.cluster.pki.issuer import issue, make_ca
-from pybernetes.testing.apiserver_process import ApiServerProcess
-from pybernetes.testing.custom_resources import GROUP, define, resource, version
 from pybernetes.testing.ports import free_port
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.custom_resources import GROUP, define, resource, version
 
 OPERATOR = Path(__file__).parent / "kopf_operator.py"
 NAMESPACE = "operated"

@@ -9,7 +9,7 @@ import pytest
 from kr8s.asyncio import api as connect
 from kr8s.asyncio.objects import APIObject, ConfigMap, Deployment, Namespace, Node, Pod
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.apiserver_process import ApiServerProcess
 
 WAIT_S = 10
 

@@ -8,7 +8,7 @@ import pytest
 from kubernetes_asyncio import client, config, dynamic, watch
 from kubernetes_asyncio.client.exceptions import ApiException
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.apiserver_process import ApiServerProcess
 
 EVENT_S = 10
 

@@ -14,7 +14,7 @@ from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import ConfigMap, Namespace, Node, Pod
 from lightkube.types import CascadeType, PatchType
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.apiserver_process import ApiServerProcess
 
 WAIT_S = 10
 

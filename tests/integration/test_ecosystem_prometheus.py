@@ -21,11 +21,11 @@ import yaml
 
 from pybernetes.cluster.plan import store_metrics_addresses
 from pybernetes.pytest import Clusters
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
-from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.testing.ports import free_port
-from pybernetes.testing.requirements import require
-from pybernetes.testing.scrapes import Scrape
+from tests.support.apiserver_process import ADMIN, ApiServerProcess
+from tests.support.local_cluster import LocalCluster
+from tests.support.requirements import require
+from tests.support.scrapes import Scrape
 
 SEEN_S = 30.0
 ROLES = ("node", "pod", "service", "endpoints", "endpointslice", "ingress")

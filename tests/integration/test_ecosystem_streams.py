@@ -16,8 +16,8 @@ from kubernetes_asyncio import client as aclient
 from kubernetes_asyncio import config as aconfig
 from kubernetes_asyncio.stream import WsApiClient
 
-from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.testing.ports import free_port
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.needs("root"),

@@ -21,11 +21,11 @@ from pybernetes.services.nodeagent.runtime.protocol import (
     StartError,
 )
 from pybernetes.services.nodeagent.volumes import layers, mounting
-from pybernetes.testing.image_layers import Entry, busybox, image, layer
-from pybernetes.testing.image_registry import ImageRegistry
-from pybernetes.testing.local_containerd import PAUSE
-from pybernetes.testing.requirements import require_runtime
-from pybernetes.testing.runtime_bench import WITHIN_S, Bench, running
+from tests.support.image_layers import Entry, busybox, image, layer
+from tests.support.image_registry import ImageRegistry
+from tests.support.local_containerd import PAUSE
+from tests.support.requirements import require_runtime
+from tests.support.runtime_bench import WITHIN_S, Bench, running
 
 
 @pytest.fixture(params=[pytest.param("docker", marks=pytest.mark.docker), "cri"])

@@ -2,9 +2,9 @@
 
 import pytest
 
-from pybernetes.testing.machines.clusters import RUNTIME
-from pybernetes.testing.machines.endpoints import until
-from pybernetes.testing.machines.etcd import Etcd
+from tests.support.machines.clusters import RUNTIME
+from tests.support.machines.endpoints import until
+from tests.support.machines.etcd import Etcd
 
 from .test_machines import refusal
 

@@ -11,14 +11,14 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pybernetes.testing.machines.clusters import (
+from tests.support.machines.clusters import (
     IMAGE,
     RUNTIME,
     join,
     load_busybox,
     wait_until_ready,
 )
-from pybernetes.testing.machines.endpoints import Endpoint, until
+from tests.support.machines.endpoints import Endpoint, until
 
 pytestmark = [pytest.mark.long, pytest.mark.needs("busybox"), pytest.mark.timeout(900)]
 

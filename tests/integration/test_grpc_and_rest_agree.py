@@ -18,10 +18,10 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.rpc.etcd import rpc_pb2, rpc_pb2_grpc
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
-from pybernetes.testing import custom_resources
-from pybernetes.testing.api_session import JSON, MERGE, STRATEGIC, ApiSession
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess
-from pybernetes.testing.webhook_server import WebhookServer
+from tests.support import custom_resources
+from tests.support.api_session import JSON, MERGE, STRATEGIC, ApiSession
+from tests.support.apiserver_process import ADMIN, ApiServerProcess
+from tests.support.webhook_server import WebhookServer
 
 pytestmark = pytest.mark.timeout(300)
 

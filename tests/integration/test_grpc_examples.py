@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, run
-from pybernetes.testing.requirements import DEBIAN_GOPATH
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run
+from tests.support.requirements import DEBIAN_GOPATH
 
 pytestmark = pytest.mark.timeout(600)
 

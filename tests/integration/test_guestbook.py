@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.local_cluster import LocalCluster, run
-from pybernetes.testing.requirements import require
-from pybernetes.testing.traffic import Traffic
+from tests.support.local_cluster import LocalCluster, run
+from tests.support.requirements import require
+from tests.support.traffic import Traffic
 
 MANIFEST = Path(__file__).parents[2] / "examples" / "guestbook.yaml"
 

@@ -15,7 +15,7 @@ import pytest
 
 from pybernetes.services.nodeagent.node import private_dirs
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
-from pybernetes.testing.runtime_bench import running
+from tests.support.runtime_bench import running
 
 from .test_process_without_root import somebody
 

@@ -10,8 +10,8 @@ import yaml
 
 from pybernetes.cluster import host_network
 from pybernetes.services.proxy.core import wire
-from pybernetes.testing.machines.endpoints import PORT, Endpoint, until
-from pybernetes.testing.machines.namespaces import entered
+from tests.support.machines.endpoints import PORT, Endpoint, until
+from tests.support.machines.namespaces import entered
 
 from .test_two_machines import CLOSED, RUNTIME, Worker, up
 

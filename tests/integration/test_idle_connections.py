@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.local_cluster import LocalCluster, run
+from tests.support.local_cluster import LocalCluster, run
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.needs("kubectl")]
 

@@ -13,7 +13,7 @@ import pytest
 from pybernetes.cli.main import main
 from pybernetes.cluster.spec import ClusterSpec, save
 from pybernetes.services.nodeagent.images.store import Store
-from pybernetes.testing.image_layers import (
+from tests.support.image_layers import (
     ARCHITECTURE,
     OCI,
     Entry,
@@ -25,7 +25,7 @@ from pybernetes.testing.image_layers import (
     index,
     layer,
 )
-from pybernetes.testing.requirements import require_runtime
+from tests.support.requirements import require_runtime
 
 pytestmark = pytest.mark.needs("root", "busybox")
 

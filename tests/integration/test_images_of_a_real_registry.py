@@ -14,8 +14,8 @@ from pybernetes.services.nodeagent.core.images.pull_credentials import Login
 from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.images.pull import Puller
 from pybernetes.services.nodeagent.images.store import Store
-from pybernetes.testing.image_layers import Entry, folder, layer
 from pybernetes.testing.ports import free_port
+from tests.support.image_layers import Entry, folder, layer
 
 SETTINGS = """
 version: 0.1

@@ -15,9 +15,9 @@ from pybernetes.operations.images import load_image
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
-from pybernetes.testing import one_node
-from pybernetes.testing.image_layers import Entry, Image, busybox, folder, image, layer
-from pybernetes.testing.image_registry import ImageRegistry
+from tests.support import one_node
+from tests.support.image_layers import Entry, Image, busybox, folder, image, layer
+from tests.support.image_registry import ImageRegistry
 
 from .test_images_loaded import docker_archive
 

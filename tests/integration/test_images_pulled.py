@@ -19,7 +19,7 @@ from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.images import registry
 from pybernetes.services.nodeagent.images.pull import Puller
 from pybernetes.services.nodeagent.images.store import Store, StoredImage
-from pybernetes.testing.image_layers import (
+from tests.support.image_layers import (
     OCI,
     Entry,
     describe,
@@ -29,7 +29,7 @@ from pybernetes.testing.image_layers import (
     layer,
     link,
 )
-from pybernetes.testing.image_registry import SIGNED, ImageRegistry
+from tests.support.image_registry import SIGNED, ImageRegistry
 
 if sys.version_info >= (3, 14):
     from compression import zstd

@@ -15,9 +15,9 @@ from dataclasses import replace
 from pybernetes.component.clock import SystemClock
 from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
-from pybernetes.testing import one_node
-from pybernetes.testing.image_layers import Entry, busybox, folder, image, layer
-from pybernetes.testing.image_registry import ImageRegistry
+from tests.support import one_node
+from tests.support.image_layers import Entry, busybox, folder, image, layer
+from tests.support.image_registry import ImageRegistry
 
 BASE = layer(folder("closed", 0o500), Entry("closed/old", owner=7), folder("full"), Entry("full/a"))
 OVER = layer(Entry("closed/.wh.old"), Entry("closed/new", owner=8), Entry("full/.wh..wh..opq"))

@@ -11,9 +11,9 @@ from pybernetes.machinery.host_restrictions import (
     UNPRIVILEGED_CONTAINER,
     format_waiting,
 )
-from pybernetes.testing.image_layers import Entry, image, layer
-from pybernetes.testing.local_cluster import PYBERNETES, run
 from pybernetes.testing.ports import free_port
+from tests.support.image_layers import Entry, image, layer
+from tests.support.local_cluster import PYBERNETES, run
 
 from .test_images_loaded import docker_archive
 
@@ -41,9 +41,9 @@ exec "$1" -c "$2" "$0/root"
 """
 STORY = """
 import asyncio, pathlib, sys
-from pybernetes.testing.image_layers import Entry, busybox, folder, image, layer
-from pybernetes.testing.image_registry import ImageRegistry
-from pybernetes.testing.runtime_bench import running
+from tests.support.image_layers import Entry, busybox, folder, image, layer
+from tests.support.image_registry import ImageRegistry
+from tests.support.runtime_bench import running
 
 BASE = layer(*(Entry(f"{directory}/{name}") for directory in "abc" for name in ("gone", "kept")))
 OVER = layer(

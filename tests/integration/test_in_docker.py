@@ -10,11 +10,11 @@ import pytest
 
 from pybernetes.cluster import run_dir
 from pybernetes.operations.in_docker import container
-from pybernetes.testing import base_image
-from pybernetes.testing.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive
-from pybernetes.testing.machines.endpoints import until
+from tests.support import base_image
+from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, busybox_archive
+from tests.support.machines.endpoints import until
 
-WITHOUT_LINUX = (sys.executable, "-m", "pybernetes.testing.without_linux")
+WITHOUT_LINUX = (sys.executable, "-m", "tests.support.without_linux")
 SITECUSTOMIZE = f"""
 import os, selectors, sys
 selectors.DefaultSelector = selectors.PollSelector

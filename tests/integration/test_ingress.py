@@ -26,7 +26,7 @@ from pybernetes.services.proxy.core.routes.addresses import localhost_ports
 from pybernetes.services.proxy.core.routes.objects import GROUP
 from pybernetes.services.proxy.routes.certificates import self_signed
 from pybernetes.services.proxy.routes.lookups import Key, Lookups
-from pybernetes.testing.routes import gateway_crd, gateway_object, ingress, ingress_path
+from tests.support.routes import gateway_crd, gateway_object, ingress, ingress_path
 
 TIMEOUT_S = 60
 NODE_PORTS = range(32_767, 30_000, -1)

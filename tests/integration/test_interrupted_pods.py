@@ -21,10 +21,10 @@ from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.plan import StartContainer, StopContainer
 from pybernetes.services.nodeagent.pods.actions import PodActions
 from pybernetes.services.nodeagent.runtime.choose import choose, cleanup
-from pybernetes.testing import one_node
-from pybernetes.testing.interruptions import cancelled_at, changes_of, killed_at
 from pybernetes.testing.ports import free_network
-from pybernetes.testing.requirements import require_runtime
+from tests.support import one_node
+from tests.support.interruptions import cancelled_at, changes_of, killed_at
+from tests.support.requirements import require_runtime
 
 pytestmark = pytest.mark.needs("root")
 

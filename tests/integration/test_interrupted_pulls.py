@@ -12,9 +12,9 @@ from pybernetes.services.nodeagent import images
 from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.images.pull import Puller
 from pybernetes.services.nodeagent.images.store import Store, StoredImage
-from pybernetes.testing.image_layers import Entry, image, layer
-from pybernetes.testing.image_registry import ImageRegistry
-from pybernetes.testing.interruptions import cancelled_at, changes_of, killed_at
+from tests.support.image_layers import Entry, image, layer
+from tests.support.image_registry import ImageRegistry
+from tests.support.interruptions import cancelled_at, changes_of, killed_at
 
 pytestmark = pytest.mark.needs("root")
 

@@ -28,9 +28,9 @@ from pybernetes.services.nodeagent.node.credentials import (
     renewing,
     with_cluster_settings,
 )
-from pybernetes.testing import local_cluster
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run
 from pybernetes.testing.ports import free_port
+from tests.support import local_cluster
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
 
 WAIT_S = 30.0
 STATIC_POD = """

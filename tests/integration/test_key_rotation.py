@@ -21,8 +21,8 @@ from pybernetes.component.rpc_channel import dial
 from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import Unauthorized, Unavailable
 from pybernetes.operations.rotation import keys
-from pybernetes.testing import token_user
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from tests.support import token_user
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.needs("kubectl")]
 

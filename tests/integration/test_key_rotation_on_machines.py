@@ -5,11 +5,11 @@ import json
 
 import pytest
 
-from pybernetes.testing import token_user
-from pybernetes.testing.machines.clusters import form_cluster, join, wait_until_ready
-from pybernetes.testing.machines.endpoints import until
-from pybernetes.testing.machines.lab import Lab
-from pybernetes.testing.machines.machine import Machine
+from tests.support import token_user
+from tests.support.machines.clusters import form_cluster, join, wait_until_ready
+from tests.support.machines.endpoints import until
+from tests.support.machines.lab import Lab
+from tests.support.machines.machine import Machine
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.long, pytest.mark.needs("kubectl")]
 

@@ -12,8 +12,8 @@ import yaml
 
 from pybernetes.cluster.spec import load
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.testing.local_cluster import PYBERNETES, Lines, LocalCluster, run
 from pybernetes.testing.ports import free_port
+from tests.support.local_cluster import PYBERNETES, Lines, LocalCluster, run
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.needs("kubectl")]
 

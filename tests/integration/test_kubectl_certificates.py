@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.apiserver_process import ApiServerProcess
 
 
 def asking(name: str) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """kubectl's ways of changing objects: apply, edit, patch, replace, label, annotate, set, scale."""
 
-from pybernetes.testing.kubectl_session import Session
+from tests.support.kubectl_session import Session
 
 ONE = """
 apiVersion: v1

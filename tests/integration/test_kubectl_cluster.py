@@ -4,8 +4,8 @@ from pathlib import Path
 
 import yaml
 
-from pybernetes.testing.apiserver_process import BOB
-from pybernetes.testing.kubectl_session import Session
+from tests.support.apiserver_process import BOB
+from tests.support.kubectl_session import Session
 
 MANIFESTS = Path(__file__).parent / "manifests"
 NODE = """

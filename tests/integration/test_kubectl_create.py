@@ -1,6 +1,6 @@
 """Every generator of `kubectl create`, and run, expose and autoscale."""
 
-from pybernetes.testing.kubectl_session import Session
+from tests.support.kubectl_session import Session
 
 
 def test_generators_of_workloads_make_what_their_names_say(session: Session) -> None:

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
-from pybernetes.testing.kubectl_session import Session
-from pybernetes.testing.webhook_server import WebhookServer
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.kubectl_session import Session
+from tests.support.webhook_server import WebhookServer
 
 GAMES = """
 apiVersion: apiextensions.k8s.io/v1

@@ -2,8 +2,8 @@
 
 import subprocess
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
-from pybernetes.testing.kubectl_session import Session
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.kubectl_session import Session
 
 MAP = """
 apiVersion: v1

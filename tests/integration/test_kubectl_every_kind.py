@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
+from tests.support.apiserver_process import ApiServerProcess
 
 MANIFESTS = Path(__file__).parent / "manifests"
 NAMESPACE = "every"

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
-from pybernetes.testing.kubectl_session import Session
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.kubectl_session import Session
 
 THREE = """
 apiVersion: v1

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pybernetes.testing.kubectl_session import Session
+from tests.support.kubectl_session import Session
 
 POLICY = """
 apiVersion: admissionregistration.k8s.io/v1

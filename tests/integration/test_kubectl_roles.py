@@ -2,8 +2,8 @@
 
 import pytest
 
-from pybernetes.testing.apiserver_process import BOB, ApiServerProcess
-from pybernetes.testing.kubectl_session import Session
+from tests.support.apiserver_process import BOB, ApiServerProcess
+from tests.support.kubectl_session import Session
 
 NODE = "system:node:node-1"
 READER = """

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.apiserver_process import ApiServerProcess
-from pybernetes.testing.kubectl_session import Session
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.kubectl_session import Session
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 APPLY = {"Content-Type": "application/apply-patch+yaml"}

@@ -20,7 +20,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.needs("root"),

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from pybernetes.testing.kubectl_session import Session
+from tests.support.kubectl_session import Session
 
 
 def claims(token: str) -> dict[str, object]:

@@ -3,7 +3,7 @@
 import pytest
 
 from pybernetes.machinery import quantity
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = pytest.mark.timeout(120)
 

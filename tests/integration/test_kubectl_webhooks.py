@@ -7,8 +7,8 @@ from typing import Any, Protocol
 
 import pytest
 
-from pybernetes.testing.kubectl_session import Session
-from pybernetes.testing.webhook_server import WebhookServer
+from tests.support.kubectl_session import Session
+from tests.support.webhook_server import WebhookServer
 
 CONFIGURATION = """
 apiVersion: admissionregistration.k8s.io/v1

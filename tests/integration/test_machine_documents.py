@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from .document_steps import steps
+from tests.support.document_steps import steps
 
 DOCS = Path(__file__).parents[2] / "docs"
 

@@ -4,9 +4,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from pybernetes.testing.machines.clusters import form_cluster
-from pybernetes.testing.machines.endpoints import Endpoint, until
-from pybernetes.testing.routes import gateway_crd, gateway_object, ingress
+from tests.support.machines.clusters import form_cluster
+from tests.support.machines.endpoints import Endpoint, until
+from tests.support.routes import gateway_crd, gateway_object, ingress
 
 from .test_machine_network import DEVICE, balancer_address, create, paths, service, start_pod
 

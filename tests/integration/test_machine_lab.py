@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 
 from pybernetes.component.pids import pidfd_open
-from pybernetes.testing.machines.lab import Lab, Machine
+from tests.support.machines.lab import Lab, Machine
 
 PORT = 9000
 QUIET_S = 0.2
 KILLED = """
 import sys, pathlib
-from pybernetes.testing.machines.lab import Lab
+from tests.support.machines.lab import Lab
 machine = Lab(pathlib.Path(sys.argv[1])).add("one")
 sleeper = machine.start("sleep", "infinity")
 machine.freeze()

@@ -14,8 +14,8 @@ import pytest
 import yaml
 
 from pybernetes.services.proxy.core.firewall import tunnel_device, tunnel_id, tunnel_table
-from pybernetes.testing.machines.endpoints import PORT, Endpoint, until
-from pybernetes.testing.routes import ingress
+from tests.support.machines.endpoints import PORT, Endpoint, until
+from tests.support.routes import ingress
 
 from .test_names_in_pods import API_VERSION
 from .test_two_machines import PODS, Worker, assert_proxy_can_be_revoked, up

@@ -14,7 +14,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.operations.machines import client as calls
 from pybernetes.operations.machines import local
 from pybernetes.rpc.machines import v1_pb2 as pb
-from pybernetes.testing.machines.clusters import RUNTIME, form_cluster, join, wait_until_ready
+from tests.support.machines.clusters import RUNTIME, form_cluster, join, wait_until_ready
 
 pytestmark = pytest.mark.timeout(240)
 

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from pybernetes.testing.machines.clusters import IMAGE, READY_TIMEOUT, load_busybox
-from pybernetes.testing.machines.endpoints import until
-from pybernetes.testing.machines.lab import Lab, Machine
+from tests.support.machines.clusters import IMAGE, READY_TIMEOUT, load_busybox
+from tests.support.machines.endpoints import until
+from tests.support.machines.lab import Lab, Machine
 
 pytestmark = [
     pytest.mark.long,

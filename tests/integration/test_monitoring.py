@@ -18,12 +18,12 @@ from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.component.tls import TlsFiles, server_ssl_context
 from pybernetes.machinery import node_agents
 from pybernetes.operations.monitoring import account
-from pybernetes.testing.http_server import Handler, HttpServer
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
-from pybernetes.testing.machines.clusters import form_cluster, join
-from pybernetes.testing.machines.lab import Lab
 from pybernetes.testing.ports import free_port
-from pybernetes.testing.prometheus import dashboards, running_prometheus, shorten, until_empty
+from tests.support.http_server import Handler, HttpServer
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from tests.support.machines.clusters import form_cluster, join
+from tests.support.machines.lab import Lab
+from tests.support.prometheus import dashboards, running_prometheus, shorten, until_empty
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -19,11 +19,11 @@ import pytest
 
 from pybernetes.component.tls import TlsFiles, client_ssl_context
 from pybernetes.operations import faults
-from pybernetes.testing import shop
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, run, running
-from pybernetes.testing.planted_faults import deploy_storefront, planted
 from pybernetes.testing.ports import free_port
-from pybernetes.testing.prometheus import (
+from tests.support import shop
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
+from tests.support.planted_faults import deploy_storefront, planted
+from tests.support.prometheus import (
     OF_LATENCY,
     Prometheus,
     alert_rules,
@@ -33,8 +33,8 @@ from pybernetes.testing.prometheus import (
     shorten,
     until_empty,
 )
-from pybernetes.testing.requirements import require
-from pybernetes.testing.webhook_server import WebhookServer
+from tests.support.requirements import require
+from tests.support.webhook_server import WebhookServer
 
 pytestmark = pytest.mark.timeout(400)
 

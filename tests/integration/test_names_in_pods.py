@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 import yaml
 
-from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.testing.ports import free_port
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.needs("root"),

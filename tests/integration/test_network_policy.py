@@ -19,9 +19,9 @@ from pybernetes.operations import faults
 from pybernetes.pytest import accounts
 from pybernetes.services.nodeagent.runtime.localhost import socket_inside
 from pybernetes.services.proxy.firewall import is_bridge_filtered
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, run, running
-from pybernetes.testing.network_policies import app
-from pybernetes.testing.own_network import own_network
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
+from tests.support.network_policies import app
+from tests.support.own_network import own_network
 
 pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.timeout(300)]
 

@@ -12,8 +12,8 @@ import websocket
 
 from pybernetes.machinery import channels
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.testing.local_cluster import LocalCluster
 from pybernetes.transport.spdy.connection import Connection, DataReceived
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = pytest.mark.timeout(120)
 

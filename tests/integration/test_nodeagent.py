@@ -21,11 +21,11 @@ from pybernetes.machinery.errors import NotFound
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.services.nodeagent.config import Config
-from pybernetes.testing.builders import pod_tree
-from pybernetes.testing.object_store import Where
-from pybernetes.testing.objects import FakeObjects
-from pybernetes.testing.one_node import left
 from pybernetes.testing.ports import free_port
+from tests.support.builders import pod_tree
+from tests.support.object_store import Where
+from tests.support.objects import FakeObjects
+from tests.support.one_node import left
 
 pytestmark = pytest.mark.needs("root")
 

@@ -27,7 +27,7 @@ from pybernetes.services.nodeagent.node.host_ports import HostPorts
 from pybernetes.services.nodeagent.node.image_garbage import ImageGarbage
 from pybernetes.services.nodeagent.node.statistics import Statistics
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 
 class Bench:

@@ -18,7 +18,7 @@ from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime, Program, World
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
 from pybernetes.services.nodeagent.servicers.node import NodeAgent
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 CALL_S = 10.0
 OUTPUT = b"one\ntwo\nthree"

@@ -17,7 +17,7 @@ from pybernetes.machinery.errors import Unauthorized
 from pybernetes.services.apiserver.auth.authn import Authenticators
 from pybernetes.services.apiserver.auth.external_authenticators import others
 from pybernetes.services.apiserver.auth.options import AuthenticationOptions
-from pybernetes.testing.identity_provider import IdentityProvider, identity_provider
+from tests.support.identity_provider import IdentityProvider, identity_provider
 
 US = "https://kubernetes.default.svc"
 

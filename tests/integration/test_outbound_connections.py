@@ -28,7 +28,7 @@ from pybernetes.machinery.errors import Unavailable
 from pybernetes.services.apiserver.webhooks.client import Webhooks
 from pybernetes.services.nodeagent.core.images.references import parse
 from pybernetes.services.nodeagent.images.registry import registry_of
-from pybernetes.testing.http_server import Handler, HttpServer
+from tests.support.http_server import Handler, HttpServer
 
 HOST = "outside.test"
 """Only the proxy knows this name."""

@@ -11,7 +11,7 @@ from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.machinery.errors import Forbidden, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 
 @pytest.fixture(scope="module")

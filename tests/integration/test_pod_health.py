@@ -8,9 +8,9 @@ import pytest
 import pytest_asyncio
 
 from pybernetes.api.core_v1 import Pod
-from pybernetes.testing import pod_bench
-from pybernetes.testing.pod_bench import SLEEP, PodBench, container
 from pybernetes.testing.ports import free_network
+from tests.support import pod_bench
+from tests.support.pod_bench import SLEEP, PodBench, container
 
 pytestmark = [
     pytest.mark.asyncio(loop_scope="module"),

@@ -12,9 +12,9 @@ import pytest_asyncio
 import yaml
 
 from pybernetes.api.core_v1 import ConfigMap, Pod
-from pybernetes.testing import pod_bench
-from pybernetes.testing.pod_bench import IMAGE, SLEEP, PodBench, container
 from pybernetes.testing.ports import free_network
+from tests.support import pod_bench
+from tests.support.pod_bench import IMAGE, SLEEP, PodBench, container
 
 pytestmark = [
     pytest.mark.asyncio(loop_scope="module"),

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.needs("root"),

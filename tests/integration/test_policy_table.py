@@ -24,9 +24,9 @@ from pybernetes.services.proxy.core.policy.state import Update
 from pybernetes.services.proxy.core.table import Backend, Front
 from pybernetes.services.proxy.nftables import NETLINK_NETFILTER, Nftables
 from pybernetes.services.proxy.policy.kernel_table import KernelTable
-from pybernetes.testing import network_policies as given
-from pybernetes.testing.local_cluster import run
-from pybernetes.testing.own_network import own_network
+from tests.support import network_policies as given
+from tests.support.local_cluster import run
+from tests.support.own_network import own_network
 
 pytestmark = pytest.mark.needs("root", "ip")
 

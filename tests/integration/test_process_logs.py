@@ -7,7 +7,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.services.nodeagent.core.node.settings import Bytes, Settings
 from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
-from pybernetes.testing import one_node
+from tests.support import one_node
 
 FILE_BYTES, FILES = 4096, 3
 LINES = 150

@@ -12,7 +12,7 @@ STORY = """
 import asyncio, json, pathlib, sys, tempfile
 from pybernetes.services.nodeagent.core.pods.security import RUNTIME_DEFAULT, Security
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, StartError
-from pybernetes.testing.runtime_bench import running
+from tests.support.runtime_bench import running
 
 TELL = "id -u; id -g; cat /etc/ssl/own/word; (echo x > /etc/ssl/own/new) 2>&1; ls -d /proc/1"
 

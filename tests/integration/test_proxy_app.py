@@ -22,8 +22,8 @@ from pybernetes.machinery.host_ports import Claim
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest, Route
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
 from pybernetes.services.proxy import anyip
-from pybernetes.testing.objects import FakeObjects
 from pybernetes.testing.ports import free_port
+from tests.support.objects import FakeObjects
 
 CLUSTER_IP = "127.96.77.20"
 NODE_IP = "127.244.77.1"

@@ -8,8 +8,8 @@ import pytest
 
 from pybernetes.services.proxy import anyip
 from pybernetes.services.proxy.steering import Steering, attached
-from pybernetes.testing.local_cluster import run
-from pybernetes.testing.own_network import own_network
+from tests.support.local_cluster import run
+from tests.support.own_network import own_network
 
 pytestmark = [pytest.mark.needs("root", "ip")]
 

@@ -252,7 +252,7 @@ def test_a_cluster_in_docker_can_be_used_without_linux(pytester, pyb_cluster, mo
     Container(pytester.path / "data", "name").save()
     shutil.copy(pyb_cluster.kubeconfig, pytester.path / "data")
     (pytester.path / "test_it.py").write_text(WEB + ON_MACOS)
-    command = (sys.executable, "-m", "pybernetes.testing.without_linux", "pytest")
+    command = (sys.executable, "-m", "tests.support.without_linux", "pytest")
     run = pytester.run(*command, "--pyb-kubeconfig=data/kubeconfig")
     run.assert_outcomes(passed=1, failed=1, errors=1)
     run.stdout.fnmatch_lines(["only Linux can start a cluster*", "Objects, events and logs: *"])

@@ -8,7 +8,7 @@ import pytest
 from kubernetes import client, config
 from kubernetes.stream import portforward, stream
 
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.needs("root"),

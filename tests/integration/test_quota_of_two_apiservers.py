@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from pybernetes.testing.apiserver_process import ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 
 QUOTAS = "/api/v1/namespaces/default/resourcequotas"
 MAPS = "/api/v1/namespaces/default/configmaps"

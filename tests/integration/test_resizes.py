@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.local_cluster import LocalCluster
-from pybernetes.testing.python_image import IMAGE
+from tests.support.local_cluster import LocalCluster
+from tests.support.python_image import IMAGE
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.needs("root")]
 

@@ -17,10 +17,10 @@ from dnslib import DNSRecord
 from pybernetes.cluster import launch
 from pybernetes.cluster.plan import HANDOVER_SOCKET
 from pybernetes.component.files import socket_address
-from pybernetes.testing.machines.clusters import IMAGE, RUNTIME, load_busybox
-from pybernetes.testing.machines.endpoints import PORT, Endpoint, until
-from pybernetes.testing.machines.ha_cluster import HaCluster
-from pybernetes.testing.routes import ingress
+from tests.support.machines.clusters import IMAGE, RUNTIME, load_busybox
+from tests.support.machines.endpoints import PORT, Endpoint, until
+from tests.support.machines.ha_cluster import HaCluster
+from tests.support.routes import ingress
 
 pytestmark = [pytest.mark.needs("busybox"), pytest.mark.timeout(400)]
 

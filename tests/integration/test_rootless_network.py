@@ -20,8 +20,8 @@ from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
 from pybernetes.operations import faults
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.services.proxy.firewall import is_bridge_filtered
-from pybernetes.testing.local_cluster import PYBERNETES, run
-from pybernetes.testing.routes import ingress
+from tests.support.local_cluster import PYBERNETES, run
+from tests.support.routes import ingress
 
 from .test_process_without_root import NOBODY, somebody
 from .test_two_machines import CLOSED, REACHED

@@ -13,7 +13,7 @@ import pytest
 from pybernetes.component.pids import gone
 from pybernetes.services.nodeagent.core.pods.observed import Limits, Observed, Phase
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, StartError
-from pybernetes.testing.runtime_bench import IMAGE, WITHIN_S, Bench
+from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench
 
 COMMAND = ["python3", "-c", "print('hi')"]
 

@@ -9,10 +9,10 @@ import pytest
 
 from pybernetes.services.nodeagent.core.images.pull_credentials import Login
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, StartError
-from pybernetes.testing.image_layers import Entry, busybox, folder, image, layer
-from pybernetes.testing.image_registry import ImageRegistry
-from pybernetes.testing.requirements import require_runtime
-from pybernetes.testing.runtime_bench import Bench, running
+from tests.support.image_layers import Entry, busybox, folder, image, layer
+from tests.support.image_registry import ImageRegistry
+from tests.support.requirements import require_runtime
+from tests.support.runtime_bench import Bench, running
 
 pytestmark = pytest.mark.needs("busybox")
 

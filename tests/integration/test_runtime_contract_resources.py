@@ -19,10 +19,10 @@ from pybernetes.services.nodeagent.runtime.protocol import (
     ContainerRuntime,
     SandboxConfig,
 )
-from pybernetes.testing import one_node
 from pybernetes.testing.ports import free_network
-from pybernetes.testing.python_image import IMAGE
-from pybernetes.testing.requirements import require_runtime
+from tests.support import one_node
+from tests.support.python_image import IMAGE
+from tests.support.requirements import require_runtime
 
 NETWORK = free_network()
 MIB = 1 << 20

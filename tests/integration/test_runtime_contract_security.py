@@ -10,8 +10,8 @@ import pytest
 
 from pybernetes.services.nodeagent.core.pods.security import RUNTIME_DEFAULT, Security
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, StartError
-from pybernetes.testing.requirements import require
-from pybernetes.testing.runtime_bench import Bench
+from tests.support.requirements import require
+from tests.support.runtime_bench import Bench
 
 USUAL = 0xA80425FB
 """Docker's fourteen capabilities, by their bits."""

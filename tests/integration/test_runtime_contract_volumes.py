@@ -15,8 +15,8 @@ from pybernetes.services.nodeagent.core.volumes.kinds import Local
 from pybernetes.services.nodeagent.core.volumes.mounts import devices, mounts
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, ContainerConfig, StartError
 from pybernetes.services.nodeagent.volumes import files, layers, mounting
-from pybernetes.testing import builders
-from pybernetes.testing.runtime_bench import IMAGE, WITHIN_S, Bench
+from tests.support import builders
+from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ import pytest
 
 from pybernetes.pytest import Clusters
 from pybernetes.services.nodeagent.core.node.report import memory_of
-from pybernetes.testing.local_cluster import LocalCluster
-from pybernetes.testing.requirements import require
+from tests.support.local_cluster import LocalCluster
+from tests.support.requirements import require
 
 pytestmark = pytest.mark.timeout(120)
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 MORE = "10.77.0.0/30"
 INSIDE = "10.77.0.2"

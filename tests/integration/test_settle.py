@@ -13,7 +13,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.settle import Components, NotSettledError
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Clusters, waiting
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = pytest.mark.timeout(120)
 

@@ -18,7 +18,7 @@ from pybernetes.rpc.etcd import rpc_pb2 as etcd
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
-from pybernetes.testing.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
+from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
 
 MIB = 1 << 20
 COUNT = 50

@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from pybernetes.operations import faults
 from pybernetes.services.controller.core.state_metrics.catalogue import TABLES
-from pybernetes.testing.local_cluster import LocalCluster, run
+from tests.support.local_cluster import LocalCluster, run
 
 RESTART_S = 60.0
 WORLD = """

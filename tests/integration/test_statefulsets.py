@@ -9,7 +9,7 @@ import pytest
 from pybernetes.api.apps_v1 import ControllerRevision, StatefulSet
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.pytest import Cluster, Clusters, Pyb
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 
 def db(image: str = "v1", **spec: Any) -> dict[str, Any]:

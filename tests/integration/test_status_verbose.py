@@ -18,7 +18,7 @@ from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
 
 pytestmark = pytest.mark.timeout(240)
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.etcdctl import Transcript
 from pybernetes.testing.ports import free_port
-from pybernetes.testing.side_by_side import Compare, side_by_side
+from tests.support.etcdctl import Transcript
+from tests.support.side_by_side import Compare, side_by_side
 
 pytestmark = [pytest.mark.needs("etcd", "etcdctl"), pytest.mark.timeout(180)]
 

@@ -12,7 +12,7 @@ from pybernetes.rpc.etcd import rpc_auth_pb2 as ap
 from pybernetes.rpc.etcd import rpc_auth_pb2_grpc as ap_grpc
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
-from pybernetes.testing.local_store import LocalStore, issuer, local_store
+from tests.support.local_store import LocalStore, issuer, local_store
 
 pytestmark = pytest.mark.needs("etcdctl")
 

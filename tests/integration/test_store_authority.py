@@ -11,7 +11,7 @@ import pytest
 from pybernetes.component.tls import TlsFiles, channel_credentials
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
-from pybernetes.testing.local_cluster import LocalCluster, running
+from tests.support.local_cluster import LocalCluster, running
 
 pytestmark = pytest.mark.timeout(180)
 CALL_S = 5.0

@@ -7,8 +7,8 @@ from tempfile import NamedTemporaryFile
 
 import pytest
 
-from pybernetes.testing.forked import Forked
-from pybernetes.testing.local_store import LocalStore, issuer, local_store
+from tests.support.forked import Forked
+from tests.support.local_store import LocalStore, issuer, local_store
 
 pytestmark = pytest.mark.needs("etcdctl")
 

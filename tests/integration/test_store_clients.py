@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.etcdctl import Transcript
-from pybernetes.testing.local_etcd import local_etcd
-from pybernetes.testing.local_store import local_store
-from pybernetes.testing.requirements import require
+from tests.support.etcdctl import Transcript
+from tests.support.local_etcd import local_etcd
+from tests.support.local_store import local_store
+from tests.support.requirements import require
 
 PROGRAMS = Path(__file__).with_name("etcd_clients")
 CLIENT_S = 50

@@ -15,8 +15,7 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from pybernetes.testing.ports import free_port
-
-from .document_steps import Step, steps
+from tests.support.document_steps import Step, steps
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "store.md"
 ADDRESS = re.compile(r"127\.0\.0\.1:\d+")

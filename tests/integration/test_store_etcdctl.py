@@ -14,7 +14,7 @@ import pytest
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
-from pybernetes.testing.local_store import LocalStore, Member, local_store
+from tests.support.local_store import LocalStore, Member, local_store
 
 CALL_S = 10.0
 

@@ -12,7 +12,7 @@ import pytest
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub, MaintenanceStub
-from pybernetes.testing.local_store import Member, local_store
+from tests.support.local_store import Member, local_store
 
 pytestmark = pytest.mark.needs("root")
 

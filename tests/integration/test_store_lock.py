@@ -12,7 +12,7 @@ from pybernetes.rpc.etcd import election_pb2_grpc, lock_pb2_grpc
 from pybernetes.rpc.etcd import lock_pb2 as lp
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
-from pybernetes.testing.local_store import LocalStore, local_store
+from tests.support.local_store import LocalStore, local_store
 
 CALL_S = 10.0
 

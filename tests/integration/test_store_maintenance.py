@@ -10,7 +10,7 @@ import pytest
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
-from pybernetes.testing.local_store import LocalStore, local_store
+from tests.support.local_store import LocalStore, local_store
 
 pytestmark = pytest.mark.needs("etcdctl")
 

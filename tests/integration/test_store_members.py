@@ -13,8 +13,8 @@ import pytest
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
-from pybernetes.testing.local_store import LocalStore, Member, local_store
 from pybernetes.testing.ports import free_port
+from tests.support.local_store import LocalStore, Member, local_store
 
 pytestmark = pytest.mark.needs("etcdctl")
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.local_cluster import LocalCluster, run
-from pybernetes.testing.local_store import LocalStore, local_store
 from pybernetes.testing.ports import free_port
+from tests.support.local_cluster import LocalCluster, run
+from tests.support.local_store import LocalStore, local_store
 
 CALL_S = 10.0
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.machines.lab import Lab, Machine
+from tests.support.machines.lab import Lab, Machine
 
 pytestmark = [pytest.mark.long, pytest.mark.needs("etcdctl"), pytest.mark.timeout(300)]
 

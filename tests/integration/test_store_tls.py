@@ -8,7 +8,7 @@ import pytest
 from pybernetes.component.tls import TlsFiles, channel_credentials
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
-from pybernetes.testing.local_store import issuer, local_store
+from tests.support.local_store import issuer, local_store
 
 CALL_S = 5.0
 

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from pybernetes.testing.etcdctl import Transcript
-from pybernetes.testing.side_by_side import Compare, side_by_side
+from tests.support.etcdctl import Transcript
+from tests.support.side_by_side import Compare, side_by_side
 
 pytestmark = pytest.mark.needs("etcd", "etcdctl")
 

@@ -14,9 +14,9 @@ import pybernetes
 from pybernetes.cluster import control, launch, run_dir
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations import faults
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from pybernetes.testing.ports import free_port
-from pybernetes.testing.small_disk import small_disk
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from tests.support.small_disk import small_disk
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
 

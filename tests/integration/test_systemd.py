@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.machines.clusters import (
+from tests.support.machines.clusters import (
     IMAGE,
     RUNTIME,
     form_cluster,
@@ -17,10 +17,10 @@ from pybernetes.testing.machines.clusters import (
     load_busybox,
     wait_until_ready,
 )
-from pybernetes.testing.machines.endpoints import until
-from pybernetes.testing.machines.lab import Lab
-from pybernetes.testing.machines.machine import Machine
-from pybernetes.testing.machines.systemd_machine import SystemdMachine
+from tests.support.machines.endpoints import until
+from tests.support.machines.lab import Lab
+from tests.support.machines.machine import Machine
+from tests.support.machines.systemd_machine import SystemdMachine
 
 pytestmark = [pytest.mark.needs("systemd", "busybox"), pytest.mark.timeout(600)]
 

@@ -8,8 +8,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.pytest import Pyb
-
-from .document_steps import Step, steps
+from tests.support.document_steps import Step, steps
 
 DOCS = Path(__file__).parents[2] / "docs"
 MANIFEST = re.compile(r"```yaml\n# (\S+\.yaml)\n(.*?)```\n", re.DOTALL)

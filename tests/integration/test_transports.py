@@ -15,7 +15,7 @@ from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.connect import connect
 from pybernetes.cluster import plan
 from pybernetes.component.rpc_pair import VARIABLE, Pair
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, failing, run
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
 
 pytestmark = pytest.mark.timeout(240)
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.apiserver_process import ApiServerProcess, engines, running_apiserver
-from pybernetes.testing.custom_resources import DEFINITIONS, GROUP, define, resource
+from tests.support.apiserver_process import ApiServerProcess, engines, running_apiserver
+from tests.support.custom_resources import DEFINITIONS, GROUP, define, resource
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 SERVICES = "/api/v1/namespaces/default/services"

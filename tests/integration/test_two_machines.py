@@ -9,9 +9,9 @@ from ipaddress import IPv4Network
 import pytest
 import yaml
 
-from pybernetes.testing.machines.clusters import wait_until_ready
-from pybernetes.testing.machines.endpoints import until
-from pybernetes.testing.machines.lab import Lab, Machine
+from tests.support.machines.clusters import wait_until_ready
+from tests.support.machines.endpoints import until
+from tests.support.machines.lab import Lab, Machine
 
 pytestmark = [pytest.mark.needs("iptables"), pytest.mark.timeout(240)]
 

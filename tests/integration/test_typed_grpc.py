@@ -15,20 +15,20 @@ from pybernetes.schema import scheme, wire
 from pybernetes.schema.normalise import normalise
 from pybernetes.schema.typed_services import methods_of, service_name
 from pybernetes.schema.wire_parts import delimited
-from pybernetes.testing import custom_resources
-from pybernetes.testing.api_session import MERGE, ApiSession
-from pybernetes.testing.apiserver_process import (
+from tests.support import custom_resources
+from tests.support.api_session import MERGE, ApiSession
+from tests.support.apiserver_process import (
     ADMIN,
     BOB_TOKEN,
     ApiServerProcess,
     running_apiserver,
 )
-from pybernetes.testing.identity_provider import IdentityProvider, identity_provider
-from pybernetes.testing.kube_messages import message_of
-from pybernetes.testing.sample_kinds import SampleKind, sample_kinds
+from tests.support.identity_provider import IdentityProvider, identity_provider
+from tests.support.kube_messages import message_of
+from tests.support.sample_kinds import SampleKind, sample_kinds
+from tests.support.typed_client import TypedClient, details, refusal, secure_channel
 
 from .test_apiserver_flow_control import FLOODER, TIGHT
-from .typed_client import TypedClient, details, refusal, secure_channel
 
 pytestmark = pytest.mark.timeout(180)
 

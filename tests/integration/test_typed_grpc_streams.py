@@ -9,9 +9,8 @@ import pytest
 
 from pybernetes.cluster import plan
 from pybernetes.component.tls import TlsFiles
-from pybernetes.testing.local_cluster import LocalCluster
-
-from .typed_client import TypedClient, refusal, secure_channel
+from tests.support.local_cluster import LocalCluster
+from tests.support.typed_client import TypedClient, refusal, secure_channel
 
 pytestmark = pytest.mark.timeout(240)
 

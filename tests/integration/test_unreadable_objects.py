@@ -21,8 +21,8 @@ from pybernetes.rpc.etcd import rpc_pb2 as etcd
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
-from pybernetes.testing.apiserver_process import ADMIN, BOB, ApiServerProcess, running_apiserver
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.apiserver_process import ADMIN, BOB, ApiServerProcess, running_apiserver
+from tests.support.local_cluster import LocalCluster
 
 OPTION = "ignoreStoreReadErrorWithClusterBreakingPotential"
 UNSAFE = {OPTION: True}

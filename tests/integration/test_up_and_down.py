@@ -15,14 +15,14 @@ import pytest
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError, save
 from pybernetes.operations.up import bring_up
-from pybernetes.testing.local_cluster import (
+from tests.support.local_cluster import (
     PYBERNETES,
     LocalCluster,
     failing,
     run,
     running,
 )
-from pybernetes.testing.traces import interfaces, traces
+from tests.support.traces import interfaces, traces
 
 pytestmark = pytest.mark.timeout(180)
 

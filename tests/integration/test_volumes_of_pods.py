@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from pybernetes.machinery import local_volumes
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.needs("root"),

@@ -22,10 +22,10 @@ from pybernetes.diagnosis import evidence
 from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.operations import faults
 from pybernetes.pytest import accounts
-from pybernetes.testing import shop
-from pybernetes.testing.local_cluster import PYBERNETES, LocalCluster, run, running
-from pybernetes.testing.own_network import own_network
-from pybernetes.testing.planted_faults import FAULTS, deploy_storefront, planted
+from tests.support import shop
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
+from tests.support.own_network import own_network
+from tests.support.planted_faults import FAULTS, deploy_storefront, planted
 
 pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.timeout(400)]
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.local_cluster import LocalCluster, run
-from pybernetes.testing.requirements import require
+from tests.support.local_cluster import LocalCluster, run
+from tests.support.requirements import require
 
 pytestmark = pytest.mark.timeout(120)
 

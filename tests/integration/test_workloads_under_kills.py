@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from pybernetes.pytest import Clusters
-from pybernetes.testing.local_cluster import LocalCluster
+from tests.support.local_cluster import LocalCluster
 
 EACH = 4
 """Workloads of each kind."""

@@ -16,7 +16,7 @@ from pybernetes.services.controller.core.garbage import garbage
 from pybernetes.services.controller.core.garbage.garbage import Owner
 from pybernetes.services.controller.core.ownership import controller_of
 from pybernetes.services.controller.core.workloads import deployment, replicaset, rollout
-from pybernetes.testing.controller_world import ROUNDS_MAX, Faults, Loop, View, World
+from tests.support.controller_world import ROUNDS_MAX, Faults, Loop, View, World
 
 
 def reconcile_deployment(view: View, owner: Deployment) -> Iterator[Action]:

@@ -10,7 +10,7 @@ from pybernetes.api.batch_v1 import CronJob, Job
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.batch import cronjob
 from pybernetes.services.controller.core.ownership import controller_of
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 MINUTES = 8
 

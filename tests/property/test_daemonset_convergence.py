@@ -15,7 +15,7 @@ from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.workloads import daemonset, daemonset_rollout, history
 from pybernetes.services.controller.core.workloads.daemonset_failures import Failures
 from pybernetes.services.controller.core.workloads.daemonset_nodes import target
-from pybernetes.testing.controller_world import ROUNDS_MAX, Faults, Loop, View, World, ready_nodes
+from tests.support.controller_world import ROUNDS_MAX, Faults, Loop, View, World, ready_nodes
 
 TAINTS = {"NoSchedule", "NoExecute"}
 

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
 from pybernetes.services.scheduler.core.devices.inventory import Devices
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
-from pybernetes.testing import builders
-from pybernetes.testing.builders import node
+from tests.support import builders
+from tests.support.builders import node
 
 MEMORY = 6
 """The shared counter that all devices consume from."""

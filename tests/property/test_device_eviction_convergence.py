@@ -12,7 +12,7 @@ from pybernetes.api.resource_v1 import ResourceClaim, ResourceSlice
 from pybernetes.machinery import device_claims, timestamps
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.devices import eviction
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 FAULTS = st.builds(
     Faults,

@@ -19,7 +19,7 @@ from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.ownership import controller_of
 from pybernetes.services.controller.core.policy import disruption
 from pybernetes.services.controller.core.workloads import replicaset
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 BUDGETS = PodDisruptionBudget.resource
 

@@ -10,7 +10,7 @@ from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.networking import endpoints, endpointslice
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 PODS = range(1, 5)
 

@@ -12,7 +12,7 @@ from pybernetes.api.core_v1 import Pod, ReplicationController
 from pybernetes.machinery.resource import Json
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.workloads import replicaset
-from pybernetes.testing.controller_world import Conflict, Faults, Loop, View, World
+from tests.support.controller_world import Conflict, Faults, Loop, View, World
 
 ROUNDS = 12
 FAULTS = st.builds(

@@ -18,7 +18,7 @@ from pybernetes.services.controller.core.autoscaling.metrics import Reading
 from pybernetes.services.controller.core.autoscaling.replicas import ReadinessDelays, Sample
 from pybernetes.services.controller.core.autoscaling.targets import scale_type
 from pybernetes.services.controller.core.workloads import deployment, replicaset
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 TARGET_MILLI = 1_000
 RULES = horizontal.Settings(15, 0, 0.1, ReadinessDelays(0, 0))

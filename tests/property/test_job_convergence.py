@@ -15,7 +15,7 @@ from pybernetes.services.controller.core.batch import job, job_conditions, orpha
 from pybernetes.services.controller.core.batch.backoff import Failures
 from pybernetes.services.controller.core.batch.job_pods import index_of, is_tracked, matters
 from pybernetes.services.controller.core.ownership import controller_of
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 
 class FakeNodes:

@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import Endpoints, Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.networking import mirroring
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 
 def mirror(view: View, service: Service) -> Iterator[Action]:

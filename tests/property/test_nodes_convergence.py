@@ -11,7 +11,7 @@ from pybernetes.machinery import timestamps
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.nodes import node_lifecycle
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 GRACE_S = 40
 FAULTS = st.builds(

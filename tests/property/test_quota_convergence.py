@@ -15,7 +15,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.core.writing import charging
 from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.policy import resourcequota
-from pybernetes.testing.controller_world import NAMESPACE, Faults, Loop, View, World
+from tests.support.controller_world import NAMESPACE, Faults, Loop, View, World
 
 LIMIT = 3
 QUOTA = (ResourceQuota.resource.plural, "small")

@@ -13,7 +13,7 @@ from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.devices import claims, pod_claims
 from pybernetes.services.controller.core.garbage import garbage
 from pybernetes.services.controller.core.garbage.garbage import Owner
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 ALLOCATION = {"devices": {"results": [{"request": "gpu", "device": "gpu-0"}]}}
 ENTRIES = [

@@ -41,7 +41,7 @@ from pybernetes.services.scheduler.core.settings.arguments import (
     ResourceWeight,
     ScoringStrategy,
 )
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"

@@ -16,7 +16,7 @@ from pybernetes.services.scheduler.core.plugins import default_profile
 from pybernetes.services.scheduler.core.preemption import Declined, Preempting, best
 from pybernetes.services.scheduler.core.schedule import Assigned, schedule
 from pybernetes.services.scheduler.core.victims import Victims
-from pybernetes.testing import generated_clusters as generated
+from tests.support import generated_clusters as generated
 
 
 class World:

@@ -20,7 +20,7 @@ from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
 from pybernetes.services.scheduler.core.queue import REFUSED_MAX_S, SchedulingQueue
 from pybernetes.services.scheduler.core.schedule import Assigned
-from pybernetes.testing import generated_clusters as generated
+from tests.support import generated_clusters as generated
 
 STEPS, STEP_S = 26, 1.0
 

@@ -15,7 +15,7 @@ from pybernetes.services.controller.core.actions import Action
 from pybernetes.services.controller.core.garbage import garbage
 from pybernetes.services.controller.core.garbage.garbage import Owner
 from pybernetes.services.controller.core.workloads import history, statefulset
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 
 def keep(view: View, owner: StatefulSet) -> Iterator[Action]:

@@ -15,7 +15,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.workloads import history
-from pybernetes.testing.controller_world import ROUNDS_MAX, World
+from tests.support.controller_world import ROUNDS_MAX, World
 
 from .test_statefulset_convergence import db, image, world_of
 

@@ -18,7 +18,7 @@ from pybernetes.services.controller.core.storage import (
     protection,
     reclaiming,
 )
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.controller_world import Faults, Loop, View, World
 
 FINALIZERS = {"finalizers": [protection.OF_VOLUMES]}
 

@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.controller.core.actions import Action, Delete
 from pybernetes.services.controller.core.nodes import taint_eviction
 from pybernetes.services.controller.core.nodes.taint_eviction import Mark, expelling, mark
-from pybernetes.testing.controller_world import Faults, Loop, View, World, ready_nodes
+from tests.support.controller_world import Faults, Loop, View, World, ready_nodes
 
 FAULTS = st.builds(
     Faults, st.lists(st.integers(0, 3), max_size=12), st.lists(st.integers(0, 5), max_size=12)

@@ -27,8 +27,8 @@ from pybernetes.services.controller.core.certificates import (
     signing,
 )
 from pybernetes.services.controller.core.policy import clusterroles
-from pybernetes.testing.certificate_requests import request_tree
-from pybernetes.testing.controller_world import Faults, Loop, View, World
+from tests.support.certificate_requests import request_tree
+from tests.support.controller_world import Faults, Loop, View, World
 
 
 @cache

@@ -21,7 +21,7 @@ from pybernetes.services.controller.core.autoscaling import vertical
 from pybernetes.services.controller.core.autoscaling.checkpoints import StoredCheckpoints
 from pybernetes.services.controller.core.autoscaling.recommender import Usage
 from pybernetes.services.controller.core.workloads import replicaset
-from pybernetes.testing.controller_world import ROUNDS_MAX, Faults, Loop, View, World
+from tests.support.controller_world import ROUNDS_MAX, Faults, Loop, View, World
 
 BEST = {"cpu": "25m", "memory": "262144k"}
 FAULTS = st.builds(

@@ -3,8 +3,8 @@
 import pytest
 
 from pybernetes.operations.chaos.schedule import KINDS
-from pybernetes.testing.chaos.check import CHECKERS, violations
-from pybernetes.testing.chaos.run import Plan, run
+from tests.support.chaos.check import CHECKERS, violations
+from tests.support.chaos.run import Plan, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400), pytest.mark.needs("root")]
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing import pod_churn
-from pybernetes.testing.local_cluster import LocalCluster, running
-from pybernetes.testing.pod_churn import Churn
+from tests.support import pod_churn
+from tests.support.local_cluster import LocalCluster, running
+from tests.support.pod_churn import Churn
 
 
 @pytest.mark.any_runtime

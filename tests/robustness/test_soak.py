@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.soak.judge import MEMORY
-from pybernetes.testing.soak.run import run
+from tests.support.soak.judge import MEMORY
+from tests.support.soak.run import run
 
 
 @pytest.mark.long

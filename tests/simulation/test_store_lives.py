@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.simulated_store.run import run
+from tests.support.simulated_store.run import run
 
 ROOT = Path(__file__).parents[2]
 
@@ -38,7 +38,7 @@ def test_a_cluster_survives_while_its_members_change(seed: int) -> None:
 
 
 def test_equal_seeds_have_equal_stories_whatever_the_order_of_sets() -> None:
-    program = "from pybernetes.testing.simulated_store.run import run\nprint(run(7, faults_s=10))"
+    program = "from tests.support.simulated_store.run import run\nprint(run(7, faults_s=10))"
     outputs = [
         subprocess.run(
             [sys.executable, "-c", program],

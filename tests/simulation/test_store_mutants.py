@@ -12,9 +12,9 @@ import pytest
 from pybernetes.services.store import leader_tasks, snapshots, wal
 from pybernetes.services.store.core import watch
 from pybernetes.services.store.raft import engine, journal, library, node, reads
-from pybernetes.testing import disk
-from pybernetes.testing.simulated_store.run import Failed, run
-from pybernetes.testing.simulated_store.truth import Violation
+from tests.support import disk
+from tests.support.simulated_store.run import Failed, run
+from tests.support.simulated_store.truth import Violation
 
 SEEDS = range(60)
 FOUND_BY = {

@@ -4,8 +4,8 @@ import re
 import sys
 from pathlib import Path
 
-from pybernetes.testing.local_cluster import run
-from pybernetes.testing.prometheus import alert_rules
+from tests.support.local_cluster import run
+from tests.support.prometheus import alert_rules
 
 ROOT = Path(__file__).parents[2]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.requirements import REQUIREMENTS, RUNTIMES
+from tests.support.requirements import REQUIREMENTS, RUNTIMES
 
 TESTS = Path(__file__).parents[1]
 ALWAYS_THERE = {
@@ -27,7 +27,7 @@ IMPORTS = {
     "LocalContainerd": {"containerd"},
     "running_kube_scheduler": {"kube-scheduler"},
 }
-"""Names in pybernetes.testing that run a program."""
+"""Names in tests.support that run a program."""
 FIXTURES = {"helm": "helm", "containerd": "containerd"} | dict.fromkeys(
     ("kubectl", "cluster", "small_cluster", "kube", "session"), "kubectl"
 )
@@ -48,7 +48,9 @@ def used(tree: ast.AST) -> set[str | None]:
     found: set[str | None] = set()
     for node in ast.walk(tree):
         match node:
-            case ast.ImportFrom(str(module), names) if module.startswith("pybernetes.testing"):
+            case ast.ImportFrom(str(module), names) if module.startswith(
+                ("tests.support", "pybernetes.testing")
+            ):
                 found.update(*(IMPORTS.get(each.name, ()) for each in names))
             case ast.Call(ast.Attribute(ast.Name("subprocess" | "asyncio"), name), [first, *_]):
                 if name in STARTERS:
@@ -94,7 +96,7 @@ def test_every_test_file_declares_the_programs_it_runs() -> None:
     [
         ("subprocess.run(['jq', '.'])", ["jq"]),
         ("command = ('curl', url); subprocess.run(command)", ["curl"]),
-        ("from pybernetes.testing.local_etcd import local_etcd", ["etcd"]),
+        ("from tests.support.local_etcd import local_etcd", ["etcd"]),
         ("pytestmark = pytest.mark.needs('curl'); subprocess.run(['curl'])", []),
     ],
 )

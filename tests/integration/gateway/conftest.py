@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 import uvloop
 
-from pybernetes.testing.gateway_lab import Lab, gateway_lab, rule
+from tests.support.gateway_lab import Lab, gateway_lab, rule
 
 
 def pytest_asyncio_loop_factories() -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:

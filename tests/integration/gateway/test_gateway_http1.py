@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.component.metrics import exposition
 from pybernetes.services.proxy.core.gateway.model import HeaderChanges, Redirect, Target
-from pybernetes.testing.gateway_lab import GET, OK, Lab, Wire, gateway_lab, rule, target, until
+from tests.support.gateway_lab import GET, OK, Lab, Wire, gateway_lab, rule, target, until
 
 POST = b"POST / HTTP/1.1\r\nHost: shop\r\n"
 CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n"

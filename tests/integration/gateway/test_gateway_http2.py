@@ -12,7 +12,7 @@ from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 
 from pybernetes.services.proxy.core.gateway.model import Listener, VirtualHost
-from pybernetes.testing.gateway_lab import (
+from tests.support.gateway_lab import (
     GET,
     OK,
     Lab,

@@ -12,7 +12,7 @@ from pybernetes.cluster.ports import free_port
 from pybernetes.component.metrics import exposition
 from pybernetes.services.proxy.core.gateway.model import Listener, Match, VirtualHost
 from pybernetes.services.proxy.core.table import Backend
-from pybernetes.testing.gateway_lab import (
+from tests.support.gateway_lab import (
     GET,
     HOST,
     OK,

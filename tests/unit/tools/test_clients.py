@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.http_server import Handler, HttpServer
+from tests.support.http_server import Handler, HttpServer
 
 TOOL = Path(__file__).parents[3] / "tools" / "clients.py"
 KUBECTL, HELM = b"#!/bin/sh\necho Client Version: v1.36.3", b"#!/bin/sh\necho v4.2.3+g1"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing import interpreter
+from tests.support import interpreter
 
 TOOL = Path(__file__).parents[3] / "tools" / "interpreter.py"
 

@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc_channel import dial
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import FakeClock
 from pybernetes.component.ids import SequentialIds
 from pybernetes.machinery import errors
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 POD = Pod(metadata=ObjectMeta(name="web", namespace="default", uid="u1", resource_version="4"))
 

@@ -9,7 +9,7 @@ from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.writes import Writes
 from pybernetes.machinery import errors
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 
 class Log:

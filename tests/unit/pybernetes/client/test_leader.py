@@ -16,7 +16,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SequentialIds
 from pybernetes.component.rpc_channel import dial
 from pybernetes.machinery import errors
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 
 class Replica:

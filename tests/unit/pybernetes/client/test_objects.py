@@ -9,7 +9,7 @@ from pybernetes.api.core_v1 import ConfigMap, Node, Pod
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.machinery import errors
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 POD = {"metadata": {"name": "web", "labels": {"app": "web"}}, "spec": {"containers": []}}
 

@@ -8,7 +8,7 @@ import pytest
 from pybernetes.client.settle import Components, NotSettledError, Round, components
 from pybernetes.component.progress import Progress, serve_progress
 from pybernetes.component.rpc_server import RpcServer
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 
 @dataclass(eq=False)

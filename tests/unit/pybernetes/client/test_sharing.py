@@ -13,7 +13,7 @@ from pybernetes.api.core_v1 import Node, PersistentVolume, Pod
 from pybernetes.api.resource_v1 import ResourceSlice
 from pybernetes.client.sharing import SHARED_AFTER, CacheDecoder, sharing
 from pybernetes.schema import scheme
-from pybernetes.testing.random_trees import tree_of
+from tests.support.random_trees import tree_of
 
 KINDS = (Pod, Node, Deployment, CronJob, PersistentVolume, ResourceSlice, CustomResourceDefinition)
 

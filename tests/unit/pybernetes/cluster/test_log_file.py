@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster.log_file import SIZE_BYTES_MAX
-from pybernetes.testing.small_disk import small_disk
+from tests.support.small_disk import small_disk
 
 PRELUDE = """
 import sys

@@ -7,7 +7,7 @@ import pytest
 
 from pybernetes.cluster import networks
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.testing.own_network import own_network
+from tests.support.own_network import own_network
 
 pytestmark = pytest.mark.needs("root", "ip")
 

@@ -7,7 +7,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 import pytest
 
 from pybernetes.component.netlink import Netlink, NextHop
-from pybernetes.testing.own_network import own_network
+from tests.support.own_network import own_network
 
 pytestmark = pytest.mark.needs("root")
 

@@ -11,8 +11,8 @@ from pybernetes.console.changes import Changes
 from pybernetes.console.core.model import Model
 from pybernetes.console.feeds import Feed
 from pybernetes.machinery.errors import Forbidden, Gone
-from pybernetes.testing.console_objects import pod
-from pybernetes.testing.objects import FakeObjects
+from tests.support.console_objects import pod
+from tests.support.objects import FakeObjects
 
 WAIT_S = 30
 REFUSED = Forbidden("no")

@@ -12,8 +12,8 @@ from pybernetes.schema import scheme, wire
 from pybernetes.schema.normalise import normalise
 from pybernetes.schema.types import Type
 from pybernetes.schema.wire_parts import varint
-from pybernetes.testing import kube_messages
-from pybernetes.testing.random_trees import tree_of
+from tests.support import kube_messages
+from tests.support.random_trees import tree_of
 
 KINDS = [type_ for type_ in scheme.load().types if type_.kind is not None]
 SEEDS_PER_KIND = 4

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.testing.disk import SECTOR_BYTES, Medium, PowerLost
+from tests.support.disk import SECTOR_BYTES, Medium, PowerLost
 
 DIRECTORY = Path("/data")
 FILE = DIRECTORY / "a.wal"

@@ -2,8 +2,8 @@ import asyncio
 
 import pytest
 
-from pybernetes.testing.loop import Deadlock
-from pybernetes.testing.processes import Process, ProcessLoop, current_process
+from tests.support.loop import Deadlock
+from tests.support.processes import Process, ProcessLoop, current_process
 
 
 def run(main: object) -> None:

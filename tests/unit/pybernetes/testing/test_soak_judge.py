@@ -5,9 +5,9 @@ from collections.abc import Callable
 
 import pytest
 
-from pybernetes.testing.soak.__main__ import report
-from pybernetes.testing.soak.judge import DESCRIPTORS, DISK, MEMORY, Verdict, judge
-from pybernetes.testing.soak.run import Result
+from tests.support.soak.__main__ import report
+from tests.support.soak.judge import DESCRIPTORS, DISK, MEMORY, Verdict, judge
+from tests.support.soak.run import Result
 
 ROUNDS = 45
 HEALTHY: dict[str, Callable[[int], float]] = {

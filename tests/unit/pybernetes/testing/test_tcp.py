@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from pybernetes.testing.processes import Process
-from pybernetes.testing.tcp import Tcp, TcpLoop
+from tests.support.processes import Process
+from tests.support.tcp import Tcp, TcpLoop
 
 Story = Callable[["Network"], Awaitable[None]]
 

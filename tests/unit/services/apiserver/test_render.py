@@ -25,7 +25,7 @@ from pybernetes.services.apiserver.http.negotiate import (
 from pybernetes.services.apiserver.http.render import Renderer, refusal
 from pybernetes.services.apiserver.reading.reader import Listed
 from pybernetes.services.apiserver.reading.watching import Bookmark
-from pybernetes.testing import kube_messages
+from tests.support import kube_messages
 
 NOW = datetime(2026, 1, 31, tzinfo=UTC)
 JSON = Form()

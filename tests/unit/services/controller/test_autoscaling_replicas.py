@@ -19,7 +19,7 @@ from pybernetes.services.controller.core.autoscaling.replicas import (
     Tolerance,
     Utilization,
 )
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 PATIENCE = ReadinessDelays(cpu_initialization_s=120, initial_readiness_delay_s=10)

@@ -8,7 +8,7 @@ from pybernetes.api.apps_v1 import Deployment
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc_channel import dial
 from pybernetes.services.controller.discovery import DiscoveredResources
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 
 async def test_a_lookup_waits_for_the_discovery_in_flight() -> None:

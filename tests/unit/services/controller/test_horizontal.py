@@ -22,7 +22,7 @@ from pybernetes.services.controller.core.autoscaling.horizontal import (
 from pybernetes.services.controller.core.autoscaling.metrics import Reading
 from pybernetes.services.controller.core.autoscaling.replicas import ReadinessDelays, Sample
 from pybernetes.services.controller.core.autoscaling.targets import TargetScale, scale_type
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 RULES = Settings(15, 300, 0.1, ReadinessDelays(300, 30))

@@ -27,8 +27,8 @@ from pybernetes.machinery import errors, timestamps
 from pybernetes.services.controller.app import start
 from pybernetes.services.controller.config import Config
 from pybernetes.services.controller.shell import REST_S_PER_OBJECT
-from pybernetes.testing.object_store import Where
-from pybernetes.testing.objects import FakeObjects
+from tests.support.object_store import Where
+from tests.support.objects import FakeObjects
 
 KINDS = (ConfigMap, Deployment, EndpointSlice, Endpoints, Namespace, Node, Pod, ReplicaSet, Service)
 CONTENT = (ConfigMap, Deployment, ReplicaSet, Pod)

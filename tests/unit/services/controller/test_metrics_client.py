@@ -16,7 +16,7 @@ from pybernetes.services.controller.core.autoscaling.replicas import Sample
 from pybernetes.services.controller.discovery import DiscoveredResources
 from pybernetes.services.controller.loops.autoscaling.metrics import MetricsClient
 from pybernetes.services.controller.loops.autoscaling.scales import Scales
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 CUSTOM = "/apis/custom.metrics.k8s.io/v1beta1/namespaces/ns"
 QPS = {"metric": {"name": "qps"}, "target": {"type": "AverageValue", "averageValue": "10"}}

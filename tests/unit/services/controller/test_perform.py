@@ -9,7 +9,7 @@ from pybernetes.component.rpc_channel import dial
 from pybernetes.machinery import errors
 from pybernetes.services.controller.core.actions import Batch, Create
 from pybernetes.services.controller.perform import Performer
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 
 async def test_a_namespace_that_ends_is_asked_once_for_many_pods() -> None:

@@ -9,7 +9,7 @@ from pybernetes.component.clock import FakeClock
 from pybernetes.component.rpc_channel import dial
 from pybernetes.services.controller.config import Config
 from pybernetes.services.controller.loops.nodes.reachability import Reachability
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 
 async def test_a_pause_counts_as_a_gap_even_before_the_next_probe_returns() -> None:

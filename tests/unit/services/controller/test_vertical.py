@@ -32,7 +32,7 @@ from pybernetes.services.controller.core.autoscaling.recommender import (
     with_memory,
 )
 from pybernetes.services.controller.core.autoscaling.vertical import Observed, reconcile
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 10, 12, tzinfo=UTC)
 OWNED = [

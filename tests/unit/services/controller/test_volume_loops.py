@@ -15,7 +15,7 @@ from pybernetes.services.controller.core.storage import (
     expansion,
     protection,
 )
-from pybernetes.testing.builders import pod
+from tests.support.builders import pod
 
 GONE = "2026-01-01T00:00:00Z"
 USES_DATA = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]

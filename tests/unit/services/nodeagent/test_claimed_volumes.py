@@ -16,7 +16,7 @@ from pybernetes.services.nodeagent.core.volumes.csi import gives_group
 from pybernetes.services.nodeagent.core.volumes.kinds import Csi, Host, Local, Remote
 from pybernetes.services.nodeagent.core.volumes.mounts import mounts
 from pybernetes.services.nodeagent.volumes import files as volumes
-from pybernetes.testing import builders
+from tests.support import builders
 
 OURS = {words.PROVISIONED_BY: local_volumes.PROVISIONER}
 

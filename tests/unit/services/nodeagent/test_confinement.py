@@ -20,7 +20,7 @@ from pybernetes.services.nodeagent.core.pods.security import Security, security_
 from pybernetes.services.nodeagent.runtime.process.sandbox import USERS, first_user
 from pybernetes.services.nodeagent.runtime.process.seccomp import compiled, runtime_default
 from pybernetes.services.nodeagent.runtime.process.stopping import number_of
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 
 @pytest.mark.parametrize(

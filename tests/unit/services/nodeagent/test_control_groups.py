@@ -27,7 +27,7 @@ from pybernetes.services.nodeagent.core.resources.groups import (
     pod_path,
     pod_values,
 )
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 MIB = 1 << 20
 

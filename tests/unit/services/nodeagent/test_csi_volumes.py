@@ -25,9 +25,10 @@ from pybernetes.services.nodeagent.runtime.protocol import Rejected
 from pybernetes.services.nodeagent.volumes.csi.mounter import in_use
 from pybernetes.services.nodeagent.volumes.csi.registry import TYPE
 from pybernetes.services.nodeagent.volumes.pods import PodVolumes
-from pybernetes.testing import builders, csi_driver
+from pybernetes.testing import csi_driver
 from pybernetes.testing.csi_driver import Feature, FolderDriver
-from pybernetes.testing.objects import FakeObjects
+from tests.support import builders
+from tests.support.objects import FakeObjects
 
 pytestmark = pytest.mark.needs("root")
 NAME = "folders.example.com"

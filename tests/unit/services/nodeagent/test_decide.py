@@ -21,7 +21,7 @@ from pybernetes.services.nodeagent.core.pods.plan import (
 from pybernetes.services.nodeagent.core.pods.probes import Health, Kind
 from pybernetes.services.nodeagent.core.pods.restarts import Backoff, failed
 from pybernetes.services.nodeagent.core.pods.stop_order import DEADLINE_EXCEEDED
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 SANDBOX = Sandbox("10.0.0.2")

@@ -15,7 +15,7 @@ from pybernetes.services.nodeagent.core.pods.environment import (
     resource_value,
 )
 from pybernetes.services.nodeagent.core.pods.hosts import kernel_name, name_of
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 SETTINGS = ConfigMap(data={"A": "b", "file": "text"})
 PASSWORD = Secret(data={"key": "c2VjcmV0"})

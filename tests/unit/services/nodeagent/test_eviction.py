@@ -30,7 +30,7 @@ from pybernetes.services.nodeagent.core.resources.pressure import (
     observe,
 )
 from pybernetes.services.nodeagent.core.resources.thresholds import Amount, Threshold
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 MIB = 1 << 20

@@ -35,7 +35,7 @@ from pybernetes.services.nodeagent.core.resources.summary import (
 )
 from pybernetes.services.nodeagent.core.resources.traffic import Traffic, network_of, traffic_of
 from pybernetes.services.nodeagent.node.settings import overlaid
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 AT = datetime(2026, 1, 2, tzinfo=UTC)
 WAITED = "some avg10=1.50 avg60=0.00 avg300=0.00 total=7\n"

@@ -22,10 +22,11 @@ from pybernetes.services.nodeagent.devices.pods import PodDevices
 from pybernetes.services.nodeagent.devices.slices import PublishedSlices
 from pybernetes.services.nodeagent.folder import short_path
 from pybernetes.services.nodeagent.node.plugins import Plugins, folder_of
-from pybernetes.testing import builders, dra_driver
+from pybernetes.testing import dra_driver
 from pybernetes.testing.dra_driver import NameDriver
-from pybernetes.testing.object_store import Where
-from pybernetes.testing.objects import FakeObjects
+from tests.support import builders
+from tests.support.object_store import Where
+from tests.support.objects import FakeObjects
 
 NAME = "names.example.com"
 

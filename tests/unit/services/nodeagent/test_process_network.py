@@ -10,7 +10,7 @@ import pytest
 
 from pybernetes.component.netlink import Netlink
 from pybernetes.services.nodeagent.runtime.process import network as network
-from pybernetes.testing.own_network import own_network
+from tests.support.own_network import own_network
 
 pytestmark = pytest.mark.needs("root")
 

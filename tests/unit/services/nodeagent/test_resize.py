@@ -37,7 +37,7 @@ from pybernetes.services.nodeagent.core.pods.resize import (
 from pybernetes.services.nodeagent.core.pods.restarts import Failure
 from pybernetes.services.nodeagent.core.pods.status import status, terminations
 from pybernetes.services.nodeagent.core.resources.oom import oom_score
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 OLD, NEW = {"limits": {"cpu": "100m"}}, {"limits": {"cpu": "200m"}}

@@ -8,7 +8,7 @@ from pybernetes.api.core_v1 import Lifecycle, Pod
 from pybernetes.services.nodeagent.core.simulated.addresses import PODS_MAX, Block
 from pybernetes.services.nodeagent.core.simulated.behaviour import Behaviour
 from pybernetes.services.nodeagent.core.simulated.life import Life, Place, is_steady, live
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 HERE = Place(ip="127.32.0.2", node_ip="127.32.0.1")

@@ -15,7 +15,7 @@ from pybernetes.services.nodeagent.core.simulated import nodes
 from pybernetes.services.nodeagent.core.simulated.behaviour import Behaviour, Rule, behaviour_of
 from pybernetes.services.nodeagent.core.simulated.settings import Group, settings_of
 from pybernetes.services.nodeagent.core.simulated.usage import Loads, PodUsage
-from pybernetes.testing.builders import pod_tree
+from tests.support.builders import pod_tree
 
 DOCUMENT = Path(__file__).parents[4] / "docs" / "simulation.md"
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

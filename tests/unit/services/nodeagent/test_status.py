@@ -16,9 +16,9 @@ from pybernetes.services.nodeagent.core.pods.observed import ContainerRun, Obser
 from pybernetes.services.nodeagent.core.pods.plan import Inputs, Plan
 from pybernetes.services.nodeagent.core.pods.probes import Health
 from pybernetes.services.nodeagent.core.pods.status import difference, guard_phase, status
-from pybernetes.testing.builders import pod_tree
-from pybernetes.testing.object_store import Where
-from pybernetes.testing.objects import FakeObjects
+from tests.support.builders import pod_tree
+from tests.support.object_store import Where
+from tests.support.objects import FakeObjects
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 SIDECAR = {"name": "side", "image": "i", "restartPolicy": "Always"}

@@ -21,9 +21,9 @@ from pybernetes.services.nodeagent.core.volumes.plugins import plugin_of
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 from pybernetes.services.nodeagent.volumes.metrics import ACTUAL, DESIRED, VolumeMetrics
 from pybernetes.services.nodeagent.volumes.pods import PodVolumes
-from pybernetes.testing.builders import pod_tree
-from pybernetes.testing.one_node import NOWHERE
-from pybernetes.testing.scrapes import Scrape
+from tests.support.builders import pod_tree
+from tests.support.one_node import NOWHERE
+from tests.support.scrapes import Scrape
 
 EMPTY, SETTINGS = {"emptyDir": {}}, {"configMap": {"name": "settings"}}
 PRESENT = References(config_maps={"settings": msgspec.convert({"data": {"a": "b"}}, ConfigMap)})

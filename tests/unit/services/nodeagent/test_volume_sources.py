@@ -11,7 +11,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc_channel import dial
 from pybernetes.services.nodeagent.volumes.sources import Sources
-from pybernetes.testing.objects import FakeObjects
+from tests.support.objects import FakeObjects
 
 
 class _End(Exception):

@@ -34,7 +34,7 @@ from pybernetes.services.nodeagent.volumes import (
     remote,
     usage,
 )
-from pybernetes.testing import builders
+from tests.support import builders
 
 needs_root = pytest.mark.needs("root")
 

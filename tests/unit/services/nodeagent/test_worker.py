@@ -11,8 +11,8 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.rpc_channel import dial
 from pybernetes.services.nodeagent.pods.worker import PodWorker
 from pybernetes.services.nodeagent.runtime.choose import choose
-from pybernetes.testing import one_node
-from pybernetes.testing.builders import pod_tree
+from tests.support import one_node
+from tests.support.builders import pod_tree
 
 
 @pytest.mark.parametrize("turns", range(5))

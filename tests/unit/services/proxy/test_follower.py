@@ -30,8 +30,8 @@ from pybernetes.services.proxy.engine import Engine
 from pybernetes.services.proxy.follower import MACHINES, Follower, machine, node_addresses
 from pybernetes.services.proxy.listeners import Listeners
 from pybernetes.services.proxy.syncs import Syncs
-from pybernetes.testing.local_cluster import run
-from pybernetes.testing.objects import FakeObjects
+from tests.support.local_cluster import run
+from tests.support.objects import FakeObjects
 
 NODE_PORT = {
     "type": "NodePort",

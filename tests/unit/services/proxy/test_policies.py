@@ -7,8 +7,8 @@ from pybernetes.services.proxy.core.policy.model import NamedPort
 from pybernetes.services.proxy.core.policy.state import State, Update
 from pybernetes.services.proxy.core.table import Backend, Front
 from pybernetes.services.proxy.policy.saved import SavedPolicies
-from pybernetes.testing import network_policies as given
-from pybernetes.testing.network_policies import DNS, NODE, app, pod, policy
+from tests.support import network_policies as given
+from tests.support.network_policies import DNS, NODE, app, pod, policy
 
 WEB, DB, OTHER, OUTSIDE = "10.244.1.2", "10.244.1.3", "10.244.1.4", "192.0.2.9"
 SYSTEM = {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}

@@ -8,7 +8,7 @@ import pytest
 from pybernetes.component.netlink import Netlink
 from pybernetes.services.proxy.core.table import Front
 from pybernetes.services.proxy.port_rules import RTM_GETRULE, RULES_MAX, PortRules
-from pybernetes.testing.own_network import own_network
+from tests.support.own_network import own_network
 
 OURS, THEIRS = IPv4Network("10.96.0.0/16"), IPv4Network("10.97.0.0/16")
 

@@ -10,8 +10,8 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.component.run import serve
 from pybernetes.services.scheduler import app
 from pybernetes.services.scheduler.config import Config
-from pybernetes.testing.builders import node_tree, pod_tree
-from pybernetes.testing.objects import FakeObjects
+from tests.support.builders import node_tree, pod_tree
+from tests.support.objects import FakeObjects
 
 
 @pytest.mark.parametrize("leader_elect", [True, False])

@@ -2,7 +2,7 @@
 
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import Change, PodInfo
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 
 def load(cluster: Cluster) -> dict[str, dict[str, int]]:

@@ -11,7 +11,7 @@ from pybernetes.services.scheduler.core.decide import decide
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 cluster = Cluster()
 for number in range(COLUMNS_MIN):

@@ -10,8 +10,8 @@ from pybernetes.services.scheduler.core.devices.inventory import Devices
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.dynamic_resources import DynamicResources
 from pybernetes.services.scheduler.core.plugins.node_resources import NodeResourcesFit
-from pybernetes.testing import builders
-from pybernetes.testing.builders import node
+from tests.support import builders
+from tests.support.builders import node
 
 Tree = dict[str, Any]
 

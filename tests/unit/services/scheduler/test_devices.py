@@ -10,7 +10,7 @@ from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim, ResourceSlice
 from pybernetes.services.scheduler.core.devices.inventory import Devices
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.dynamic_resources import DynamicResources
-from pybernetes.testing.builders import node
+from tests.support.builders import node
 
 NAMED = {"name": "gpu", "resourceClaimName": "c"}
 MADE = {"name": "gpu", "resourceClaimTemplateName": "one-gpu"}

@@ -11,7 +11,7 @@ from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
 from pybernetes.services.scheduler.core.preemption import Declined, Preempting, Preemption
 from pybernetes.services.scheduler.core.queue import SchedulingQueue
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 
 def explained(cluster: Cluster, wanted: Pod) -> Explanation:

@@ -18,8 +18,8 @@ from pybernetes.component.run import serve
 from pybernetes.component.tls import server_ssl_context
 from pybernetes.services.scheduler import app
 from pybernetes.services.scheduler.config import Config
-from pybernetes.testing.builders import node_tree, pod_tree
-from pybernetes.testing.objects import FakeObjects
+from tests.support.builders import node_tree, pod_tree
+from tests.support.objects import FakeObjects
 
 Answer = Callable[[Any], Any]
 

@@ -6,7 +6,7 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.plugins.image_locality import ImageLocality
-from pybernetes.testing.builders import node_tree, pod
+from tests.support.builders import node_tree, pod
 
 
 def cluster(**images: dict[str, int]) -> Cluster:

@@ -5,7 +5,7 @@ from typing import Any
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import PodInfo
 from pybernetes.services.scheduler.core.plugins.inter_pod_affinity import InterPodAffinity
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
 NEAR = "node(s) didn't match pod affinity rules"

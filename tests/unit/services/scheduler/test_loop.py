@@ -33,8 +33,8 @@ from pybernetes.services.scheduler.evict import Evictor
 from pybernetes.services.scheduler.extenders import Extenders
 from pybernetes.services.scheduler.loop import Scheduler
 from pybernetes.services.scheduler.report.events import Reporter
-from pybernetes.testing.builders import node_tree, pod_tree
-from pybernetes.testing.objects import FakeObjects
+from tests.support.builders import node_tree, pod_tree
+from tests.support.objects import FakeObjects
 
 
 class _End(Exception):

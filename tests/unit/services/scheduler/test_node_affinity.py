@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.node_affinity import NodeAffinity
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 NODE = NodeInfo("node-1", node(labels={"zone": "a", "cores": "8"}))
 

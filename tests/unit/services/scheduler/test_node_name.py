@@ -2,7 +2,7 @@
 
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.node_name import NodeName
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 
 def test_a_pod_that_names_its_node_fits_no_other() -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.node_ports import NodePorts
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 
 def holding(name: str, port: int, protocol: str = "TCP", ip: str = "") -> PodInfo:

@@ -4,7 +4,7 @@ from pybernetes.machinery.pod_resources import requested
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.balanced_allocation import BalancedAllocation
 from pybernetes.services.scheduler.core.plugins.node_resources import NodeResourcesFit
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 
 def carrying(*pods: PodInfo, **allocatable: str) -> NodeInfo:

@@ -2,7 +2,7 @@
 
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.node_unschedulable import NodeUnschedulable
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 
 def test_a_cordoned_node_takes_only_pods_that_tolerate_it() -> None:

@@ -8,7 +8,7 @@ import pytest
 from pybernetes.scheduling import Change, NodeInfo, PodInfo, Rejection
 from pybernetes.services.scheduler.core.framework import PluginError
 from pybernetes.services.scheduler.core.plugins.out_of_tree import OutOfTreePlugin
-from pybernetes.testing.builders import pod
+from tests.support.builders import pod
 
 WEB, HERE = PodInfo.of(pod()), NodeInfo("a")
 

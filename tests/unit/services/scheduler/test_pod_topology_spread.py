@@ -16,7 +16,7 @@ from pybernetes.services.scheduler.core.plugins.pod_topology_spread import (
     UNEVEN,
     PodTopologySpread,
 )
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 ZONE, HOST = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
 WEB = {"matchLabels": {"app": "web"}}

@@ -14,7 +14,7 @@ from pybernetes.services.scheduler.core.nominations import Nominations
 from pybernetes.services.scheduler.core.plugins import default_profile
 from pybernetes.services.scheduler.core.preemption import Declined, Preempting, Preemption
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 

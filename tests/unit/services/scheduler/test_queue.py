@@ -4,7 +4,7 @@ from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import Change, PodInfo
 from pybernetes.services.scheduler.core.plugins import default_profile
 from pybernetes.services.scheduler.core.queue import REFUSED_MAX_S, SchedulingQueue, State
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 HINTS = {"Fit": frozenset({Change.POD_REMOVED}), "Taint": frozenset({Change.NODE_TAINTS})}
 

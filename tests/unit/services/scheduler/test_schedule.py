@@ -6,7 +6,7 @@ from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins import default_profile
 from pybernetes.services.scheduler.core.schedule import Assigned, Unschedulable, schedule
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 
 def info(name: str, **fields: object) -> NodeInfo:

@@ -14,7 +14,7 @@ from pybernetes.services.scheduler.core.plugins import METHODS, POINTS, profile_
 from pybernetes.services.scheduler.core.settings import Settings, settings_of
 from pybernetes.services.scheduler.profiles import profiles_of
 from pybernetes.services.scheduler.settings import read
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 FILE = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
 

@@ -4,7 +4,7 @@ import pytest
 
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.taint_toleration import TaintToleration
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 
 def tainted(*taints: str) -> NodeInfo:

@@ -15,7 +15,7 @@ from pybernetes.services.scheduler.core.plugins.volume_binding import VolumeBind
 from pybernetes.services.scheduler.core.plugins.volume_restrictions import VolumeRestrictions
 from pybernetes.services.scheduler.core.plugins.volume_zone import VolumeZone
 from pybernetes.services.scheduler.core.volumes import ELSEWHERE, NO_MATCH, NO_VOLUME, Plan
-from pybernetes.testing.builders import node, pod
+from tests.support.builders import node, pod
 
 DONE = {words.BIND_COMPLETED: "yes"}
 

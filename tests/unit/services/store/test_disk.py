@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.services.store.disk import Disk, HastyDisk, SystemDisk
-from pybernetes.testing.disk import Medium
+from tests.support.disk import Medium
 
 
 @pytest.fixture(params=["system", "hasty", "simulated"])

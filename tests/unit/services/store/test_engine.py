@@ -3,7 +3,7 @@
 import pytest
 
 from pybernetes.services.store.raft.messages import Append
-from pybernetes.testing.simulated_store.engines import APPLIED_AT_ONCE, Change, Member, World
+from tests.support.simulated_store.engines import APPLIED_AT_ONCE, Change, Member, World
 
 STEPS = 8_000
 MEMBERS_MAX = 6

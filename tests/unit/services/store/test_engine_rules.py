@@ -2,7 +2,7 @@
 
 from pybernetes.services.store.raft.library import ELECTION_MAX_S, ELECTION_MIN_S
 from pybernetes.services.store.raft.messages import Ack, Append, Heard, RequestVote, StandNow, Vote
-from pybernetes.testing.simulated_store.one_engine import One, following
+from tests.support.simulated_store.one_engine import One, following
 
 # What is committed.
 

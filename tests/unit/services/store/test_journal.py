@@ -6,8 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from pybernetes.services.store.raft.journal import Journal
-from pybernetes.testing.disk import Medium
-from pybernetes.testing.loop import simulate
+from tests.support.disk import Medium
+from tests.support.loop import simulate
 
 
 def reports_after(action: Callable[[Journal], object]) -> list[int]:

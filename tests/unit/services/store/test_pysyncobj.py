@@ -24,8 +24,8 @@ from pybernetes.services.store.limits import LOG_LIMITS
 from pybernetes.services.store.raft.journal import Entry
 from pybernetes.services.store.raft.library import ELECTION_MAX_S
 from pybernetes.services.store.raft.messages import Ack, Append, Heard, RequestVote, Vote
-from pybernetes.testing.simulated_store.engines import World
-from pybernetes.testing.simulated_store.one_engine import One, following
+from tests.support.simulated_store.engines import World
+from tests.support.simulated_store.one_engine import One, following
 
 KNOWN = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
 NOOP = b"\1"

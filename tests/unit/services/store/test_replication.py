@@ -5,7 +5,7 @@ import pytest
 from pybernetes.services.store.limits import LOG_LIMITS
 from pybernetes.services.store.raft.library import ELECTION_MAX_S, HEARTBEAT_S
 from pybernetes.services.store.raft.messages import Ack, Append, Heard
-from pybernetes.testing.simulated_store.one_engine import One, following
+from tests.support.simulated_store.one_engine import One, following
 
 
 @pytest.fixture

@@ -17,8 +17,8 @@ from pybernetes.services.store.machine import Machine
 from pybernetes.services.store.raft.messages import Message, SnapshotChunk, SnapshotWanted
 from pybernetes.services.store.raft.transfer import AGAIN_S, Transfers
 from pybernetes.services.store.snapshots import SnapshotFiles
-from pybernetes.testing.disk import DELAY_MAX_S, Medium
-from pybernetes.testing.loop import simulate
+from tests.support.disk import DELAY_MAX_S, Medium
+from tests.support.loop import simulate
 
 LIMITS = LogLimits(snapshot_entries=50, snapshot_bytes=1_000, snapshot_share=2.0, keep_entries=5)
 

@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.services.store.disk import DiskFailed, SystemDisk
 from pybernetes.services.store.wal import CorruptLog, Kind, Record, Wal
-from pybernetes.testing.disk import Medium, PowerLost
+from tests.support.disk import Medium, PowerLost
 
 ENTRIES = [Record(Kind.ENTRY, index, 1, bytes([index]) * 700) for index in range(2, 12)]
 VOTE = Record(Kind.VOTE, 0, 1, b"m1")

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pybernetes.testing.local_cluster import run
-from pybernetes.testing.prometheus import alert_rules
+from tests.support.local_cluster import run
+from tests.support.prometheus import alert_rules
 
 SUBJECTS = ("namespace", "instance", "route")
 LATENCIES = {

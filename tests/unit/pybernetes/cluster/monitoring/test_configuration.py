@@ -5,7 +5,7 @@ import yaml
 
 from pybernetes.machinery.metrics_targets import Target
 from pybernetes.operations.monitoring import configuration
-from pybernetes.testing.prometheus import alert_rules, dashboards
+from tests.support.prometheus import alert_rules, dashboards
 
 APISERVER = Target("apiserver", "apiserver", "https", "127.0.0.1:6443")
 

@@ -16,7 +16,7 @@ from grafana_foundation_sdk.cog.runtime import panelcfg_config
 from grafana_foundation_sdk.models import units
 from grafana_foundation_sdk.models.dashboard import Dashboard, DataTransformerConfig
 
-from pybernetes.testing.prometheus import dashboards
+from tests.support.prometheus import dashboards
 
 UNITS = {getattr(units, name) for name in units.__annotations__}
 COLUMNS = 24

@@ -12,7 +12,7 @@ from pybernetes.console.core.model import Model
 from pybernetes.console.core.routes import GATEWAY_GROUP, GatewayRoute
 from pybernetes.diagnosis.core.findings import Finding, Ref
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.testing.console_objects import (
+from tests.support.console_objects import (
     application,
     ingress,
     model_of,

@@ -13,7 +13,7 @@ from pybernetes.console.core.health import FINDINGS_MAX, health
 from pybernetes.diagnosis.core.findings import Finding, Ref
 from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.core.resources import pod_columns
-from pybernetes.testing.console_objects import (
+from tests.support.console_objects import (
     CREATED,
     application,
     ingress,

@@ -9,7 +9,7 @@ from pybernetes.console.core.model import Model
 from pybernetes.console.core.relations import RELATED_MAX, relations
 from pybernetes.console.core.workloads import Key
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.testing.console_objects import (
+from tests.support.console_objects import (
     application,
     ingress,
     model_of,

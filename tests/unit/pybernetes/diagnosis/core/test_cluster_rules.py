@@ -9,7 +9,7 @@ import pytest
 from pybernetes.api.core_v1 import Pod
 from pybernetes.diagnosis.core import diagnose, findings
 from pybernetes.diagnosis.core.findings import Ref
-from pybernetes.testing.scenes import NOW, Scene, ago, brief, condition, crashing, exited, running
+from tests.support.scenes import NOW, Scene, ago, brief, condition, crashing, exited, running
 
 UNSCHEDULABLE = condition("PodScheduled", "False", "Unschedulable", "0/1 nodes are available: x.")
 DOWN = condition("Ready", "Unknown", "NodeStatusUnknown", "Kubelet stopped posting node status.")

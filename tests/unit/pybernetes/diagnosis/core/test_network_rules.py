@@ -3,7 +3,7 @@
 import pytest
 
 from pybernetes.diagnosis.core.snapshot import RouteReport
-from pybernetes.testing.scenes import Scene, brief, condition, crashing
+from tests.support.scenes import Scene, brief, condition, crashing
 
 HTTP = {"ports": [{"name": "http", "containerPort": 8080, "protocol": "TCP"}]}
 REFUSED = {"shop/web": [RouteReport("", "10.1.0.5:80", 1, 0)]}

@@ -11,7 +11,7 @@ from pybernetes.diagnosis.core import diagnose, findings
 from pybernetes.diagnosis.core.findings import Ref
 from pybernetes.diagnosis.core.snapshot import KINDS, WORKLOADS
 from pybernetes.machinery import owners
-from pybernetes.testing.scenes import NOW, Scene, ago
+from tests.support.scenes import NOW, Scene, ago
 
 NAMES = ["a", "b"]
 TIMES = [ago(0), ago(30), ago(9000), "0001-01-01T00:00:00Z", "9999-12-31T23:59:59Z"]

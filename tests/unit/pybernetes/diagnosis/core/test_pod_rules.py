@@ -4,7 +4,7 @@ import pytest
 
 from pybernetes.diagnosis.core.findings import LogRequest
 from pybernetes.machinery.host_restrictions import APPARMOR, Restriction, format_waiting
-from pybernetes.testing.scenes import Scene, ago, brief, condition, crashing, exited, held, running
+from tests.support.scenes import Scene, ago, brief, condition, crashing, exited, held, running
 
 PROBE = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 2, "failureThreshold": 3}
 NO_CPU = "0/3 nodes are available: 1 node(s) had untolerated taint(s), 2 Insufficient cpu."

@@ -3,7 +3,7 @@
 import pytest
 
 from pybernetes.diagnosis.core.services import PODS_SAMPLED
-from pybernetes.testing.scenes import Scene, ago, brief, crashing, exited, running
+from tests.support.scenes import Scene, ago, brief, crashing, exited, running
 
 PROBE = {"tcpSocket": {"port": 8080}, "periodSeconds": 2, "failureThreshold": 3}
 SLOW = PROBE | {"failureThreshold": 600}

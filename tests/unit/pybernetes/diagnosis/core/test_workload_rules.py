@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 
 from pybernetes.diagnosis.core.snapshot import SyncError
-from pybernetes.testing.scenes import NOW, Scene, ago, brief, condition, crashing, exited, held
+from tests.support.scenes import NOW, Scene, ago, brief, condition, crashing, exited, held
 
 QUOTA = 'pods "web-1-x" is forbidden: exceeded quota: budget, requested: pods=1, used: pods=2'
 UNREACHABLE = 'Internal error occurred: failed calling webhook "a.io": connection refused'

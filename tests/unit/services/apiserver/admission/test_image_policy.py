@@ -8,8 +8,8 @@ import yaml
 from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.admission.image_policy import ImagePolicyWebhook
-from pybernetes.testing.admission import refusal
-from pybernetes.testing.webhook_server import WebhookServer
+from tests.support.admission import refusal
+from tests.support.webhook_server import WebhookServer
 
 
 def configuration(directory: Path, server: WebhookServer, **others: object) -> Json:

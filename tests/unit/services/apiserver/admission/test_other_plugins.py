@@ -21,7 +21,7 @@ from pybernetes.services.apiserver.admission.networking import (
 )
 from pybernetes.services.apiserver.admission.selection import enabled_plugins
 from pybernetes.services.apiserver.admission.settings import read_configurations
-from pybernetes.testing.admission import Objects, admitted, refusal
+from tests.support.admission import Objects, admitted, refusal
 
 INGRESS = ("Ingress", "networking.k8s.io/v1")
 

@@ -20,7 +20,7 @@ from pybernetes.services.apiserver.admission.tolerations import (
     ExtendedResourceToleration,
     PodTolerationRestriction,
 )
-from pybernetes.testing.admission import Objects, admitted, refusal
+from tests.support.admission import Objects, admitted, refusal
 
 REFUSED = 'pods "web" is forbidden: '
 ZONE = "topology.kubernetes.io/zone"

@@ -8,7 +8,7 @@ from pybernetes.component.clock import FakeClock
 from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver import request_notes
 from pybernetes.services.apiserver.admission.pod_security import PodSecurity
-from pybernetes.testing.admission import Objects, asked, refusal
+from tests.support.admission import Objects, asked, refusal
 
 PREFIX = "pod-security.kubernetes.io/"
 BAD: Json = {"hostPID": True, "containers": [{"name": "a", "image": "x"}]}

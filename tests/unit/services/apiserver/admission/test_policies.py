@@ -16,7 +16,7 @@ from pybernetes.services.apiserver.admission.policies import (
 from pybernetes.services.apiserver.admission.policy_settings import PolicySettings
 from pybernetes.services.apiserver.auth.authz import Authorizers
 from pybernetes.services.apiserver.served_resources import ServedResources
-from pybernetes.testing.admission import Objects, asked
+from tests.support.admission import Objects, asked
 
 GROUP = "admissionregistration.k8s.io/v1"
 RULE = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["configmaps"]}

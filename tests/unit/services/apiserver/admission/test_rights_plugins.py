@@ -24,8 +24,8 @@ from pybernetes.services.apiserver.core.auth import grants
 from pybernetes.services.apiserver.core.auth.grants import Access, Verdict
 from pybernetes.services.apiserver.core.resource import Requester
 from pybernetes.services.apiserver.served_resources import ServedResources
-from pybernetes.testing.admission import asked
-from pybernetes.testing.certificate_requests import request_tree
+from tests.support.admission import asked
+from tests.support.certificate_requests import request_tree
 
 BOB = User("bob", ("dev",))
 REQUEST = ("CertificateSigningRequest", "certificates.k8s.io/v1")

@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.services.apiserver.core.resources import endpointslices, pods, service_rules
 from pybernetes.services.apiserver.core.warnings import object_warnings
 from pybernetes.services.apiserver.core.writing import convert, meta
-from pybernetes.testing.writes import (
+from tests.support.writes import (
     CONTAINER,
     NOW,
     create,

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from pybernetes.testing.writes import create, refused, refused_update, update
+from tests.support.writes import create, refused, refused_update, update
 
 TAINT = {"key": "a", "value": "b", "effect": "NoSchedule"}
 KINDS = '"ContainerResource", "External", "Object", "Pods", "Resource"'

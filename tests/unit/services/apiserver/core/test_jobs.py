@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from pybernetes.testing.writes import create, pod_template, refused, refused_update, update
+from tests.support.writes import create, pod_template, refused, refused_update, update
 
 TEMPLATE = pod_template(restartPolicy="Never")
 INDEXED = {"completionMode": "Indexed", "completions": 3}

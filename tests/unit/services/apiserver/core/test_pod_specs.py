@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from pybernetes.testing.writes import CONTAINER, create, pod_template, refused
+from tests.support.writes import CONTAINER, create, pod_template, refused
 
 NOT_AN_IP = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 SAME_PORT = "must match `containerPort` when `hostNetwork` is true"

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from pybernetes.testing.writes import create, pod_template, refused_update, update
+from tests.support.writes import create, pod_template, refused_update, update
 
 RESOURCES = {"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "500m"}}
 MAIN = {"name": "main", "image": "a", "resources": RESOURCES}

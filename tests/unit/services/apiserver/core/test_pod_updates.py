@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from pybernetes.testing.writes import CONTAINER, create, pod_template, refused_update, update
+from tests.support.writes import CONTAINER, create, pod_template, refused_update, update
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 OTHER = "spec: Forbidden: pod updates may not change fields other than"

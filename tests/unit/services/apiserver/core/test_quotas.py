@@ -3,7 +3,7 @@
 from typing import Any
 
 from pybernetes.services.apiserver.core.resources.quotas import LimitRanges, ResourceQuotas
-from pybernetes.testing.writes import said
+from tests.support.writes import said
 
 QUOTAS, LIMITS = ResourceQuotas(), LimitRanges()
 

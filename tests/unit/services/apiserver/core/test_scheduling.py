@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.writes import create, pod_template, refused
+from tests.support.writes import create, pod_template, refused
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from pybernetes.testing.writes import create, refused, refused_update, update
+from tests.support.writes import create, refused, refused_update, update
 
 SPEC = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
 BALANCED_ONLY = "may only be used when `type` is 'LoadBalancer'"

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pybernetes.machinery.resource import Json
-from pybernetes.testing.writes import create, refused, refused_update, update
+from tests.support.writes import create, refused, refused_update, update
 
 ONE = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 VOLUME = {

@@ -11,7 +11,7 @@ from pybernetes.services.apiserver.core import strategies
 from pybernetes.services.apiserver.core.resource import Context
 from pybernetes.services.apiserver.core.resources import pods, services
 from pybernetes.services.apiserver.core.writing import convert, validation
-from pybernetes.testing.writes import CONTAINER, NOW, create, pod_template, update
+from tests.support.writes import CONTAINER, NOW, create, pod_template, update
 
 Tree = dict[str, Any]
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing.writes import pod_template, refused
+from tests.support.writes import pod_template, refused
 
 V = "spec.volumes[0]"
 NO_CLIMBING = "must not contain '..'"

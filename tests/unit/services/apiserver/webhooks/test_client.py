@@ -21,7 +21,7 @@ from pybernetes.services.apiserver.storage import paths
 from pybernetes.services.apiserver.webhooks.calls import SERVICES
 from pybernetes.services.apiserver.webhooks.client import Webhooks
 from pybernetes.testing.ports import free_port
-from pybernetes.testing.webhook_server import WebhookServer
+from tests.support.webhook_server import WebhookServer
 
 
 @pytest.fixture(scope="module")

@@ -15,7 +15,7 @@ from pybernetes.schema.types import Type
 from pybernetes.schema.wire_parts import varint
 from pybernetes.services.apiserver.wire import protobuf
 from pybernetes.services.apiserver.wire.decode import FieldValidation, decode, options_of, parse
-from pybernetes.testing.random_trees import tree_of as tree_of_type
+from tests.support.random_trees import tree_of as tree_of_type
 
 SCHEME = schemes.load()
 WARN = FieldValidation.WARN

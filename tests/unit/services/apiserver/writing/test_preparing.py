@@ -13,7 +13,7 @@ from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
 from pybernetes.services.apiserver.writing.preparing import Options, Preparer
 from pybernetes.services.apiserver.writing.transact import Decision, Leave, Store
-from pybernetes.testing.writes import CONTAINER, create, pod_template
+from tests.support.writes import CONTAINER, create, pod_template
 
 
 def replaced(old: Json, change: Callable[[Json], Any], subresource: str = "") -> Decision:

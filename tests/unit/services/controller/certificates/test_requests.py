@@ -15,7 +15,7 @@ from pybernetes.component.clock import FakeClock
 from pybernetes.machinery import signers
 from pybernetes.services.controller.core.actions import Action, Delete, Patch, RecheckAt
 from pybernetes.services.controller.core.certificates import approval, cleaning, requests, signing
-from pybernetes.testing.certificate_requests import private_key, request_tree
+from tests.support.certificate_requests import private_key, request_tree
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 NODE = ("digital signature", "client auth")

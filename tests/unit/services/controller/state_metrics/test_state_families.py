@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from pybernetes.services.controller.core.state_metrics.catalogue import TABLES
 from pybernetes.services.controller.core.state_metrics.exposition import CHUNK_STEPS, render
 from pybernetes.services.controller.core.state_metrics.pods import PODS
-from pybernetes.testing import builders
+from tests.support import builders
 
 DOCUMENT = Path(__file__).parents[5] / "docs" / "state-metrics.md"
 BY_KIND = {table.kind.resource.kind: table for table in TABLES}

@@ -13,8 +13,8 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.services.controller import state_metrics
 from pybernetes.services.controller.app import LEASE, start
 from pybernetes.services.controller.config import Config
-from pybernetes.testing.objects import FakeObjects
 from pybernetes.testing.ports import free_port
+from tests.support.objects import FakeObjects
 
 WAIT_S = 45
 NODE = 'kube_node_spec_unschedulable{node="n"} 0\n'

@@ -14,7 +14,7 @@ from pybernetes.services.proxy.core.routes.addresses import Published, service_n
 from pybernetes.services.proxy.core.routes.objects import CONTROLLER, GROUP, Object
 from pybernetes.services.proxy.core.routes.references import REGEXES_MAX, TlsSecret
 from pybernetes.services.proxy.core.routes.rules import compile_route
-from pybernetes.testing.routes import FakeCluster, gateway_object
+from tests.support.routes import FakeCluster, gateway_object
 
 CERTIFICATE = Certificate(chain=b"chain", key=b"key")
 HTTP = {"name": "http", "port": 80, "protocol": "HTTP"}

@@ -27,7 +27,7 @@ from pybernetes.services.proxy.core.routes.ingress import (
     missing_class,
 )
 from pybernetes.services.proxy.core.routes.references import REGEXES_MAX, TlsSecret
-from pybernetes.testing.routes import FakeCluster, ingress, ingress_path
+from tests.support.routes import FakeCluster, ingress, ingress_path
 
 DEFAULT, OLD, NEW = (Certificate(chain=each, key=b"") for each in (b"default", b"old", b"new"))
 CLUSTER = FakeCluster(secrets={"shop/old": TlsSecret(OLD), "shop/new": TlsSecret(NEW)})

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.testing import writes
+from tests.support import writes
 
 Tree = dict[str, Any]
 

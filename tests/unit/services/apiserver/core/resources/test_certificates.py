@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pybernetes.cluster.pki import issuer
-from pybernetes.testing.sample_kinds import certificate_request
+from tests.support.sample_kinds import certificate_request
 
 from .conftest import Judge
 

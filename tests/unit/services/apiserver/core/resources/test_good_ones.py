@@ -6,8 +6,8 @@ from pybernetes.schema import scheme
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.services.apiserver.core import strategies
 from pybernetes.services.apiserver.core.tables import table
-from pybernetes.testing.api_fuzz.templates import template
-from pybernetes.testing.writes import NOW
+from tests.support.api_fuzz.templates import template
+from tests.support.writes import NOW
 
 from .conftest import Judge
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pybernetes.services.apiserver.core import strategies
-from pybernetes.testing.writes import create, refused
+from tests.support.writes import create, refused
 
 VERSION = "autoscaling.k8s.io/v1"
 TARGET = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}

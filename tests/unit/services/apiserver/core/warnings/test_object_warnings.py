@@ -6,7 +6,7 @@ import pytest
 
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.services.apiserver.core.warnings import object_warnings
-from pybernetes.testing.writes import create, pod_template, update
+from tests.support.writes import create, pod_template, update
 
 GROUPS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "Job": "batch/v1"}
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"

@@ -1,4 +1,0 @@
-"""An API fuzzer for a live API server, driven by the server's OpenAPI document.
-
-`python -m pybernetes.testing.api_fuzz --seconds 600 --seed 3` runs them for long.
-"""

@@ -1,0 +1,137 @@
+"""One user's requests to a live API server, over a persistent connection.
+
+Source: Kubernetes API conventions, "HTTP status codes", "Warnings"
+"""
+
+from dataclasses import field
+from http.client import HTTPConnection
+from typing import Any
+
+import orjson
+
+from pybernetes.machinery.dataclass import dataclass
+from tests.support.apiserver_process import ADMIN, ApiServerProcess, is_over
+
+JSON = "application/json"
+MERGE = "application/merge-patch+json"
+STRATEGIC = "application/strategic-merge-patch+json"
+JSON_PATCH = "application/json-patch+json"
+APPLY = "application/apply-patch+yaml"
+
+JUDGED = {"apiservices": "Available", "customresourcedefinitions": "Established"}
+"""Kinds that the API server looks after itself, and what it says of their objects."""
+
+
+@dataclass(frozen=True)
+class Answer:
+    """What the server said to one request."""
+
+    status: int
+    body: Any
+    warnings: tuple[str, ...]
+    content_type: str
+
+    @property
+    def causes(self) -> list[tuple[str, str, str]]:
+        """The field, the reason and the text of every complaint."""
+        found = self.body.get("details", {}).get("causes", [])
+        return [(each.get("field", ""), each["reason"], each["message"]) for each in found]
+
+
+@dataclass
+class ApiSession:
+    """Requests by one user; those that must succeed have methods of their own."""
+
+    server: ApiServerProcess
+    user: str | None = ADMIN
+    headers: dict[str, str] = field(default_factory=dict)
+    _connection: HTTPConnection | None = None
+
+    def ask(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        *,
+        content_type: str = JSON,
+        accept: str = JSON,
+    ) -> Answer:
+        """Send one request; the answer may be a refusal."""
+        if self._connection is not None and is_over(self._connection):
+            self.close()
+        if self._connection is None:
+            self._connection = self.server.connect(self.user)
+        raw = body if isinstance(body, bytes) or body is None else orjson.dumps(body)
+        headers = {"Content-Type": content_type, "Accept": accept, **self.headers}
+        self._connection.request(method, path, raw, headers)
+        response = self._connection.getresponse()
+        text = response.read()
+        found = response.getheader("content-type") or ""
+        is_json = "json" in found.split(";")[0] and bool(text)
+        warnings = tuple(_warning(each) for each in response.headers.get_all("warning") or ())
+        parsed = orjson.loads(text) if is_json else text.decode()
+        return Answer(response.status, parsed, warnings, found)
+
+    def get(self, path: str, accept: str = JSON) -> Any:
+        """Read what must be there."""
+        return self._granted("GET", path, accept=accept)
+
+    def post(self, path: str, body: Any) -> Any:
+        """Create what must be accepted; return it as it stays."""
+        made = self._granted("POST", path, body)
+        is_judged = path.rpartition("/")[2] in JUDGED  # what is dry has a query
+        return self.judged(f"{path}/{made['metadata']['name']}") if is_judged else made
+
+    def judged(self, path: str) -> Any:
+        """Return an object; of some kinds once the server has written its status by itself."""
+        wanted = JUDGED.get(path.split("/")[-2])
+        while True:
+            found = self.get(path)
+            conditions = found.get("status", {}).get("conditions", ()) if wanted else ()
+            if wanted is None or any(each["type"] == wanted for each in conditions):
+                return found
+
+    def put(self, path: str, body: Any) -> Any:
+        """Replace what must be accepted."""
+        return self._granted("PUT", path, body)
+
+    def patch(self, path: str, body: Any, content_type: str = MERGE) -> Any:
+        """Patch what must be accepted."""
+        return self._granted("PATCH", path, body, content_type=content_type)
+
+    def delete(self, path: str, body: Any = None) -> Any:
+        """Delete what must be there."""
+        return self._granted("DELETE", path, body)
+
+    def refused(self, status: int, method: str, path: str, body: Any = None, **media: str) -> Any:
+        """Ask for what must be refused with a status; return the Status object."""
+        answer = self.ask(method, path, body, **media)
+        assert answer.status == status, (method, path, answer)
+        return answer.body
+
+    def close(self) -> None:
+        """End the connection."""
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+
+    def _granted(self, method: str, path: str, body: Any = None, **media: str) -> Any:
+        answer = self.ask(method, path, body, **media)
+        assert answer.status in (200, 201, 202), (method, path, answer)
+        return answer.body
+
+
+def version_of(obj: Any) -> int:
+    """Return the version of an object, or of a list."""
+    return int(obj["metadata"]["resourceVersion"])
+
+
+def names_of(page: Any) -> list[str]:
+    """Return the names of a list's items, in their order."""
+    return [item["metadata"]["name"] for item in page["items"]]
+
+
+def _warning(header: str) -> str:
+    """Return the text of a Warning header: `299 - "text"`."""
+    text: str = orjson.loads(header.split(" ", 2)[2])
+    return text

@@ -1,0 +1,130 @@
+"""Run chaos seeds one after the other; keep the logs of each that fails."""
+
+import argparse
+import shutil
+import signal
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.component import crashes
+from pybernetes.operations.chaos.report import format_table
+from pybernetes.operations.chaos.schedule import DISK, KILL
+from pybernetes.operations.faults import SUPERVISOR
+from pybernetes.testing.robustness.__main__ import parse_seeds
+from tests.support.requirements import remedy, unmet
+
+from .check import CHECKERS, violations
+from .run import Plan, Result, run
+
+SHOWN_MAX = 5
+"""Violations of one invariant."""
+
+
+def main() -> int:
+    """Return 0 if nothing crashed and all invariants held or, with --plant, the bug was found."""
+    arguments = _parser().parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cluster is removed
+    results, failed = [], []
+    planted = (arguments.plant,) if arguments.plant else ()
+    if arguments.runtime == "docker" and (missing := unmet("docker")):
+        _say(f"RUNTIME=docker needs more: {remedy(missing)}")
+        return 1
+    for seed in arguments.seeds:
+        plan = Plan(
+            seed,
+            arguments.seconds,
+            arguments.runtime,
+            planted=planted,
+            transport=arguments.transport,
+        )
+        note = "" if DISK in plan.kinds else " (not root: the disk is not filled)"
+        _say(f"Seed {seed}: 3 stores, 2 nodes, {plan.seconds:g} s of faults{note}")
+        directory = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-"))
+        try:
+            with crashes.collecting() as reports:
+                results.append(result := run(plan, directory, _say))
+                crashed = reports()
+        except ClusterError as error:
+            _say(f"{error}\nSeed {seed} failed; see {directory}")
+            return 1
+        except KeyboardInterrupt:
+            shutil.rmtree(directory)
+            return 130
+        found = violations(result.history)
+        _say("\n".join((_verdict(result, found), *crashed[:SHOWN_MAX])))
+        if not crashed and ((arguments.plant in found) if planted else not found):
+            shutil.rmtree(directory)
+        else:
+            failed.append(seed)
+            _say(f"Seed {seed} failed. Logs: {directory / 'logs'}")
+    _say("\n" + _summary(results))
+    passed = "The planted bug was found." if planted else "All invariants held."
+    _say(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
+    return bool(failed)
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog=f"python -m {__package__}", description=__doc__)
+    parser.add_argument("--seeds", type=parse_seeds, default="1", help="a number, or first-last")
+    parser.add_argument("--seconds", type=float, default=60, help="of faults, in each run")
+    parser.add_argument("--runtime", choices=("process", "docker"), default="process")
+    parser.add_argument("--transport", choices=("h2", "grpcio"), default="")
+    parser.add_argument(
+        "--plant", choices=("", *CHECKERS), default="", help="a bug that breaks this invariant"
+    )
+    return parser
+
+
+def _verdict(result: Result, found: dict[str, list[str]]) -> str:
+    history = result.history
+    after = "no" if result.converged_s is None else f"after {result.converged_s:.1f} s"
+    lines = [
+        f"  {len(history.writes)} API writes, {len(history.entries)} guestbook entries,"
+        f" {result.jobs} Jobs, {result.rollouts} rollouts; converged: {after}"
+    ]
+    for name, texts in found.items():
+        lines += [f"  {name} is broken: {text}" for text in texts[:SHOWN_MAX]]
+    return "\n".join(lines)
+
+
+def _summary(results: Sequence[Result]) -> str:
+    requests = {
+        "API": [each for result in results for each in result.history.api_requests],
+        "HTTP": [each for result in results for each in result.history.http_requests],
+    }
+    lines = [format_table([each for result in results for each in result.outcomes], requests)]
+    if refused := sorted(each for result in results for each in _refusals_s(result)):
+        lines.append(
+            f"A killed proxy refused connections for {refused[len(refused) // 2]:.2f} s (median),"
+            f" {refused[-1]:.2f} s at most; {len(refused)} kills while the supervisor ran."
+        )
+    if converged := [each.converged_s for each in results if each.converged_s is not None]:
+        lines.append(f"Converged at most {max(converged):.1f} s after the last fault.")
+    return "\n".join(lines)
+
+
+def _refusals_s(result: Result) -> Iterator[float]:
+    """Yield for each kill of a supervised proxy how long it took until a connection succeeded."""
+    unsupervised = [each for each in result.outcomes if each.fault.target == SUPERVISOR]
+    for kill in result.outcomes:
+        if (kill.fault.kind, kill.fault.target) != (KILL, "proxy"):
+            continue
+        later = [each for each in result.history.connects if each.began_s > kill.ended_s]
+        first = next((each for each in later if not each.error), None)
+        if first is not None and not any(
+            each.began_s <= first.began_s and kill.began_s <= each.recovered_s
+            for each in unsupervised
+        ):
+            yield 0.0 if first is later[0] else first.began_s - kill.began_s
+
+
+def _say(text: str) -> None:
+    sys.stdout.write(text + "\n")
+    sys.stdout.flush()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,158 @@
+"""`pybernetes` with planted bugs, one for each invariant: the chaos checkers must find them.
+
+`python -m tests.support.chaos.planted I1,I4 up ...` patches the code before the supervisor
+forks the services from it.
+"""
+
+import sys
+from collections.abc import Callable
+from importlib import import_module
+from inspect import iscoroutinefunction
+from itertools import count
+from typing import Any
+
+from pybernetes.cli import main as cli
+from pybernetes.services.nodeagent.runtime.process.files import PodFiles
+
+Function = Callable[..., Any]
+BUGS: dict[str, tuple[str, Function]] = {}
+"""By invariant: where the bug goes, and what replaces the function there."""
+
+_calls = count()
+
+
+def bug(invariant: str, place: str) -> Callable[[Function], Function]:
+    """Register a replacement for `module:function`; its first argument is the original."""
+
+    def register(replacement: Function) -> Function:
+        BUGS[invariant] = place, replacement
+        return replacement
+
+    return register
+
+
+@bug("I1", "services.apiserver.servicers.objects:ObjectsServicer.Create")
+async def acknowledge_without_storing(create: Function, self: Any, request: Any, call: Any) -> Any:
+    """Every fifth ConfigMap of the load is a dry run."""
+    if b'"write-' in request.object and next(_calls) % 5 == 0:
+        request.options.dry_run = True
+    return await create(self, request, call)
+
+
+@bug("I2", "services.apiserver.reading.watching:Watch.take")
+def drop_events(take: Function, self: Any) -> Any:
+    """Watches of ConfigMaps lose the events of every third revision."""
+    events = take(self)
+    if self.resource.plural != "configmaps":
+        return events
+    return [each for each in events if not hasattr(each, "entry") or each.entry.revision % 3]
+
+
+@bug("I3", "services.store.store:Store.leader_id")
+def everybody_leads(leader_id: Function, self: Any) -> Any:
+    """Each member takes itself for the leader."""
+    return leader_id(self) and self.header().member_id
+
+
+@bug("I4", "services.store.core.mvcc:Mvcc.put")
+def move_finished_pods(put: Function, self: Any, key: bytes, value: bytes, lease: int = 0) -> Any:
+    """A pod that has succeeded is stored with another node."""
+    if b'"phase":"Succeeded"' in value:
+        value = value.replace(b'"nodeName":"node-1"', b'"nodeName":"node-2"')
+    return put(self, key, value, lease)
+
+
+@bug("I5", "services.nodeagent.runtime.process.runtime:ProcessRuntime._start")
+async def start_twice(start: Function, self: Any, uid: str, run: Any) -> None:
+    """The node starts the containers of the StatefulSet twice."""
+    await start(self, uid, run)
+    if "members-" in str(run.spec()):
+        pod = PodFiles(run.path.parents[2])
+        await start(self, uid, pod.new_run("witness", int(run.path.name) + 1, run.spec()))
+
+
+@bug("I6", "services.apiserver.servicers.objects:ObjectsServicer.Delete")
+async def delete_without_grace(delete: Function, self: Any, request: Any, call: Any) -> Any:
+    """A StatefulSet's pod is gone from the API before its container has stopped."""
+    if request.ref.name.startswith("members-"):
+        request.options = b'{"gracePeriodSeconds": 0}'
+    return await delete(self, request, call)
+
+
+@bug("I7", "services.controller.core.garbage.garbage:reconcile")
+def collect_nothing(_reconcile: Function, _seen: Any) -> Any:
+    """The garbage collector does nothing."""
+    return iter(())
+
+
+@bug("I8", "services.controller.core.workloads.deployment:reconcile")
+def stop_rolling_out(reconcile: Function, seen: Any) -> Any:
+    """The Deployment controller ignores all changes after the first."""
+    return reconcile(seen) if seen.owner.metadata.generation <= 2 else iter(())
+
+
+@bug("I9", "services.proxy.core.endpoints:is_ready")
+def ignore_readiness(_is_ready: Function, _conditions: Any) -> bool:
+    """The proxy takes every endpoint for ready."""
+    return True
+
+
+@bug("I10", "services.store.core.mvcc:Mvcc.put")
+def diverge(put: Function, self: Any, key: bytes, value: bytes, lease: int = 0) -> Any:
+    """One member stores other bytes for the load's ConfigMaps."""
+    if "--name=store-3" in sys.argv and b"/write-" in key:
+        value = value.replace(b'"payload"', b'"PAYLOAD"')
+    return put(self, key, value, lease)
+
+
+@bug("I11", "services.controller.core.batch.job:_pending")
+def repeat_an_index(pending: Function, job: Any, busy: Any, counts: Any, missing: int) -> Any:
+    """The Job controller once starts index 0 again after it has succeeded."""
+    if any(first == 0 for first, _ in counts.completed_indexes) and next(_calls) == 0:
+        return iter((0,))
+    return pending(job, busy, counts, missing)
+
+
+@bug("I12", "services.store.core.mvcc:Mvcc.put")
+def revive_pods(put: Function, self: Any, key: bytes, value: bytes, lease: int = 0) -> Any:
+    """A Job's pod that has succeeded turns Failed when its finalizer is removed."""
+    if b"/pods/" in key and b'"finalizers"' not in value:
+        value = value.replace(b'"phase":"Succeeded"', b'"phase":"Failed"')
+    return put(self, key, value, lease)
+
+
+@bug("I13", "cluster.cleaning:clean")
+def leave_pods_running(_clean: Function, *_arguments: Any) -> None:
+    """`down` stops the services only."""
+
+
+def plant(invariant: str) -> None:
+    """Replace the function that a bug names."""
+    place, replacement = BUGS[invariant]
+    module, _, path = place.partition(":")
+    *classes, name = path.split(".")
+    owner: Any = import_module(f"pybernetes.{module}")
+    for each in classes:
+        owner = getattr(owner, each)
+    setattr(owner, name, _bound(replacement, getattr(owner, name)))
+
+
+def _bound(replacement: Function, original: Function) -> Function:
+    async def coroutine(*arguments: Any, **named: Any) -> Any:
+        return await replacement(original, *arguments, **named)
+
+    def function(*arguments: Any) -> Any:
+        return replacement(original, *arguments)
+
+    return coroutine if iscoroutinefunction(replacement) else function
+
+
+def main() -> int:
+    """Plant the bugs that the first argument names, and run `pybernetes` with the others."""
+    for chosen in sys.argv[1].split(","):
+        plant(chosen)
+    return cli.main(sys.argv[2:])
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,183 @@
+"""One chaos run: a new cluster, load, faults, convergence, `down`, and the checks."""
+
+import asyncio
+import os
+import shutil
+import sys
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from contextlib import AsyncExitStack, ExitStack, suppress
+from dataclasses import field, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from pybernetes.client.connect import connect
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Resource
+from pybernetes.operations import faults
+from pybernetes.operations.chaos.injector import Injector
+from pybernetes.operations.chaos.load import session
+from pybernetes.operations.chaos.report import Outcome
+from pybernetes.operations.chaos.schedule import DISK, KINDS, schedule
+from tests.support.local_cluster import LocalCluster
+from tests.support.python_image import ensure_python_image
+from tests.support.small_disk import small_disk
+from tests.support.traces import interfaces, traces
+
+from . import check, workload
+from .history import History, State
+from .load import NAMESPACE, Load
+from .observer import Observer
+
+WARM_UP_S = 120.0
+JOB_BACKOFF_S = 170.0
+"""Enough for an index that has failed five times in a row."""
+POLL_S = 0.25
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """What to run."""
+
+    seed: int = 1
+    seconds: float = 60.0
+    runtime: str = "process"
+    converge_s: float = 15.0
+    """How long the cluster may take to converge after the last fault."""
+    planted: tuple[str, ...] = ()
+    """Bugs to plant in the cluster's code, each named after the invariant that it breaks."""
+    transport: str = ""
+    """Empty: what `up` chooses."""
+
+    @property
+    def command(self) -> tuple[str, ...]:
+        """How to run `pybernetes`."""
+        if not self.planted:
+            return faults.PYBERNETES
+        return sys.executable, "-m", f"{__package__}.planted", ",".join(self.planted)
+
+    @property
+    def kinds(self) -> list[str]:
+        """The faults that this user can inject: only root can mount a disk to fill."""
+        return [kind for kind in KINDS if kind != DISK or os.geteuid() == 0]
+
+
+@dataclass(slots=True)
+class Result:
+    """What came of a run."""
+
+    history: History = field(default_factory=History)
+    outcomes: list[Outcome] = field(default_factory=list)
+    converged_s: float | None = None
+    """Seconds from the last fault; None if it did not converge in time."""
+    jobs: int = 0
+    rollouts: int = 0
+
+
+def run(plan: Plan, directory: Path, say: Callable[[str], None]) -> Result:
+    """Run in an empty directory, which holds the cluster's logs afterwards. Raises ClusterError."""
+    result, disk, witness = Result(), directory / "disk", directory / "witness"
+    witness.mkdir()
+    if plan.runtime == "docker":
+        ensure_python_image()
+    cluster = LocalCluster(
+        disk / "cluster", stores=3, nodes=2, runtime=plan.runtime, transport=plan.transport
+    )
+    where = f"--data-dir={cluster.data_dir}"
+    with ExitStack() as held:
+        if DISK in plan.kinds:
+            held.enter_context(small_disk(disk))
+        up = (*map(str, cluster.up_command[1:]), f"--owner={os.getpid()}")
+        faults.run(*up, command=plan.command)
+        spec = cluster.spec
+        held.callback(faults.run, "down", where, "--purge")
+        held.callback(shutil.copytree, spec.logs, directory / "logs")
+        if not asyncio.run(_drive(plan, spec, witness, result, say)):
+            raise ClusterError(f"no Job or rollout completed in {WARM_UP_S:g} s, before any fault")
+        links = interfaces(spec)
+        faults.run("down", where, command=plan.command)
+        result.history.witnessed = workload.witnessed(witness)
+        result.history.leftovers = [*traces(spec, links), *workload.running_containers(witness)]
+    return result
+
+
+async def _drive(
+    plan: Plan, spec: ClusterSpec, witness: Path, result: Result, say: Callable[[str], None]
+) -> bool:
+    """Fill in the result; return False if the workloads did not run even without faults."""
+    history = result.history
+    async with AsyncExitStack() as held:
+        client = await held.enter_async_context(connect(spec.kubeconfig))
+        http = await held.enter_async_context(session())
+        observer = Observer(spec, client, history, held)
+        load = Load(spec, client, http, witness, history)
+        injector = Injector(spec, say, plan.command)
+        tasks = await held.enter_async_context(asyncio.TaskGroup())
+        await _deploy(client, witness)
+        observing, loading = _start(tasks, observer.loops()), _start(tasks, load.loops())
+        if not await _warm_up(load, history):
+            _cancel([*observing, *loading])
+            return False
+        planned = schedule(plan.seed, plan.seconds, faults.targets(spec), plan.kinds)
+        tasks.create_task(injector.run(planned))
+        await injector.all_ended.wait()
+        ended_s = time.monotonic()
+        _cancel(loading)
+        observe = partial(observer.state, http, load.url, witness)
+        if await _converges(history, observe, plan.converge_s, allows_job_backoff=True):
+            result.converged_s = time.monotonic() - ended_s
+            await _converges(history, observe, JOB_BACKOFF_S, allows_job_backoff=False)
+        _cancel(observing)
+    result.outcomes = injector.outcomes
+    result.jobs, result.rollouts = load.jobs, sum(load.rollouts.values())
+    return True
+
+
+async def _warm_up(load: Load, history: History) -> bool:
+    """Wait for one Job and one rollout of each kind, so that a short run exercises all checkers."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(WARM_UP_S):
+            await load.warmed_up.wait()
+    for requests in (history.api_requests, history.http_requests, history.connects):
+        requests.clear()  # those that failed while the guestbook started do not count
+    return load.warmed_up.is_set()
+
+
+async def _converges(
+    history: History,
+    observe: Callable[[], Awaitable[State]],
+    timeout_s: float,
+    *,
+    allows_job_backoff: bool,
+) -> bool:
+    """Observe until all eventual invariants hold; say whether that was in time."""
+    deadline_s = time.monotonic() + timeout_s
+    while True:
+        history.last = replace(await observe(), allows_job_backoff=allows_job_backoff)
+        if not check.violations(history, check.EVENTUAL):
+            return True
+        if time.monotonic() >= deadline_s:
+            return False
+        await asyncio.sleep(POLL_S)
+
+
+async def _deploy(client: ObjectsClient, witness: Path) -> None:
+    known: dict[tuple[str, str], Resource] = {
+        (resource.api_version, resource.kind): resource for resource, _ in await client.discover()
+    }
+    for each in workload.manifests(witness):
+        await client.create_raw(known[each["apiVersion"], each["kind"]], each, NAMESPACE)
+
+
+def _start(
+    tasks: asyncio.TaskGroup, loops: Iterable[Coroutine[Any, Any, None]]
+) -> list[asyncio.Task[None]]:
+    return [tasks.create_task(each) for each in loops]
+
+
+def _cancel(tasks: Sequence[asyncio.Task[None]]) -> None:
+    for each in tasks:
+        each.cancel()

@@ -1,0 +1,130 @@
+"""What runs in a chaos cluster: the guestbook, a pod that is never ready, and witness containers.
+
+Witnesses are the containers of a StatefulSet and of Jobs. They lock files in a directory of the
+host, so the kernel, not the cluster, says which of them run, and whether one runs twice.
+"""
+
+import copy
+import os
+from pathlib import Path
+
+import yaml
+
+from pybernetes.machinery.resource import Json
+from tests.support.python_image import IMAGE
+
+GUESTBOOK = Path(__file__).parents[3] / "examples" / "guestbook.yaml"
+NEVER_READY = "never-ready"
+"""The name of a Deployment behind the guestbook's Service, and the version that it reports."""
+STATEFULSET = "members"
+JOB_INDEXES = 6
+
+WITNESS = """
+import fcntl, os, signal, sys, time
+
+def report(event, subject):
+    with open("/witness/events", "a") as events:
+        events.write(event + " " + subject + "\\n")
+
+def hold(kind, subject):
+    file = open("/witness/" + kind + "." + subject, "a")
+    try:
+        fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError:
+        report(kind + "-twice", subject)
+    return file
+
+held = [hold("container", os.environ["POD_UID"])]
+if sys.argv[1] == "task":
+    report("task", os.environ["POD_UID"])
+    time.sleep(0.3)
+else:
+    held.append(hold("ordinal", os.environ["POD_NAME"]))
+    signal.signal(signal.SIGTERM, lambda *_: (time.sleep(1), sys.exit(0)))
+    time.sleep(3600)
+"""
+
+
+def manifests(witness: Path) -> list[Json]:
+    """Return all objects except the Jobs."""
+    guestbook: list[Json] = list(yaml.safe_load_all(GUESTBOOK.read_text()))
+    web = next(each for each in guestbook if each["kind"] == "Deployment")
+    members = {
+        "apiVersion": "apps/v1",
+        "kind": "StatefulSet",
+        "metadata": {"name": STATEFULSET},
+        "spec": {
+            "replicas": 2,
+            "podManagementPolicy": "Parallel",
+            "selector": {"matchLabels": {"app": STATEFULSET}},
+            "template": _template(witness, STATEFULSET, "Always"),
+        },
+    }
+    return [*guestbook, _never_ready(web), members]
+
+
+def job(name: str, witness: Path) -> Json:
+    """Return an Indexed Job that replaces a pod only once it has failed."""
+    spec = {
+        "completionMode": "Indexed",
+        "completions": JOB_INDEXES,
+        "parallelism": 3,
+        "podReplacementPolicy": "Failed",
+        "backoffLimitPerIndex": 1_000,
+        "template": _template(witness, "task", "Never"),
+    }
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec}
+
+
+def _never_ready(web: Json) -> Json:
+    copied = copy.deepcopy(web)
+    copied["metadata"] = {"name": NEVER_READY}
+    spec = copied["spec"]
+    spec["replicas"], spec["selector"] = 1, {"matchLabels": {"role": NEVER_READY}}
+    spec["template"]["metadata"]["labels"]["role"] = NEVER_READY
+    (container,) = spec["template"]["spec"]["containers"]
+    container["env"] = [
+        *(each for each in container["env"] if each["name"] != "VERSION"),
+        {"name": "VERSION", "value": NEVER_READY},
+        {"name": "BROKEN", "value": "yes"},
+    ]
+    return copied
+
+
+def _template(witness: Path, role: str, restart_policy: str) -> Json:
+    container = {
+        "name": "witness",
+        "image": IMAGE,
+        "command": ["python3", "-S", "-c", WITNESS, role],
+        "env": [
+            {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
+            for name, path in (("POD_UID", "metadata.uid"), ("POD_NAME", "metadata.name"))
+        ],
+        "volumeMounts": [{"name": "witness", "mountPath": "/witness"}],
+    }
+    spec = {
+        "restartPolicy": restart_policy,
+        "terminationGracePeriodSeconds": 5,
+        "containers": [container],
+        "volumes": [{"name": "witness", "hostPath": {"path": str(witness)}}],
+    }
+    return {"metadata": {"labels": {"app": role}}, "spec": spec}
+
+
+def witnessed(witness: Path) -> list[tuple[str, str]]:
+    """Return what the witnesses have reported."""
+    events = witness / "events"
+    lines = events.read_text().splitlines() if events.exists() else []
+    return [line.partition(" ")[::2] for line in lines]
+
+
+def running_containers(witness: Path) -> set[str]:
+    """Return the pod UIDs of the witnesses that run."""
+    found = set()
+    for path in witness.glob("container.*"):
+        with path.open("rb") as file:
+            try:
+                os.lockf(file.fileno(), os.F_TEST, 0)
+            except (BlockingIOError, PermissionError):
+                found.add(path.suffix[1:])
+    return found

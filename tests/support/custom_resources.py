@@ -1,0 +1,66 @@
+"""CRDs and custom resources for tests."""
+
+import time
+from typing import Any
+
+from pybernetes.machinery import conditions
+from tests.support.apiserver_process import ApiServerProcess
+
+GROUP = "stable.example.com"
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+WAIT_S = 10
+ANYTHING = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+
+
+def version(name: str = "v1", schema: Any = ANYTHING, **more: Any) -> dict[str, Any]:
+    """Return a version that is served; `v1` is the one that is stored."""
+    made = {"name": name, "served": True, "storage": name == "v1"}
+    return {**made, "schema": {"openAPIV3Schema": schema}, **more}
+
+
+def definition(plural: str, *versions: Any, group: str = GROUP, **names: Any) -> dict[str, Any]:
+    """Return a definition; its kind is the plural without its last letter."""
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{plural}.{group}"},
+        "spec": {
+            "group": group,
+            "scope": "Namespaced",
+            "names": {"plural": plural, "kind": plural.title()[:-1], **names},
+            "versions": list(versions) or [version()],
+        },
+    }
+
+
+def resource(
+    kind: str, name: str, api_version: str = "v1", group: str = GROUP, **spec: Any
+) -> dict[str, Any]:
+    """Return an object."""
+    metadata: dict[str, Any] = {"name": name}
+    place = f"{group}/{api_version}"
+    return {"apiVersion": place, "kind": kind, "metadata": metadata, "spec": spec}
+
+
+def condition(server: ApiServerProcess, name: str, wanted: str) -> Any:
+    """Return a condition of a definition once it has it."""
+    deadline = time.monotonic() + WAIT_S
+    found: Any = None
+    while time.monotonic() < deadline:
+        _, found = server.request("GET", f"{DEFINITIONS}/{name}")
+        said = conditions.get(found.get("status", {}).get("conditions"), wanted)
+        if said is not None:
+            return said
+        time.sleep(0.005)  # the server settles it by itself, and tells watchers only
+    raise AssertionError(f"{name} says {found.get('status')}, and nothing of {wanted}")
+
+
+def define(server: ApiServerProcess, plural: str, *versions: Any, **more: Any) -> str:
+    """Have a kind served; return where its objects of the namespace `default` are."""
+    made = definition(plural, *versions, **more)
+    status, answer = server.request("POST", DEFINITIONS, made)
+    assert status == 201, answer
+    said = condition(server, made["metadata"]["name"], "Established")
+    assert said["status"] == "True", said
+    group = made["spec"]["group"]
+    return f"/apis/{group}/v1/namespaces/default/{plural}"

@@ -1,0 +1,114 @@
+"""Runs kube-scheduler against our API server, and reads its reasons from its log."""
+
+import os
+import queue
+import re
+import shutil
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import field
+from pathlib import Path
+
+import yaml
+
+from pybernetes.machinery.dataclass import dataclass
+from tests.support.apiserver_process import ApiServerProcess
+
+VARIABLE = "KUBE_SCHEDULER"
+"""Names the program in the environment."""
+
+ANSWER_S = 30.0
+_FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S+)')
+_SCORED = '"Plugin scored node for pod"'
+_BOUND = '"Successfully bound pod to node"'
+_REFUSED = '"Unable to schedule pod; no fit; waiting"'
+
+
+@dataclass
+class Answer:
+    """What was decided on a pod, and why."""
+
+    node: str = ""
+    """Empty if there is none."""
+    feasible: int = 0
+    scores: dict[str, dict[str, int]] = field(default_factory=dict)
+    """By node, then plugin, weighted; empty when one node was left."""
+    message: str = ""
+    """Why there is no node."""
+
+
+def program() -> str | None:
+    """Return where kube-scheduler is, if it is here."""
+    return shutil.which(os.environ.get(VARIABLE) or "kube-scheduler")
+
+
+class KubeScheduler:
+    """A running kube-scheduler."""
+
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self._lines: queue.SimpleQueue[str] = queue.SimpleQueue()
+        self._process = process
+        self._reader = threading.Thread(target=self._read, daemon=True)
+        self._reader.start()
+
+    def answer(self, pod: str) -> Answer:
+        """Wait until a pod, as namespace/name, is decided on. Raises AssertionError."""
+        found = Answer()
+        while True:
+            try:
+                line = self._lines.get(timeout=ANSWER_S)
+            except queue.Empty:
+                raise AssertionError(f"kube-scheduler says nothing about {pod}") from None
+            if f'pod="{pod}"' not in line:
+                continue
+            said = {key: value.strip('"') for key, value in _FIELD.findall(line)}
+            if _SCORED in line:
+                by_plugin = found.scores.setdefault(said["node"], {})
+                by_plugin[said["plugin"]] = int(said["score"])
+            elif _BOUND in line:
+                found.node, found.feasible = said["node"], int(said["feasibleNodes"])
+                return found
+            elif _REFUSED in line:
+                found.message = said["err"].replace('\\"', '"')
+                return found
+
+    def close(self) -> None:
+        """End it."""
+        self._process.terminate()
+        self._process.wait(10)
+        self._reader.join()
+
+    def _read(self) -> None:
+        assert self._process.stderr is not None
+        with self._process.stderr as lines, suppress(ValueError):
+            for line in lines:
+                self._lines.put(line)
+
+
+@contextmanager
+def running_kube_scheduler(
+    api: ApiServerProcess, path: str, **more: object
+) -> Iterator[KubeScheduler]:
+    """Run it; it looks at every node before it decides. `more` are fields of its configuration."""
+    environment = api.environment()
+    settings = {
+        "apiVersion": "kubescheduler.config.k8s.io/v1",
+        "kind": "KubeSchedulerConfiguration",
+        "leaderElection": {"leaderElect": False},
+        "percentageOfNodesToScore": 100,
+        "clientConnection": {"kubeconfig": environment["KUBECONFIG"], "qps": 1000, "burst": 1000},
+        **more,
+    }
+    file: Path = api.directory / "kube-scheduler.yaml"
+    file.write_text(yaml.safe_dump(settings))
+    command = [path, f"--config={file}", "--secure-port=0", "-v=2", "--vmodule=schedule_one=10"]
+    process = subprocess.Popen(
+        command, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, env=environment, text=True
+    )
+    scheduler = KubeScheduler(process)
+    try:
+        yield scheduler
+    finally:
+        scheduler.close()

@@ -1,0 +1,109 @@
+"""Replays kubectl terminal transcripts against a real server."""
+
+import difflib
+import os
+import re
+import shlex
+import subprocess
+from dataclasses import field
+from pathlib import Path
+
+import yaml
+
+from pybernetes.machinery.dataclass import dataclass
+from tests.support.apiserver_process import ADMIN, COMMAND_S, ApiServerProcess
+
+LOGGED = re.compile(r"^I\d{4} \d\d:.*\n", re.M)
+"""What kubectl tells its developers, when a watch ends amid its opening for example."""
+ANYTHING = "…"
+"""In a transcript: any text, over several lines too."""
+
+
+@dataclass
+class Session:
+    """One user in one namespace and one directory."""
+
+    server: ApiServerProcess
+    directory: Path
+    namespace: str
+    user: str = ADMIN
+    _environment: dict[str, str] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self.directory.mkdir(parents=True, exist_ok=True)
+        self._environment = self.server.environment(self.user)
+        config = yaml.safe_load(Path(self._environment["KUBECONFIG"]).read_text())
+        config["contexts"][0]["context"]["namespace"] = self.namespace
+        path = self.directory / "kubeconfig"
+        path.write_text(yaml.safe_dump(config))
+        self._environment["KUBECONFIG"] = str(path)
+        self._environment["TMPDIR"] = str(self.directory)  # edit leaves copies there
+
+    def write(self, name: str, text: str) -> None:
+        """Leave a file where the commands of the session find it."""
+        path = self.directory / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+
+    def play(self, transcript: str) -> None:
+        """Run each command behind a `$`, and compare what it says with what is written below it.
+
+        A command may begin with settings of its environment. One that fails shows `[exit 1]` in
+        the end. Errors come behind the output. `…` stands for any text; how many blanks stand
+        between words does not matter. Every difference is shown.
+        """
+        wrong = []
+        for command, expected in _exchanges(transcript):
+            actual = self.run(command)
+            if not _matches(expected, actual):
+                lines = difflib.unified_diff(
+                    expected.splitlines(), actual.splitlines(), "written", "said", lineterm=""
+                )
+                wrong.append("\n".join([f"$ {command}", *lines]))
+        assert not wrong, "\n\n".join(wrong)
+
+    def run(self, command: str) -> str:
+        """Run one command line; return all that it says."""
+        words = shlex.split(command)
+        environment = dict(self._environment)
+        while "=" in words[0]:
+            name, _, value = words.pop(0).partition("=")
+            environment[name] = value
+        done = subprocess.run(
+            words,
+            cwd=self.directory,
+            env={**os.environ, **environment},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=COMMAND_S,
+            check=False,
+        )
+        ending = f"\n[exit {done.returncode}]" if done.returncode else ""
+        errors = LOGGED.sub("", done.stderr)
+        parts = [part.rstrip("\n") for part in (done.stdout, errors) if part.strip()]
+        return ("\n".join(parts) + ending).strip("\n")
+
+
+def _exchanges(transcript: str) -> list[tuple[str, str]]:
+    found: list[tuple[str, str]] = []
+    for part in re.split(r"^\$ ", transcript.strip("\n"), flags=re.M)[1:]:
+        command, _, expected = part.partition("\n")
+        found.append((command, expected.strip("\n")))
+    return found
+
+
+def _matches(expected: str, actual: str) -> bool:
+    lines = [_unpadded(line) for line in expected.splitlines()]
+    pattern = re.escape("\n".join(lines)).replace(re.escape(ANYTHING), ".*?")
+    said = "\n".join(_unpadded(line) for line in actual.splitlines())
+    return re.fullmatch(pattern, said, re.S) is not None
+
+
+def _unpadded(line: str) -> str:
+    """A line without what depends on the widths of a table's cells, or on kubectl's version.
+
+    The newer ones say from which namespace something was deleted.
+    """
+    line = re.sub(r"(?<= deleted) from \S+ namespace", "", line)
+    return re.sub(r"(?<=\S) {2,}", "  ", line.rstrip())

@@ -1,0 +1,67 @@
+"""Forms a cluster of lab machines with the commands that a user runs, and gives it an image."""
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+
+from tests.support.image_layers import Entry, busybox, folder, image, layer, link
+from tests.support.python_image import shared_libraries
+
+from .machine import Machine
+
+IMAGE = "busybox:lab"
+"""Pods that name it are not pulled for. Needs Debian's busybox-static."""
+MORE_APPLETS = (
+    *("date", "grep", "head", "hostname", "httpd", "ip", "mkdir", "nc", "nslookup", "ping"),
+    *("tail", "timeout", "wc", "wget"),
+)
+RUNTIME = "--runtime=process"
+READY_TIMEOUT = "--timeout=90s"
+
+
+def form_cluster(
+    control_plane: Sequence[Machine], workers: Sequence[Machine] = (), *up_flags: str
+) -> None:
+    """Run `up` on the first machine and `join` on the others; wait until all nodes are Ready."""
+    first, *others = control_plane
+    first.pybernetes("up", "--multi-machine", f"--api-address={first.address}", RUNTIME, *up_flags)
+    for machine in others:
+        join(machine, first, control_plane=True)
+    for machine in workers:
+        join(machine, first)
+    wait_until_ready(first, *control_plane, *workers)
+
+
+def join(machine: Machine, through: Machine, *flags: str, control_plane: bool = False) -> str:
+    """Join a machine with a new token of a control-plane machine; return what `join` printed."""
+    role = ["--control-plane"] if control_plane else []
+    token = through.pybernetes("token", "create", *role).strip()
+    return machine.pybernetes("join", through.address, f"--token={token}", *role, RUNTIME, *flags)
+
+
+def wait_until_ready(through: Machine, *machines: Machine) -> None:
+    """Wait until the Nodes of these machines exist and are Ready."""
+    nodes = [f"node/{machine.name}" for machine in machines]
+    through.kubectl("wait", *nodes, "--for=create", "--for=condition=Ready", READY_TIMEOUT)
+
+
+def load_busybox(*machines: Machine, programs: Sequence[Path] = ()) -> None:
+    """Load IMAGE on machines that are part of a cluster; `programs` of the host go into /bin."""
+    archive = busybox_archive(programs)
+    for machine in machines:
+        path = machine.directory / "busybox.tar"
+        path.write_bytes(archive)
+        machine.pybernetes("load", path)
+
+
+def busybox_archive(programs: Sequence[Path] = ()) -> bytes:
+    """Return IMAGE as `docker save` writes it."""
+    more = [link(f"bin/{name}", "busybox") for name in MORE_APPLETS]
+    more += [Entry(f"bin/{each.name}", each.read_bytes(), mode=0o755) for each in programs]
+    for library in sorted(shared_libraries(list(programs)) if programs else ()):
+        more.append(Entry(library.lstrip("/"), Path(library).read_bytes(), mode=0o755))
+    layers = {"base.tar": busybox(), "more.tar": layer(folder("tmp", 0o1777), *more)}
+    config = image(*layers.values(), packed=layers.values(), Env=["PATH=/bin"], Cmd=["sh"]).config
+    manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": list(layers)}]
+    files = {**layers, "config.json": config, "manifest.json": json.dumps(manifest).encode()}
+    return layer(*(Entry(name, content) for name, content in files.items()))

@@ -1,0 +1,64 @@
+"""Enters namespaces for a moment, and runs commands whose failure shows their output."""
+
+import ctypes
+import os
+import shlex
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from tests.support.own_network import own_network
+
+COMMAND_TIMEOUT_S = 120.0
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def new_network() -> int:
+    """Return the descriptor of a new network namespace, which ends with its last user."""
+    with own_network():
+        return os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+
+
+@contextmanager
+def entered(namespace: int, kind: str) -> Iterator[None]:
+    """Move this thread into a namespace; `kind` is `net` or `pid_for_children`."""
+    home = os.open(f"/proc/thread-self/ns/{kind}", os.O_RDONLY)
+    try:
+        _setns(namespace)
+        try:
+            yield
+        finally:
+            _setns(home)
+    finally:
+        os.close(home)
+
+
+def _setns(namespace: int) -> None:
+    if _libc.setns(namespace, 0) != 0:
+        raise OSError(ctypes.get_errno(), "setns")
+
+
+def output_of(where: str, done: "subprocess.CompletedProcess[str]") -> str:
+    """Return the standard output of a command. Raises AssertionError if it failed."""
+    __tracebackhide__ = True
+    if done.returncode != 0:
+        command = shlex.join(map(str, done.args))
+        raise AssertionError(
+            f"{where}: `{command}` ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+        )
+    return done.stdout
+
+
+def run_in(network: int, where: str, *command: str, stdin: str = "") -> str:
+    """Run a command of the host in a network namespace. Raises AssertionError if it fails."""
+    with entered(network, "net"):
+        done = subprocess.run(
+            command,
+            input=stdin,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=COMMAND_TIMEOUT_S,
+        )
+    return output_of(where, done)

@@ -1,0 +1,127 @@
+"""An in-process node agent with an in-memory API server, for pod lifecycle tests."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from pybernetes.api.core_v1 import ContainerStateTerminated, Event, Node, Pod
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.ids import SystemIds
+from pybernetes.component.run import serve
+from pybernetes.machinery.errors import NotFound
+from pybernetes.machinery.resource import Json
+from pybernetes.services.nodeagent.app import start
+from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.runtime.choose import cleanup
+from pybernetes.testing.ports import free_port
+
+from . import one_node
+from .builders import pod_tree
+from .object_store import Where
+from .objects import FakeObjects
+
+IMAGE = "python:3.11-slim"
+WITHIN_S = 30.0
+SLEEP = "trap exit TERM; sleep 1000 & wait"
+"""Runs until it is told to end."""
+
+
+class PodBench:
+    """One node, and what its agent tells of its pods."""
+
+    def __init__(self, api: FakeObjects, config: Config) -> None:
+        self.api = api
+        self.config = config
+
+    def run(self, name: str, script: str = "", /, containers: Any = None, **spec: Any) -> None:
+        """Create a pod: of one container that runs a shell's script, or of those given."""
+        mains = containers or [container("main", script)]
+        settings: Json = {"restartPolicy": "Never", "terminationGracePeriodSeconds": 5} | spec
+        node = self.config.node_name
+        self.api.put(Pod, pod_tree(name, node=node, containers=mains, **settings))
+
+    def pod(self, name: str) -> Pod:
+        """Return a pod as the API server knows it."""
+        return self.api.get(Pod, name, "default")
+
+    def change(self, name: str, patch: Json) -> None:
+        """Change a pod's spec, or its status, as others than its node do."""
+        where = Where("", "pods", "default", name)
+        self.api.store.patch(where, patch, "strategic", "status" if "status" in patch else "")
+
+    def delete(self, name: str, grace_s: int | None = None) -> None:
+        """Ask for a pod's end."""
+        options = {} if grace_s is None else {"gracePeriodSeconds": grace_s}
+        self.api.store.delete(Where("", "pods", "default", name), options)
+
+    async def until(self, wanted: Callable[[], Any]) -> None:
+        """Wait until something is true of what the API server knows."""
+        changed = asyncio.Event()
+        self.api.watchers.add(changed)
+        try:
+            async with asyncio.timeout(WITHIN_S):
+                while not wanted():
+                    changed.clear()
+                    await changed.wait()
+        except TimeoutError:
+            statuses = {each.metadata.name: each.status for each in self.api.list(Pod)}
+            said = [(each.reason, each.message) for each in self.api.list(Event)]
+            raise AssertionError(f"it did not come true: {statuses}, {said}") from None
+        finally:
+            self.api.watchers.discard(changed)
+
+    async def ended(self, name: str, container: str = "main") -> ContainerStateTerminated:
+        """Return how a pod's container ended, once the pod is over."""
+        await self.until(lambda: self.pod(name).status.phase in ("Succeeded", "Failed"))
+        status = self.pod(name).status
+        for each in (*status.init_container_statuses, *status.container_statuses):
+            if each.name == container and each.state.terminated is not None:
+                return each.state.terminated
+        raise AssertionError(f"{container} did not end: {status}")
+
+    async def gone(self, name: str) -> None:
+        """Wait until a pod is not there any more."""
+
+        def is_gone() -> bool:
+            try:
+                self.pod(name)
+            except NotFound:
+                return True
+            return False
+
+        await self.until(is_gone)
+
+    def events(self, name: str) -> list[tuple[str, str]]:
+        """Return reason and message of what was told of a pod."""
+        found = [each for each in self.api.list(Event) if each.involved_object.name == name]
+        return [(each.reason, each.message) for each in found]
+
+
+def container(name: str, script: str, **more: Any) -> Json:
+    """Return a container that runs a shell's script."""
+    return {"name": name, "image": IMAGE, "command": ["sh", "-c", script], **more}
+
+
+@asynccontextmanager
+async def running(directory: Path, network: str, runtime: str) -> AsyncIterator[PodBench]:
+    """Run a node for a block, and clean up what it leaves."""
+    async with FakeObjects(ids=SystemIds()) as api:
+        config = replace(
+            one_node.config(directory, network, runtime),
+            apiserver=api.target,
+            pod_manifest_path=directory / "manifests",
+            listen=f"127.0.0.1:{free_port()}",
+        )
+        stop = asyncio.Event()
+        serving = asyncio.ensure_future(serve(start, config, stop))
+        bench = PodBench(api, config)
+        try:
+            await bench.until(lambda: api.list(Node) and api.list(Node)[0].status.conditions)
+            yield bench
+        finally:
+            stop.set()
+            await serving
+            await cleanup(config, SystemClock())

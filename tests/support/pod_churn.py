@@ -1,0 +1,237 @@
+"""Pods that come and go at every stage of their start, while their node's agent is killed.
+
+    python -m tests.support.pod_churn --pods 3000
+
+Afterwards nothing of them may be left on the machine, and pods that stayed must have reached their
+Service all the time.
+"""
+
+import argparse
+import asyncio
+import os
+import random
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import aclosing, suppress
+from dataclasses import field
+from datetime import datetime
+from pathlib import Path
+
+from pybernetes.api.coordination_v1 import Lease
+from pybernetes.api.core_v1 import Service
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster import plan
+from pybernetes.component import config as configuration
+from pybernetes.component.clock import SystemClock
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+from pybernetes.operations import faults
+from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.node.heartbeat import LEASE_NAMESPACE
+
+from . import one_node
+from .live_pods import CHANGED_S, NAMESPACE, Pods, is_ready, pods_of
+from .local_cluster import LocalCluster, running
+from .python_image import IMAGE, ensure_python_image
+
+NODE = "node-1"
+START_S = 1.5
+"""Pods are deleted at any moment of so long a time; they run after a fraction of it."""
+LEFT_S, LOOK_S = 60.0, 0.5
+SERVER = """
+import socketserver
+class Answer(socketserver.BaseRequestHandler):
+    def handle(self): self.request.sendall(b"here")
+class Server(socketserver.ThreadingTCPServer):
+    allow_reuse_address, daemon_threads, request_queue_size = True, True, 128
+Server(("", 8000), Answer).serve_forever()
+"""
+CALLER = """
+import os, socket, time
+where = os.environ["STEADY_SERVICE_HOST"], 8000
+reached = 0
+while True:
+    try:
+        with socket.create_connection(where, 5) as connection:
+            said = connection.recv(9)
+    except OSError as error:
+        said = error
+    if said == b"here":
+        reached += 1
+        if reached % 100 == 1:
+            print("reached", reached, flush=True)
+    elif reached:  # until then, the server and the proxy are still starting
+        print("lost", repr(said), flush=True)
+    time.sleep(0.01)
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Churn:
+    """How many pods come and go, and how often the agent dies."""
+
+    pods: int
+    at_once: int
+    kill_every_s: float
+    """Counted from the agent's first heartbeat."""
+    seed: int = 1
+
+
+@dataclass(slots=True)
+class Outcome:
+    """What came of it."""
+
+    oom_kill_file: int = 0
+    reached: int = 0
+    """How often the pods that stayed reached their Service."""
+    lost: list[str] = field(default_factory=list)
+    """How they did not."""
+    restarts: int = 0
+    """Of containers of pods that stayed."""
+    left: list[str] = field(default_factory=list)
+    """What there is of pods on the machine, although all are deleted."""
+
+
+async def run(cluster: LocalCluster, churn: Churn) -> Outcome:
+    """Let pods come and go in a cluster of one node that is up; delete all in the end."""
+    outcome, over = Outcome(), asyncio.Event()
+    if cluster.runtime == "docker":
+        await asyncio.to_thread(ensure_python_image)
+    async with pods_of(cluster) as pods, asyncio.TaskGroup() as watching:
+        await _stay(pods)
+        await asyncio.to_thread(_wait_until_reached, cluster)
+        killing = watching.create_task(_kill(cluster, pods, churn, over), name="killing")
+        free = asyncio.Semaphore(churn.at_once)
+        async with asyncio.TaskGroup() as lives:
+            for after_s in _moments(churn):
+                await free.acquire()
+                life = lives.create_task(_come_and_go(pods, after_s))
+                life.add_done_callback(lambda _: free.release())
+        over.set()
+        outcome.oom_kill_file = await killing
+        said = await asyncio.to_thread(cluster.kubectl, "logs", "caller")
+        outcome.lost = [line for line in said.splitlines() if line.startswith("lost")]
+        outcome.reached = int(said[said.rindex("reached") :].split()[1])
+        for pod in pods.informer.list():
+            outcome.restarts += sum(each.restart_count for each in pod.status.container_statuses)
+            await pods.delete(pod.metadata.name)
+    outcome.left = await asyncio.to_thread(_left_in_the_end, node_of(cluster))
+    return outcome
+
+
+def node_of(cluster: LocalCluster) -> Config:
+    """Return the settings of a cluster's first node."""
+    flags = plan.node_flags(cluster.spec, 1)
+    return configuration.parse(Config, "pybernetes-nodeagent", flags, {})
+
+
+def _left_in_the_end(node: Config) -> list[str]:
+    """Return what the agent does not find and remove, however long it looks."""
+    over_at_s = time.monotonic() + LEFT_S
+    while (left := one_node.left(node)) and time.monotonic() < over_at_s:
+        time.sleep(LOOK_S)
+    return left
+
+
+def _moments(churn: Churn) -> Iterator[float]:
+    """Yield how long each pod is let live."""
+    chance = random.Random(churn.seed)
+    for _ in range(churn.pods):
+        yield chance.random() * START_S
+
+
+async def _stay(pods: Pods) -> None:
+    """Start pods that stay, one of which calls the other by its Service."""
+    spec = {"selector": {"app": "steady"}, "ports": [{"port": 8000}]}
+    await pods.client.create(Service, {"metadata": {"name": "steady"}, "spec": spec}, NAMESPACE)
+    for name, program in (("steady", SERVER), ("caller", CALLER)):
+        tree = _pod(["python3", "-c", program])
+        tree["metadata"] = {"name": name, "labels": {"app": name}}
+        await pods.until(await pods.create(tree), is_ready)
+
+
+def _wait_until_reached(cluster: LocalCluster) -> None:
+    with cluster.watch("logs", "--follow", "caller") as lines:
+        lines.until(lambda line: line.startswith("reached"))
+
+
+async def _come_and_go(pods: Pods, after_s: float) -> None:
+    tree = _pod(["sh", "-c", "trap exit TERM; sleep 1000 & wait"])
+    spec = tree["spec"]
+    spec["volumes"] = [*one_node.VOLUMES]
+    spec["initContainers"] = [{"name": "first", "image": IMAGE, "command": ["true"]}]
+    spec["containers"][0]["volumeMounts"] = [
+        {"name": each["name"], "mountPath": f"/{each['name']}"} for each in one_node.VOLUMES
+    ]
+    part = {"name": one_node.VOLUMES[0]["name"], "mountPath": "/part", "subPath": "a/b"}
+    spec["containers"][0]["volumeMounts"].append(part)
+    name = await pods.create(tree)
+    await asyncio.sleep(after_s)
+    await pods.delete(name)
+
+
+async def _kill(cluster: LocalCluster, pods: Pods, churn: Churn, over: asyncio.Event) -> int:
+    """Kill the agent repeatedly; return how often, once it is `over` and an agent runs.
+
+    Each agent gets to send a heartbeat. Otherwise a busy machine would make the node NotReady,
+    which rightly takes its pods out of their Services.
+    """
+    kills = 0
+    while True:
+        with suppress(TimeoutError):
+            await asyncio.wait_for(over.wait(), churn.kill_every_s)
+            return kills
+        await asyncio.to_thread(faults.kill, cluster.spec, NODE)
+        kills += 1
+        await _heartbeat_after(pods.client, SystemClock().now())
+
+
+async def _heartbeat_after(client: ObjectsClient, moment: datetime) -> None:
+    async with asyncio.timeout(CHANGED_S):
+        while True:
+            lease = await client.get(Lease, NODE, LEASE_NAMESPACE)
+            if lease.spec.renew_time is not None and lease.spec.renew_time > moment:
+                return
+            version = lease.metadata.resource_version
+            changes = client.watch(Lease, LEASE_NAMESPACE, resource_version=version)
+            async with aclosing(changes):
+                await anext(changes, None)
+
+
+def _pod(command: list[str]) -> Json:
+    container = {"name": "main", "image": IMAGE, "command": command}
+    return {"metadata": {"generateName": "fleeting-"}, "spec": {"containers": [container]}}
+
+
+def main() -> int:
+    """Run from the command line."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--runtime", default="process")
+    parser.add_argument("--pods", type=int, default=3000)
+    parser.add_argument("--at-once", type=int, default=50)
+    parser.add_argument("--kill-every", type=float, default=20)
+    parser.add_argument("--seed", type=int, default=1)
+    given = parser.parse_args()
+    churn = Churn(
+        pods=given.pods, at_once=given.at_once, kill_every_s=given.kill_every, seed=given.seed
+    )
+    with tempfile.TemporaryDirectory() as scratch:
+        cluster = LocalCluster(Path(scratch) / "cluster", runtime=given.runtime)
+        with running(cluster):
+            began_s = time.monotonic()
+            outcome = asyncio.run(run(cluster, churn))
+            took_s = time.monotonic() - began_s
+    sys.stdout.write(
+        f"{churn.pods} pods came and went in {took_s:.0f} s, {outcome.oom_kill_file} agents were killed;"
+        f" the Service was reached {outcome.reached} times, and not {len(outcome.lost)} times;"
+        f" {outcome.restarts} restarts{os.linesep}"
+    )
+    for line in (*outcome.lost[:20], *outcome.left[:20]):
+        sys.stdout.write(f"  {line}{os.linesep}")
+    return bool(outcome.lost or outcome.left or outcome.restarts)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

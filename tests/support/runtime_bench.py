@@ -1,0 +1,226 @@
+"""A container runtime under test, with node agents that restart on top of it."""
+
+import asyncio
+import os
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import aclosing, asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.ids import SystemIds
+from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.core.pods.observed import Observed, Phase
+from pybernetes.services.nodeagent.runtime.cri import runtime as cri
+from pybernetes.services.nodeagent.runtime.cri.runtime import CriRuntime
+from pybernetes.services.nodeagent.runtime.docker import runtime as docker
+from pybernetes.services.nodeagent.runtime.docker.runtime import DockerRuntime
+from pybernetes.services.nodeagent.runtime.fake import FakeRuntime, Program, World
+from pybernetes.services.nodeagent.runtime.process import runtime as process
+from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
+from pybernetes.services.nodeagent.runtime.protocol import (
+    ContainerConfig,
+    ContainerRuntime,
+    LogLine,
+    SandboxConfig,
+)
+from pybernetes.testing.ports import free_network
+
+from . import local_containerd, one_node
+
+_ids = SystemIds()
+
+IMAGE = "python:3.11-slim"
+WITHIN_S = 15.0
+NETWORK = free_network()
+LISTENER = """
+import socket
+server = socket.create_server(("127.0.0.1", 7000))
+print("listening", flush=True)
+while True:
+    connection, _ = server.accept()
+    connection.sendall(b"hello")
+    connection.close()
+"""
+COUNTER = """
+for number in range(10**9):
+    print(number, flush=True)
+"""
+PROGRAMS = {
+    "for-ever": (
+        ["sh", "-c", "trap '' TERM; echo hello; exec sleep 1000"],
+        Program(output=b"hello\n", heeds_sigterm=False),
+    ),
+    "says": (["sh", "-c", "printf 'hello\\nbye'; exit 3"], Program(0.05, 3, b"hello\nbye")),
+    "answers": (["sh", "-c", "while read line; do echo got $line; done"], Program()),
+    "listens": (["python3", "-c", LISTENER], Program()),
+    "counts": (["python3", "-c", COUNTER], Program()),
+    "missing": (["/no/such/program"], Program(fails="no such program")),
+}
+
+
+KINDS = ("fake", "process", "plain", "docker", "cri")
+"""`plain` is the process runtime as without root: no namespaces, addresses in 127/8."""
+
+
+class Bench:
+    """A runtime under test, and the agents that come and go over it."""
+
+    def __init__(
+        self, kind: str, node: Config, make: Callable[[], ContainerRuntime], address: str
+    ) -> None:
+        self.kind = kind
+        self.node = node
+        self._make = make
+        self.address = address
+        self.uid = _ids.uid()
+        self.changed = asyncio.Event()
+        self.runtime = make()
+        self._attempts = 0
+
+    async def start(self) -> None:
+        """Start the agent's side."""
+        await self.runtime.start(lambda _uid: self.changed.set())
+
+    async def told_while(self, act: Callable[[], Any]) -> None:
+        """Do something and return when the runtime has told of it."""
+        async with asyncio.timeout(WITHIN_S), asyncio.TaskGroup() as tasks:
+            follower = tasks.create_task(self.runtime.run_events())
+            await act()
+            while (await self.runtime.inspect(self.uid)).running():
+                self.changed.clear()
+                await self.changed.wait()
+            follower.cancel()
+
+    async def restart_agent(self) -> None:
+        """Let another agent come."""
+        await self.runtime.close()
+        self.runtime = self._make()
+        await self.start()
+
+    async def sandbox(self, **more: Any) -> None:
+        """Make the pod's sandbox, with fields beside the usual ones."""
+        await self.runtime.create_sandbox(
+            SandboxConfig(
+                uid=self.uid,
+                name="web",
+                namespace="default",
+                hostname="web",
+                **{"ip": self.address, **more},
+            )
+        )
+
+    async def begin(self, program: str, attempt: int = 0) -> None:
+        """Start one of PROGRAMS."""
+        await self.runtime.start_container(
+            self.uid,
+            ContainerConfig(
+                name="main",
+                attempt=attempt,
+                image=IMAGE,
+                command=PROGRAMS[program][0],
+                env={"PROGRAM": program},
+                stdin=program == "answers",
+            ),
+        )
+
+    async def run(self, script: str, **more: Any) -> list[str]:
+        """Run a shell's script in the next run of the container; return the lines that it says.
+
+        `more` are fields of its configuration.
+        """
+        await self._begin(script, more)
+        return await self.events(more.get("name", "main"))
+
+    async def until_it_speaks(self, script: str, **more: Any) -> None:
+        """Start a shell's script, and return once it has said something."""
+        await self._begin(script, more)
+        async with asyncio.timeout(WITHIN_S), aclosing(self._lines(more.get("name"))) as lines:
+            await anext(lines)
+
+    async def said_so_far(self) -> list[str]:
+        """Return what the container has said until now."""
+        lines = self.runtime.logs(self.uid, "main", self._attempts, follow=False)
+        return [line.text.decode().rstrip("\n") async for line in lines]
+
+    async def events(self, name: str = "main") -> list[str]:
+        """Return what the last of the containers that were begun here has said, once it is over."""
+        async with asyncio.timeout(WITHIN_S), aclosing(self._lines(name)) as lines:
+            return [line.text.decode().rstrip("\n") async for line in lines]
+
+    def _lines(self, name: str | None) -> AsyncGenerator[LogLine, None]:
+        return self.runtime.logs(self.uid, name or "main", self._attempts, follow=True)
+
+    async def _begin(self, script: str, more: dict[str, Any]) -> None:
+        self._attempts += 1
+        settings = {"name": "main", "image": IMAGE, "command": ["sh", "-c", script], **more}
+        config = ContainerConfig(attempt=self._attempts, **settings)
+        await self.runtime.start_container(self.uid, config)
+
+    async def command(self, script: str) -> list[str]:
+        """Run a shell's script inside the running container; return the lines that it says."""
+        command = ["sh", "-c", script]
+        session = await self.runtime.exec(self.uid, "main", command, tty=False, stdin=False)
+        try:
+            async with asyncio.timeout(WITHIN_S):
+                said = b"".join([data async for _, data in session.output()])
+                await session.wait()
+            return said.decode().splitlines()
+        finally:
+            await session.close()
+
+    async def until_ended(self) -> Observed:
+        """Return what there is of the pod once its container has ended."""
+        async with asyncio.timeout(WITHIN_S):
+            while True:
+                seen = await self.runtime.inspect(self.uid)
+                if (run := seen.newest("main")) is not None and run.phase is Phase.EXITED:
+                    return seen
+                self.changed.clear()
+                await asyncio.sleep(0.02)
+
+
+async def missing(kind: str) -> str:
+    """Return why a runtime cannot be tested on this machine; empty: it can."""
+    if kind in ("process", "docker", "cri") and os.geteuid() != 0:
+        return "needs root"
+    if kind == "cri":
+        return local_containerd.missing()
+    if kind == "docker" and not await DockerRuntime.answers():
+        return "no Docker engine answers"
+    return ""
+
+
+@asynccontextmanager
+async def running(
+    kind: str, directory: Path, cri_socket: str = "", images: str = "never"
+) -> AsyncIterator[Bench]:
+    """Start a runtime of a kind (see KINDS); remove all that it has made in the end."""
+    settings, clock = one_node.config(directory, NETWORK, kind), SystemClock()
+    settings = replace(settings, cri_socket=cri_socket, images=images)
+    address = f"{NETWORK}.1.2"
+    world = World(lambda each: PROGRAMS[each.env["PROGRAM"]][1])
+    makers: dict[str, Callable[[], ContainerRuntime]] = {
+        "fake": lambda: FakeRuntime(settings, clock, world),
+        "process": lambda: ProcessRuntime(settings, clock),
+        "plain": lambda: ProcessRuntime(settings, clock),
+        "docker": lambda: DockerRuntime(settings, clock),
+        "cri": lambda: CriRuntime(settings, clock),
+    }
+    if kind == "plain":
+        settings = replace(settings, node_ip="127.77.1.1", pod_cidr="127.77.1.0/24")
+        address = "127.77.1.2"
+    made = Bench(kind, settings, makers[kind], address)
+    try:
+        await made.start()
+        yield made
+    finally:
+        await made.runtime.remove_sandbox(made.uid)
+        await made.runtime.close()
+        if kind == "process":
+            await process.cleanup(settings, clock)
+        elif kind == "docker":
+            await docker.cleanup(settings)
+        elif kind == "cri":
+            await cri.cleanup(settings, clock)
