@@ -114,12 +114,12 @@ integration: setup  ## run the integration tests, which start real processes
 
 .PHONY: browser
 browser: clients  ## open the guestbook through its Ingress in headless Chromium
-	$(BIN)/pytest -q tests/integration/guestbook_in_chromium.py
+	$(BIN)/pytest -q tests/integration/workloads/guestbook_in_chromium.py
 
 .PHONY: screenshots
 screenshots: clients console-tools  ## save a picture of each view of the console in dist/screenshots (as root)
 	mkdir -p dist/screenshots
-	SCREENSHOTS=dist/screenshots $(BIN)/pytest -q tests/integration/test_console_page.py tests/integration/test_console_tasks.py
+	SCREENSHOTS=dist/screenshots $(BIN)/pytest -q tests/integration/console/test_page.py tests/integration/console/test_tasks.py
 
 chaos: RUNTIME = process
 chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or 1-30 SECONDS=60 RUNTIME=process|docker TRANSPORT=h2|grpcio), or its machines, as root (MACHINES=3 STORE=ours|etcd)

@@ -1,4 +1,4 @@
-# Kubernetes discovery of the components' Services and the nodes, for test_ecosystem_prometheus.py.
+# Kubernetes discovery of the components' Services and the nodes, for test_prometheus.py.
 scrape_configs:
 - job_name: control-plane
   scheme: https

@@ -1,0 +1,98 @@
+"""A cluster does the same on either gRPC transport, and on grpcio it needs no ngh2."""
+
+import json
+import os
+import ssl
+import sys
+import urllib.request
+from pathlib import Path
+
+import grpc
+import pytest
+from grpc_health.v1 import health_pb2, health_pb2_grpc
+
+from pybernetes.api.core_v1 import Namespace
+from pybernetes.client.connect import connect
+from pybernetes.cluster import plan
+from pybernetes.component.rpc_pair import VARIABLE, Pair
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
+from tests.support.paths import ROOT
+
+pytestmark = pytest.mark.timeout(240)
+
+DEMO = ROOT / "examples" / "demo.py"
+on_grpcio = pytest.mark.parametrize("transport_cluster", ["grpcio"], indirect=True)
+
+
+@pytest.mark.parametrize("client_transport", Pair)
+async def test_connect_reaches_the_cluster_from_either_transport(
+    transport_cluster: LocalCluster, client_transport: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(VARIABLE, client_transport)
+    async with connect(transport_cluster.kubeconfig) as client:
+        assert "kube-system" in [it.metadata.name for it in (await client.list(Namespace)).items]
+
+
+@pytest.mark.parametrize("name", ["apiserver", "scheduler", "controller", "proxy", "node-1"])
+def test_one_port_serves_health_metrics_and_grpc(
+    transport_cluster: LocalCluster, name: str
+) -> None:
+    access = plan.grpc_access(transport_cluster.spec)
+    addresses = {each.name: each.health for each in plan.processes(transport_cluster.spec)}
+    address = access["address"] if name == "apiserver" else addresses[name]
+    tls = ssl.create_default_context(cafile=access["ca"])
+    tls.load_cert_chain(access["cert"], access["key"])
+    tls.set_alpn_protocols(["h2", "http/1.1"] if transport_cluster.transport == "grpcio" else [])
+    opener = urllib.request.build_opener(
+        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls)
+    )
+    for path, wanted in (("healthz", b"ok"), ("metrics", b"# TYPE ")):
+        with opener.open(f"https://{address}/{path}", timeout=60) as response:
+            assert wanted in response.read()
+    files = (Path(access[each]).read_bytes() for each in ("ca", "key", "cert"))
+    options = [("grpc.enable_http_proxy", 0)]
+    with grpc.secure_channel(address, grpc.ssl_channel_credentials(*files), options) as channel:
+        found = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), 60)
+    assert found.status == found.SERVING
+
+
+@on_grpcio
+@pytest.mark.needs("kubectl")
+def test_the_demo_passes_and_logs_and_exec_reach_its_pods(transport_cluster: LocalCluster) -> None:
+    assert "The guestbook stays at" in run(sys.executable, DEMO, transport_cluster.kubeconfig)
+    warnings = transport_cluster.kubectl("events", "--for=ingress/guestbook")
+    assert "not served: ngh2 is not installed" in warnings
+    assert "listening on" in transport_cluster.kubectl("logs", "guestbook-db-0")
+    assert transport_cluster.kubectl("exec", "guestbook-db-0", "--", "echo", "hello") == "hello\n"
+
+
+@on_grpcio
+def test_the_pytest_plugin_uses_the_cluster(
+    transport_cluster: LocalCluster, without_ngh2: dict[str, str], tmp_path: Path
+) -> None:
+    test = tmp_path / "test_mine.py"
+    test.write_text("def test_no_pods(pyb):\n    assert pyb.list('pods') == []\n")
+    env = {**without_ngh2, VARIABLE: "grpcio", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    flags = ("-ppybernetes.pytest.plugin", f"--pyb-kubeconfig={transport_cluster.kubeconfig}")
+    assert "1 passed" in run(sys.executable, "-m", "pytest", *flags, test, env=env)
+
+
+@on_grpcio
+def test_the_cluster_keeps_its_transport(
+    transport_cluster: LocalCluster, without_ngh2: dict[str, str]
+) -> None:
+    where = f"--data-dir={transport_cluster.data_dir}"
+    assert "this cluster is running with grpcio" in failing("up", where, "--transport=h2")
+    run(PYBERNETES, "down", where, env=without_ngh2)
+    run(PYBERNETES, "up", where, env=without_ngh2)
+    status = json.loads(run(PYBERNETES, "status", where, "--json", env=without_ngh2))
+    assert status["transport"] == "grpcio"
+    assert "kind: Config" in run(PYBERNETES, "token", where, env=without_ngh2)
+
+
+def test_an_unknown_transport_is_refused(tmp_path: Path) -> None:
+    where = f"--data-dir={tmp_path / 'c'}"
+    assert 'supported values: "h2", "grpcio"' in failing("up", where, "--transport=smoke")
+    env = {**os.environ, VARIABLE: "smoke"}
+    assert f"{VARIABLE}=smoke: supported values: h2, grpcio" in failing("up", where, env=env)
+    assert not (tmp_path / "c").exists()

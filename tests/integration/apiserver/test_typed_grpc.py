@@ -1,0 +1,490 @@
+"""The typed gRPC services do what REST does, for every built-in resource and for custom ones."""
+
+import json
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+from grpc_reflection.v1alpha import reflection_pb2
+
+from pybernetes.schema import scheme, wire
+from pybernetes.schema.normalise import normalise
+from pybernetes.schema.typed_services import methods_of, service_name
+from pybernetes.schema.wire_parts import delimited
+from tests.support import custom_resources
+from tests.support.api_session import MERGE, ApiSession
+from tests.support.apiserver_process import (
+    ADMIN,
+    BOB_TOKEN,
+    ApiServerProcess,
+    running_apiserver,
+)
+from tests.support.identity_provider import IdentityProvider, identity_provider
+from tests.support.kube_messages import message_of
+from tests.support.paths import ROOT
+from tests.support.sample_kinds import SampleKind, sample_kinds
+from tests.support.typed_client import TypedClient, details, refusal, secure_channel
+
+from .test_flow_control import FLOODER, TIGHT
+
+pytestmark = pytest.mark.timeout(180)
+
+KINDS = sample_kinds(ROOT / "tests" / "conformance" / "kinds.yaml")
+MAPS, DEPLOYMENTS = "core.v1.ConfigMaps", "apps.v1.Deployments"
+CUSTOM = "rpc.v1.CustomResources"
+HERE = {"namespace": "default"}
+ANY_MAPS = {"version": "v1", "resource": "configmaps"}
+POLICY = {
+    "kind": "Policy",
+    "apiVersion": "audit.k8s.io/v1",
+    "omitStages": ["RequestReceived"],
+    "rules": [{"level": "Request", "namespaces": ["parity"]}],
+}
+
+
+class World:
+    """An API server with OIDC, an audit log and API Priority and Fairness."""
+
+    def __init__(self, server: ApiServerProcess, provider: IdentityProvider) -> None:
+        self.server, self.provider = server, provider
+        self.rest = ApiSession(server)
+        where = (f"127.0.0.1:{server.port}", server.certificates[ADMIN])
+        self.admin = TypedClient(secure_channel(*where))
+        self.plain = TypedClient(secure_channel(*where, with_certificate=False), self.admin.pool)
+
+    def close(self) -> None:
+        for each in (self.rest, self.admin.channel, self.plain.channel):
+            each.close()
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    directory = tmp_path_factory.mktemp("typed")
+    server = ApiServerProcess(directory, "pybernetes")
+    (directory / "policy.json").write_text(json.dumps(POLICY))
+    files = server.certificates["kube-apiserver"]
+    with identity_provider(files) as provider, closing(World(server, provider)) as made:
+        server.flags = (
+            *(f"--audit-policy-file={directory}/policy.json", f"--audit-log-path={directory}/log"),
+            *(f"--oidc-issuer-url={provider.url}", f"--oidc-ca-file={files.ca}"),
+            *("--oidc-client-id=kubernetes", "--oidc-username-prefix=-"),
+            "--enable-priority-and-fairness",
+        )
+        try:
+            server.start_store()
+            server.start_apiserver()
+            yield made
+        finally:
+            server.stop_all()
+
+
+def deployment(name: str, **spec: Any) -> dict[str, Any]:
+    pod = {"containers": [{"name": "c", "image": "i"}]}
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": pod}
+    whole = {"selector": {"matchLabels": {"a": "b"}}, "template": template, **spec}
+    return {"metadata": {**HERE, "name": name}, "spec": whole}
+
+
+def test_reflection_describes_every_service_in_both_versions(world: World) -> None:
+    built_in = scheme.load()
+    wanted = {service_name(served): served for served in built_in.resources()}
+    for version in ("v1", "v1alpha"):
+        call = world.admin.channel.stream_stream(
+            f"/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo",
+            reflection_pb2.ServerReflectionRequest.SerializeToString,
+            reflection_pb2.ServerReflectionResponse.FromString,
+        )
+        (listed,) = call(iter([reflection_pb2.ServerReflectionRequest(list_services="")]), 60)
+        names = {each.name for each in listed.list_services_response.service}
+        assert names > {*wanted, f"kube.{CUSTOM}", "pybernetes.objects.v1.Objects"}
+    for name in (*names, "google.rpc.BadRequest"):
+        assert world.admin.pool.FindFileContainingSymbol(name)
+    for name, served in wanted.items():
+        described = world.admin.pool.FindServiceByName(name).methods_by_name
+        assert list(described) == [each.name for each in methods_of(served, built_in)]
+    assert {"kube.networking.v1.NetworkPolicies", "kube.core.v1.EndpointsService"} < names
+
+
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)
+def test_the_life_of_an_object_of_every_kind(world: World, kind: SampleKind) -> None:
+    group, _, version = kind.group_version.rpartition("/")
+    served = scheme.load().by_plural(group, version, kind.plural)
+    service = service_name(served).removeprefix("kube.")
+    home = HERE if kind.namespaced else {}
+    tree = kind.make(1, "default", typed=kind.plural)
+    tree["metadata"] |= home
+    if tree["metadata"]["name"] == "default-1":  # some kinds share their storage
+        tree["metadata"]["name"] += f"-{KINDS.index(kind)}"
+    normalise(served.type, tree)
+    sent, named = message_of(served.type, tree), {**home, "name": tree["metadata"]["name"]}
+
+    def call(method: str, request: Any, **metadata: str) -> Any:
+        return world.admin(f"{service}/{method}", request, **metadata)
+
+    created = call("Create", sent)
+    over_rest = world.rest.judged(f"{kind.collection('default')}/{named['name']}")
+    found = call("Get", named)
+    assert found.metadata.uid == created.metadata.uid == over_rest["metadata"]["uid"]
+    decoded = wire.decode(served.type, found.SerializeToString())
+    normalise(served.type, decoded)
+    for key in over_rest.keys() - {"kind", "apiVersion", "metadata", "status"}:
+        assert decoded[key] == over_rest[key]
+    selected = {**home, "labelSelector": f"typed={kind.plural}"}
+    assert found.metadata.uid in [each.metadata.uid for each in call("List", selected).items]
+    events = call("Watch", named)
+    assert (next(events).type, events.cancel()) == ("ADDED", True)
+    patched = call("Patch", {**named, "patch": '{"metadata": {"labels": {"b": "c"}}}'})
+    assert patched.metadata.labels["b"] == "c"
+    only_labels = {"metadata": {**named, "labels": {"d": "e"}}}
+    assert {"b", "d"} < set(call("Apply", only_labels, field_manager="me").metadata.labels)
+    assert call("Delete", named).WhichOneof("result") in ("object", "status")
+
+
+def test_zero_replicas_differ_from_unset(world: World) -> None:
+    for method, metadata in (("Create", {}), ("Apply", {"field_manager": "me"})):
+        for name, spec, wanted in (("zero", {"replicas": 0}, 0), ("unset", {}, 1)):
+            given = deployment(f"{name}-{method.lower()}", **spec)
+            made = world.admin(f"{DEPLOYMENTS}/{method}", given, **metadata)
+            assert (made.spec.HasField("replicas"), made.spec.replicas) == (True, wanted)
+
+
+def test_update_status_scale_and_conflicts(world: World) -> None:
+    def call(method: str, request: Any, **metadata: str) -> Any:
+        return world.admin(f"{DEPLOYMENTS}/{method}", request, **metadata)
+
+    strategy = {"rollingUpdate": {"maxSurge": {"strVal": "50%"}, "maxUnavailable": {"intVal": 2}}}
+    named = {**HERE, "name": "web"}
+    first = call("Apply", deployment("web", replicas=3, strategy=strategy), field_manager="one")
+    stored = world.rest.get("/apis/apps/v1/namespaces/default/deployments/web")
+    assert stored["spec"]["strategy"]["rollingUpdate"] == {"maxSurge": "50%", "maxUnavailable": 2}
+    first.status.replicas, first.spec.replicas = 2, 9
+    second = call("UpdateStatus", first)
+    assert (second.status.replicas, second.spec.replicas) == (2, 3)
+    assert refusal(call, "Update", first)[0] == "ABORTED"
+    second.spec.paused = True
+    assert call("Update", second).spec.paused
+    scale = call("GetScale", named)
+    scale.spec.replicas = 0
+    assert call("UpdateScale", scale).spec.replicas == call("Get", named).spec.replicas == 0
+    assert call("PatchScale", {**named, "patch": '{"spec": {"replicas": 4}}'}).spec.replicas == 4
+    other = deployment("web", replicas=5)
+    code, message = refusal(call, "Apply", other, field_manager="two")
+    assert (code, ".spec.replicas" in message) == ("ABORTED", True)
+    assert call("Apply", other, field_manager="two", force="true").spec.replicas == 5
+    assert call("Delete", named, dry_run="All").status.status == "Success"
+    kept = call("Delete", {**named, "options": {"propagationPolicy": "Foreground"}}).object
+    assert list(kept.metadata.finalizers) == ["foregroundDeletion"]
+
+
+def test_subresources_with_their_own_kinds(world: World) -> None:
+    named = {**HERE, "name": "bound"}
+    spec = {"containers": [{"name": "c", "image": "i"}], "terminationGracePeriodSeconds": 0}
+    world.admin("core.v1.Pods/Create", {"metadata": named, "spec": spec})
+    binding = {"metadata": named, "target": {"name": "node-1"}}
+    assert world.admin("core.v1.Pods/CreateBinding", binding).code == 201
+    assert world.admin("core.v1.Pods/Get", named).spec.nodeName == "node-1"
+    assert world.admin("core.v1.Pods/CreateEviction", {"metadata": named}).status == "Success"
+    assert refusal(world.admin, "core.v1.Pods/Get", named)[0] == "NOT_FOUND"
+
+
+def test_pages_and_watches_continue_after_a_restart(world: World) -> None:
+    for number in range(3):
+        metadata = {**HERE, "name": f"page-{number}", "labels": {"paged": "yes"}}
+        world.admin(f"{MAPS}/Create", {"metadata": metadata})
+    selected = {**HERE, "labelSelector": "paged"}
+    first = world.admin(f"{MAPS}/List", {**selected, "limit": 2})
+    world.server.kill("apiserver")
+    world.server.start_apiserver()
+    grpc.channel_ready_future(world.admin.channel).result(60)
+    token = getattr(first.metadata, "continue")
+    second = world.admin(f"{MAPS}/List", {**selected, "limit": 2, "continue": token})
+    names = [each.metadata.name for each in (*first.items, *second.items)]
+    assert names == ["page-0", "page-1", "page-2"]
+    now = world.admin(f"{MAPS}/List", selected).metadata.resourceVersion
+    events = world.admin(f"{MAPS}/Watch", {**selected, "resourceVersion": now})
+    assert world.admin(f"{MAPS}/DeleteCollection", selected).status == "Success"
+    deleted = [next(events) for _ in names]
+    events.cancel()
+    assert {(each.type, each.object.metadata.name) for each in deleted} == {
+        ("DELETED", name) for name in names
+    }
+
+
+def test_custom_resources_are_json_with_exact_integers(world: World) -> None:
+    version = custom_resources.version(subresources={"status": {}})
+    custom_resources.define(world.server, "widgets", version)
+    resource = {"group": custom_resources.GROUP, "version": "v1", "resource": "widgets"}
+    where, large = {"resource": resource, **HERE}, 2**63 - 1
+    named = {**where, "name": "a"}
+    tree = {"apiVersion": f"{custom_resources.GROUP}/v1", "kind": "Widget"}
+    tree |= {"metadata": {"name": "a"}, "spec": {"size": large, "text": "größe"}}
+
+    def call(method: str, request: Any, **metadata: str) -> Any:
+        return json.loads(world.admin(f"{CUSTOM}/{method}", request, **metadata).json)
+
+    events = world.admin(f"{CUSTOM}/Watch", where)
+    made = call("Create", {**where, "json": json.dumps(tree)})
+    assert made["spec"] == call("Get", named)["spec"] == tree["spec"]
+    assert (json.loads(next(events).json), events.cancel()) == (made, True)
+    assert [json.loads(each) for each in world.admin(f"{CUSTOM}/List", where).items] == [made]
+    status = {**named, "resource": resource | {"subresource": "status"}}
+    updated = call("Update", {**status, "json": json.dumps(made | {"status": {"n": -large}})})
+    assert updated["status"] == {"n": -large}
+    assert call("Patch", {**named, "patch": '{"spec": {"b": 1}}'})["spec"]["b"] == 1
+    applied = call("Apply", {**named, "json": json.dumps(tree | {"x": 1})}, field_manager="me")
+    assert applied["x"] == 1
+    assert call("DeleteCollection", where, dry_run="All")["status"] == "Success"
+    wrong = {**named, "options": {"preconditions": {"uid": "other"}}}
+    assert refusal(call, "Delete", wrong)[0] == "ABORTED"
+    assert call("Delete", named)["status"] == "Success"
+    assert refusal(call, "Get", named) == ("NOT_FOUND", 'widgets.stable.example.com "a" not found')
+
+
+@pytest.mark.parametrize(
+    ("method", "sent", "metadata", "message"),
+    [
+        (f"{MAPS}/Get", HERE, {}, "name is required"),
+        (f"{MAPS}/Create", {"metadata": {"name": "a"}}, {}, "namespace is required"),
+        (f"{MAPS}/DeleteCollection", {}, {}, "namespace is required"),
+        ("core.v1.Nodes/List", HERE, {}, "nodes are cluster-scoped"),
+        (f"{MAPS}/Create", b"\xff", {}, "not a valid kube.core.v1.ConfigMap"),
+        (f"{MAPS}/Create", {"metadata": HERE}, {"dryrun": "All"}, 'use "dry-run"'),
+        (f"{MAPS}/Create", {"metadata": HERE}, {"dry_run": "true"}, 'supported values: "All"'),
+        (f"{MAPS}/Create", {"metadata": HERE}, {"force": "true"}, "non-apply patch"),
+        (f"{MAPS}/Apply", {"metadata": {**HERE, "name": "a"}}, {}, '"field-manager"'),
+        (f"{CUSTOM}/DeleteCollection", {"resource": ANY_MAPS}, {}, "namespace is required"),
+        (f"{CUSTOM}/Create", {"resource": ANY_MAPS, "json": "{}"}, {}, "namespace is required"),
+        (f"{MAPS}/List", {"labelSelector": "a" * 70_000}, {}, "may have 65536 bytes"),
+        (f"{MAPS}/Delete", {"options": {"dryRun": [""] * 140_000}}, {}, "may have 262144 bytes"),
+        ("core.v1.Pods/Exec", [{"start": {"command": [""] * 140_000}}], {}, "have 262144 bytes"),
+        (f"{CUSTOM}/List", {}, {}, "resource.version and resource.resource are required"),
+    ],
+)
+def test_bad_requests_name_their_cause(
+    world: World, method: str, sent: Any, metadata: dict[str, str], message: str
+) -> None:
+    code, text = refusal(world.admin, method, sent, **metadata)
+    assert (code, message in text) == ("INVALID_ARGUMENT", True), text
+
+
+def test_many_values_are_refused_before_they_take_memory(world: World) -> None:
+    def peak_mib() -> int:
+        status = Path(f"/proc/{world.server.pid('apiserver')}/status").read_text()
+        return int(status.partition("VmHWM:")[2].split()[0]) // 1024
+
+    metadata = b"\x0a\x01x\x1a\x06parity"  # a namespace whose request bodies are audited
+    pod = b"\x0a" + delimited(metadata) + b"\x12" + delimited(b"\x12\0" * 1_400_000)
+    world.admin("core.v1.Pods/List", HERE)
+    before_mib = peak_mib()
+    code, _ = refusal(world.plain, "core.v1.Pods/Create", pod, authorization=f"Bearer {BOB_TOKEN}")
+    assert code == "PERMISSION_DENIED"
+    assert "more than 200000 values" in refusal(world.admin, "core.v1.Pods/Create", pod)[1]
+    assert peak_mib() - before_mib < 60
+
+
+def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(world: World) -> None:
+    sctp, text = {"protocol": "SCTP"}, "SCTP is not supported; this port will receive no traffic"
+    ports = [{"containerPort": 80, **sctp}, {"containerPort": 81, "hostPort": 81, **sctp}]
+    pod = {"containers": [{"name": "c", "image": "i", "ports": ports}]}
+    metadata = {**HERE, "name": "sctp"}
+    for plural, spec, path in (
+        ("Services", {"ports": [{"port": 80, **sctp}]}, "spec.ports[0].protocol"),
+        ("Pods", pod, "spec.containers[0].ports[1].hostPort"),
+    ):
+        body = {"metadata": metadata, "spec": spec}
+        url = f"/api/v1/namespaces/{HERE['namespace']}/{plural.lower()}?dryRun=All"
+        assert world.rest.ask("POST", url, body).warnings == (f"{path}: {text}",)
+        world.admin(f"core.v1.{plural}/Create", body, **{"dry-run": "All"})
+        assert ("warning", f"{path}: {text}") in world.admin.headers
+    dual = {"ports": [{"port": 80}], "ipFamilyPolicy": "RequireDualStack"}
+    code, message = refusal(
+        world.admin, "core.v1.Services/Create", {"metadata": metadata, "spec": dual}
+    )
+    assert code == "INVALID_ARGUMENT"
+    assert "this cluster is not configured for dual-stack services" in message
+
+
+def test_size_limits(world: World) -> None:
+    def sized(size: int) -> Any:
+        return {"metadata": {**HERE, "generateName": "large-"}, "data": {"a": "x" * size}}
+
+    with_token = {"authorization": f"Bearer {token_of(world, 'kube-system', 'cluster-admin')}"}
+    made = world.plain(f"{MAPS}/Create", sized((1 << 20) - 1), **with_token)
+    assert len(made.data["a"]) == (1 << 20) - 1
+    assert refusal(world.admin, f"{MAPS}/Create", sized(2 << 20))[0] == "INVALID_ARGUMENT"
+    assert refusal(world.admin, f"{MAPS}/Create", sized(3 << 20))[0] == "RESOURCE_EXHAUSTED"
+    unknown = json.dumps({f"{number}": 1 for number in range(1_000)})
+    world.admin(f"{MAPS}/Patch", {**HERE, "name": made.metadata.name, "patch": unknown})
+    assert 20 < len(world.admin.headers) < 100  # all warnings would not fit into headers
+    labels = {f"ü {number}": "ü" for number in range(500)}
+    with pytest.raises(grpc.RpcError) as refused:  # all 1,500 causes would not fit into trailers
+        world.admin(f"{MAPS}/Create", {"metadata": {**HERE, "name": "a", "labels": labels}})
+    found = details(refused.value)
+    assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+    assert (
+        1 < len(found["BadRequest"].field_violations) < int(found["ErrorInfo"].metadata["causes"])
+    )
+
+
+def test_nothing_is_served_without_credentials(world: World) -> None:
+    for path in ("grpc.health.v1.Health/Check", "pybernetes.objects.v1.Objects/Discover"):
+        call = world.plain.channel.unary_unary(f"/{path}")
+        assert refusal(call, b"", 60)[0] == "UNAUTHENTICATED"
+        assert isinstance(call(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")]), bytes)
+
+
+def test_a_token_that_cannot_be_checked_does_not_stop_the_server(tmp_path: Path) -> None:
+    with running_apiserver(tmp_path, "pybernetes") as server:
+        where = (f"127.0.0.1:{server.port}", server.certificates[ADMIN])
+        server.kill("store")
+        with secure_channel(*where, with_certificate=False) as channel:
+            check = channel.unary_unary("/grpc.health.v1.Health/Check")
+            bootstrap = [("authorization", "Bearer abcdef.0123456789abcdef")]
+            assert refusal(check, b"", 60, bootstrap)[0] == "UNAVAILABLE"
+            assert check(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")])
+
+
+def token_of(world: World, namespace: str, role: str) -> str:
+    """Create a ServiceAccount with a ClusterRole; return its token."""
+    named = {"namespace": namespace, "name": "robot"}
+    world.admin("core.v1.ServiceAccounts/Create", {"metadata": named})
+    bind(world, role, {"kind": "ServiceAccount", **named})
+    return world.admin("core.v1.ServiceAccounts/CreateToken", {"metadata": named}).status.token
+
+
+def bind(world: World, role: str, subject: dict[str, str]) -> None:
+    binding = {"metadata": {"generateName": "typed-"}, "subjects": [subject]}
+    binding["roleRef"] = {"kind": "ClusterRole", "name": role}
+    world.admin("rbac.v1.ClusterRoleBindings/Create", binding)
+
+
+@contextmanager
+def only_seat_taken(world: World, token: str) -> Iterator[None]:
+    """Hold all seats of FLOODER's priority level with requests whose bodies never come."""
+    held = []
+    probe = ApiSession(world.server, None, {"Authorization": f"Bearer {token}"})
+    try:
+        while probe.ask("GET", "/api/v1/namespaces/default/configmaps/none").status != 429:
+            assert len(held) < 100
+            held.append(connection := world.server.connect(None))
+            connection.putrequest("POST", "/api/v1/namespaces/default/configmaps")
+            for pair in (*probe.headers.items(), ("Content-Length", "9")):
+                connection.putheader(*pair)
+            connection.endheaders()
+        yield
+    finally:
+        for each in (probe, *held):
+            each.close()
+
+
+def over_rest(world: World, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
+    query = "?dryRun=All" if headers.pop("dry-run", "") else ""
+    path = f"/api/v1/namespaces/parity/{plural}{'' if verb == 'Create' else '/a'}{query}"
+    method = {"Get": "GET", "Create": "POST", "Patch": "PATCH"}[verb]
+    media = {"content_type": MERGE} if verb == "Patch" else {}
+    if verb == "Create":
+        body = {"metadata": {"namespace": "parity", **body}}
+    with closing(ApiSession(world.server, None, headers)) as session:
+        answer = session.ask(method, path, body, **media)
+    if answer.status < 300:
+        return 200, list(answer.warnings), []
+    retry = answer.body.get("details", {}).get("retryAfterSeconds")
+    found = [answer.body["message"], *answer.causes, *filter(None, [retry])]
+    return answer.status, list(answer.warnings), found
+
+
+def over_grpc(world: World, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
+    service = {"configmaps": MAPS, "endpoints": "core.v1.EndpointsService"}[plural]
+    named = {"namespace": "parity", "name": "a"}
+    request = {
+        "Get": lambda: named,
+        "Create": lambda: {"metadata": {"namespace": "parity", **body}},
+        "Patch": lambda: {**named, "patch": json.dumps(body)},
+    }[verb]()
+    try:
+        world.plain(f"{service}/{verb}", request, **headers)
+    except grpc.RpcError as error:
+        if error.code() is grpc.StatusCode.UNAUTHENTICATED:
+            return 401, [], [error.details().partition(":")[0]]
+        found = details(error)
+        violations = found["BadRequest"].field_violations if "BadRequest" in found else ()
+        causes = [(each.field, each.reason, each.description) for each in violations]
+        causes += [found["RetryInfo"].retry_delay.seconds] if "RetryInfo" in found else []
+        return int(found["ErrorInfo"].metadata["httpCode"]), [], [error.details(), *causes]
+    return 200, [value for key, value in world.plain.headers if key == "warning"], []
+
+
+def test_a_network_policy_that_no_node_enforces_gets_a_warning(world: World) -> None:
+    warning = "NetworkPolicies are not enforced: the cluster has no node that runs containers"
+    policy = {"metadata": {**HERE, "generateName": "closed-"}}
+    world.admin("networking.v1.NetworkPolicies/Create", policy)
+    assert [value for key, value in world.admin.headers if key == "warning"] == [warning]
+    path = f"/apis/networking.k8s.io/v1/namespaces/{HERE['namespace']}/networkpolicies"
+    assert world.rest.ask("POST", path, policy).warnings == (warning,)
+
+
+def audited(world: World, ids: list[str]) -> list[Any]:
+    """Wait for the audit events of requests; return what must not depend on the protocol."""
+    deadline = time.monotonic() + 60
+    while True:
+        lines = (world.server.directory / "log").read_text().split("\n")[:-1]
+        events = {each["auditID"]: each for each in map(json.loads, lines)}
+        if events.keys() >= set(ids):
+            break
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+    keys = ("stage", "verb", "user", "impersonatedUser", "objectRef", "annotations")
+    keys += ("requestURI",)
+    return [(events[each]["responseStatus"]["code"], *map(events[each].get, keys)) for each in ids]
+
+
+def test_rest_and_grpc_agree(world: World) -> None:
+    world.server.add_namespace("parity")
+    robot = token_of(world, "parity", "cluster-admin")
+    bind(world, "view", {"kind": "User", "name": "ada"})
+    bind(world, "edit", {"kind": "User", "name": FLOODER})
+    for each in TIGHT:
+        plural = each["kind"].lower() + "s"
+        world.rest.post(f"/apis/{each['apiVersion']}/{plural}", each)
+    for service in (MAPS, "core.v1.EndpointsService"):
+        world.admin(f"{service}/Create", {"metadata": {"namespace": "parity", "name": "a"}})
+    ada, flooder = (world.provider.token(sub=name, exp=2**32) for name in ("ada", FLOODER))
+    dry = {"dry-run": "All"}
+    table = [
+        # code, token, verb, resource, body, headers
+        (200, robot, "Get", "configmaps", None, {}),
+        (200, ada, "Get", "configmaps", None, {}),
+        (403, ada, "Create", "configmaps", {"name": "b"}, {}),
+        (403, BOB_TOKEN, "Get", "configmaps", None, {}),
+        (401, "wrong", "Get", "configmaps", None, {}),
+        (401, world.provider.token(sub="ada", exp=1), "Get", "configmaps", None, {}),
+        (200, robot, "Get", "configmaps", None, {"impersonate-user": "ada"}),
+        (403, robot, "Get", "configmaps", None, {"impersonate-user": "bob"}),
+        (403, ada, "Get", "configmaps", None, {"impersonate-user": "bob"}),
+        (200, robot, "Create", "configmaps", {"name": "b"}, dry),
+        (409, robot, "Create", "configmaps", {"name": "a"}, {}),
+        (422, robot, "Create", "configmaps", {"name": "B", "labels": {"a": "?"}}, {}),
+        (200, robot, "Patch", "configmaps", {"dta": {}}, dry),
+        (200, robot, "Get", "endpoints", None, {}),
+        (429, flooder, "Get", "configmaps", None, {}),
+    ]
+    warnings = []
+    with only_seat_taken(world, flooder):
+        for number, (code, token, *request, headers) in enumerate(table):
+            ids = [f"{protocol}-{number}" for protocol in ("rest", "grpc")]
+            headers = {"authorization": f"Bearer {token}", **headers}
+            rest = over_rest(world, *request, {**headers, "audit-id": ids[0]})
+            assert over_grpc(world, *request, {**headers, "audit-id": ids[1]}) == rest, number
+            assert rest[0] == code, (number, rest)
+            if code != 401:  # over gRPC that is decided before the request names a namespace
+                first, second = audited(world, ids)
+                assert second == first, number
+            warnings += rest[1]
+    assert [each.split()[1] for each in warnings] == ["field", "Endpoints"]
+    assert (
+        refusal(world.admin, f"{MAPS}/Get", {"namespace": "parity", "name": "b"})[0] == "NOT_FOUND"
+    )

@@ -1,0 +1,178 @@
+"""`pybernetes doctor`, what `up` and `why` say about the host, and the README's quick start."""
+
+import json
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from tests.support.document_steps import steps
+from tests.support.image_layers import Entry, busybox, image, layer
+from tests.support.image_registry import ImageRegistry
+from tests.support.local_cluster import PYBERNETES
+from tests.support.machines.endpoints import Endpoint, until
+from tests.support.paths import ROOT
+
+from ..network.test_rootless_network import NO_USER_NAMESPACES
+from ..node.test_rootless_runtime import NOBODY, somebody
+
+pytestmark = pytest.mark.timeout(300)
+
+README = ROOT / "README.md"
+POD_CHECKS = ("cluster", "pod", "pod-to-pod", "service", "dns", "api")
+KILL_SWITCH = """table inet vpn {
+    chain input { type filter hook input priority 0; policy drop; iif lo accept; }
+    chain output { type filter hook output priority 0; policy drop; oif lo accept; }
+}"""
+
+
+def run(*command, **options):
+    return subprocess.run(command, capture_output=True, text=True, check=False, **options)
+
+
+def checks(done):
+    """Return the checks by name. The exit code must be 1 exactly if one is an error."""
+    assert done.stdout, done.stderr
+    found = {each["name"]: each for each in json.loads(done.stdout)["checks"]}
+    assert done.returncode == any(each["status"] == "error" for each in found.values())
+    return found
+
+
+def failed(found):
+    return {name: each["message"] for name, each in found.items() if each["status"] == "error"}
+
+
+@pytest.fixture
+def home(monkeypatch):
+    """An empty home directory that an unprivileged user owns."""
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        os.chown(name, NOBODY if os.getuid() == 0 else -1, -1)
+        monkeypatch.setenv("HOME", name)
+        for variable in ("PYBERNETES_DATA_DIR", "XDG_STATE_HOME"):
+            monkeypatch.delenv(variable, raising=False)
+        yield Path(name)
+
+
+@pytest.fixture
+def as_user(lab, home):
+    """Run a script as an unprivileged user, on a machine without a route out."""
+    machine = lab.add("laptop")
+    machine.run("umount", "/proc/sys/kernel/random/boot_id")  # or no user may mount a new /proc
+    data = home / ".pybernetes"
+    machine.env = {"HOME": str(home), "XDG_STATE_HOME": str(home), "KUBECONFIG": "/dev/null"}
+    machine.env |= {"PYBERNETES_DATA_DIR": str(data)}
+
+    def as_user(script):
+        script = f'cd; [ ! -e {data} ] || eval "$(pybernetes env)"; {script}'
+        return machine.attempt(*somebody(), "bash", "-ec", script)
+
+    as_user.machine = machine
+    yield as_user
+    assert as_user("pybernetes down --purge").returncode == 0
+
+
+@pytest.mark.needs("setpriv")
+def test_without_a_cluster_each_restriction_has_a_fix(home):
+    limits = 'ulimit -n 256; echo 1 >/proc/sys/user/max_inotify_instances; exec "$@"'
+    unshare, drop_capabilities = NO_USER_NAMESPACES[:3], NO_USER_NAMESPACES[3:]
+    restricted = (*unshare, "sh", "-c", limits, "sh", *drop_capabilities)
+    found = checks(run(*somebody(), *restricted, PYBERNETES, "doctor", "--json"))
+    assert list(failed(found)) == ["namespaces"]
+    assert "user.max_user_namespaces=" in found["namespaces"]["fix"]
+    assert "fs.inotify.max_user_instances=" in found["inotify"]["fix"]
+    assert "limit of 256 open files" in found["open-files"]["message"]
+    assert found["routes"]["message"].startswith("a new cluster gets 127.")
+    assert not (home / ".pybernetes").exists()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [
+        (("doctor", "--outside=example.com"), 2, "must be HOST:PORT"),
+        (("doctor", "--outside=127.0.0.1:9"), 1, "--outside needs a running cluster"),
+        (("doctor", "--name=typo"), 1, "there is no cluster in"),
+        (("up", "--full", "--images=never"), 1, "--full cannot be combined with --images never"),
+    ],
+)
+def test_bad_flags_are_refused(home, arguments, code, message):
+    done = run(PYBERNETES, *arguments)
+    assert (done.returncode, done.stdout) == (code, "")
+    assert message in done.stderr
+
+
+@pytest.mark.needs("setpriv")
+def test_runtime_docker_without_root_is_refused_before_it_is_saved(home, monkeypatch):
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{home}/docker.sock")
+    done = run(*somebody(), PYBERNETES, "up", "--runtime=docker")
+    assert done.returncode == 1
+    assert "--in-docker" in done.stderr
+    assert not (home / ".pybernetes").exists()
+
+
+@pytest.mark.needs("root")
+def test_a_healthy_cluster_passes_and_keeps_no_objects(cluster):
+    found = checks(run(PYBERNETES, "doctor", "--json", f"--data-dir={cluster.data_dir}"))
+    assert failed(found) == {}
+    assert {found[name]["status"] for name in POD_CHECKS} == {"ok"}
+    left = ("get", "pods,services", "-n=kube-system", "-l=pybernetes.io/doctor", "-o=name")
+    until(lambda: cluster.kubectl(*left), "")
+
+
+@pytest.mark.long
+@pytest.mark.needs("root", "nft")
+def test_up_why_and_doctor_print_the_rule_that_a_firewall_needs(lab):
+    machine, outside = lab.add("laptop"), lab.add("outside")
+    machine.run("nft", "-f", "-", stdin=KILL_SWITCH)
+    output = machine.pybernetes("up", "--runtime=process", "--images=never")
+    doctor = (machine.bin / "pybernetes", "doctor", "--json", f"--outside={outside.address}:8000")
+    found = checks(machine.attempt(*doctor))
+    assert list(failed(found)) == ["firewall", "service", "dns", "api", "egress"]
+    fix = found["firewall"]["fix"]
+    assert found["dns"]["fix"] == fix
+    assert f"Fix: {fix}\n" in output
+    [finding] = json.loads(machine.pybernetes("why", "--json"))["findings"]
+    assert (finding["reason"], finding["next"]) == ("HostFirewall", fix)
+
+    machine.run("sh", "-c", fix.removeprefix("sudo "))
+    until(lambda: json.loads(machine.pybernetes("why", "--json"))["findings"], [])
+    with Endpoint.of_machine(outside).serving():
+        assert failed(checks(machine.attempt(*doctor))) == {}
+
+
+@pytest.mark.needs("root", "setpriv", "busybox", "curl", "kubectl")
+def test_the_quick_start_pulls_an_image_and_serves_a_page_without_root(as_user):
+    *start, fetch, stop = (each.command for each in steps(README.read_text(), "quick start"))
+    server = ["/bin/busybox", "httpd", "-f", "-h", "/www"]
+    web = image(busybox(), layer(Entry("www/index.html", b"hello")), Entrypoint=server)
+    with as_user.machine.network(), ImageRegistry() as registry:
+        registry.add("traefik/whoami:latest", web)
+        as_user.machine.env["PYBERNETES_NODEAGENT_REGISTRY_MIRRORS"] = f"docker.io={registry.host}"
+        done = as_user("\n".join(start))
+    assert done.returncode == 0, done.stderr
+    until(lambda: as_user(fetch).stdout, "hello")
+    found = checks(as_user("pybernetes doctor --json"))
+    assert {found[name]["status"] for name in POD_CHECKS} == {"ok"}, failed(found)
+    assert as_user(stop).returncode == 0
+
+
+@pytest.mark.needs("root", "setpriv", "kubectl")
+def test_up_why_and_doctor_point_to_full_if_its_absence_is_the_cause(as_user):
+    scripts = {
+        "dns": "echo could not resolve host: db; exit 1",
+        "files": "/app/server",
+        "bug": "echo division by zero; exit 1",
+    }
+    output = as_user("DOCKER_HOST=unix:///nowhere pybernetes up").stdout
+    assert "Runtime: process (cannot use the Docker engine at unix:///nowhere" in output
+    assert "--full" in output
+    for name, script in scripts.items():
+        as_user(f"kubectl run {name} --image=app --restart=Never --command -- sh -c '{script}'")
+    as_user("kubectl wait pods --all --for=jsonpath={.status.phase}=Failed --timeout=100s")
+    why = {name: as_user(f"pybernetes why pod/{name}").stdout for name in scripts}
+    assert [name for name in scripts if "up --full" in why[name]] == ["dns", "files"]
+    assert 'on the host\'s files, not on image "app"' in why["files"]
+    found = checks(as_user("pybernetes doctor --json"))
+    assert (found["service"]["status"], found["dns"]["status"]) == ("ok", "warning")
+    assert found["dns"]["fix"].endswith("pybernetes up --full")

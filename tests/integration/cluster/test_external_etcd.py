@@ -1,0 +1,41 @@
+"""`pybernetes up --etcd-servers`, on Debian's etcd with client certificates."""
+
+import pytest
+
+from tests.support.machines.clusters import RUNTIME
+from tests.support.machines.endpoints import until
+from tests.support.machines.etcd import Etcd
+
+from ..machines.test_join_and_leave import refusal
+
+pytestmark = [pytest.mark.needs("etcd", "etcdctl"), pytest.mark.timeout(240)]
+
+
+def test_a_cluster_keeps_its_objects_in_etcd_and_bad_flags_change_nothing(lab):
+    machine = lab.add("one")
+    etcd = Etcd(lab.directory / "pki", [machine])
+    servers, ca, cert, key = etcd.up_flags
+    for flags, message in (
+        ((servers, ca), "needs --etcd-certfile, --etcd-keyfile"),
+        ((ca,), "--etcd-cafile needs --etcd-servers"),
+        (("--etcd-servers=192.0.2.1:2379",), "must be https://HOST:PORT"),
+        ((*etcd.up_flags, "--stores=3"), "--stores cannot be used"),
+        ((servers, ca, cert, ca.replace("cafile", "keyfile")), "check --etcd-cafile"),
+    ):
+        assert message in refusal(machine, "up", *flags)
+    assert not machine.data_dir.exists()
+    env = etcd.etcdctl_env(machine)
+    until(lambda: machine.attempt("etcdctl", "endpoint", "health", env=env).returncode, 0)
+
+    assert "store-1" not in machine.pybernetes("up", servers, ca, cert, key, RUNTIME)
+    machine.kubectl("create", "configmap", "kept")
+    path = "/registry/configmaps/default/kept"
+    assert machine.run("etcdctl", "get", "--keys-only", path, env=env).split() == [path]
+    assert "holds another cluster" in refusal(machine, "up", "--name=second", *etcd.up_flags)
+    machine.pybernetes("down")
+    assert "would stay behind" in refusal(machine, "up", "--etcd-servers=")
+    machine.pybernetes("up")
+    assert machine.kubectl("get", "configmap/kept", "-o=name") == "configmap/kept\n"
+    machine.pybernetes("down")
+    machine.run("etcdctl", "del", "--prefix", "/registry/", env=env)
+    assert "it is empty" in refusal(machine, "up", f"{servers},{servers.partition('=')[2]}")

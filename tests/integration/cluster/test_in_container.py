@@ -1,0 +1,133 @@
+"""Pybernetes inside a container, imitated with Docker's capabilities, seccomp and mounts."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from pybernetes.machinery.host_restrictions import (
+    CGROUPS_READ_ONLY,
+    UNPRIVILEGED_CONTAINER,
+    format_waiting,
+)
+from pybernetes.testing.ports import free_port
+from tests.support.image_layers import Entry, image, layer
+from tests.support.local_cluster import PYBERNETES, run
+
+from ..node.test_image_load import docker_archive
+
+pytestmark = [pytest.mark.needs("root"), pytest.mark.timeout(300)]
+
+WAIT_S = 120
+UNPRIVILEGED = """
+import json, os, sys
+from pybernetes.services.nodeagent.core.pods.capabilities import capabilities, numbers
+from pybernetes.services.nodeagent.core.pods.security import Security
+from pybernetes.services.nodeagent.runtime.process import seccomp
+from pybernetes.services.nodeagent.runtime.process.shim import confine
+
+default = capabilities(Security())
+confine.load(seccomp.compiled(json.dumps(seccomp.runtime_default(default)), default))
+confine.keep(numbers(default))
+os.execv(sys.argv[1], sys.argv[1:])
+"""
+PRIVILEGED = """
+set -e; ip link set lo up
+for each in /etc/hosts /etc/hostname /etc/resolv.conf; do mount --bind $each $each; done
+mount -t tmpfs none "$0"; cd "$0"; mkdir lower upper work root
+mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work none root
+exec "$1" -c "$2" "$0/root"
+"""
+STORY = """
+import asyncio, pathlib, sys
+from tests.support.image_layers import Entry, busybox, folder, image, layer
+from tests.support.image_registry import ImageRegistry
+from tests.support.runtime_bench import running
+
+BASE = layer(*(Entry(f"{directory}/{name}") for directory in "abc" for name in ("gone", "kept")))
+OVER = layer(
+    *(Entry("a/.wh.gone"), Entry("b/.wh.gone"), Entry("b/.wh..wh..opq"), Entry("b/new")),
+    *(Entry(".wh.c"), folder("c"), Entry("c/new")),
+)
+
+async def story(registry):
+    async with running("process", pathlib.Path(sys.argv[1]), images="auto") as bench:
+        await bench.sandbox(hosts="10.0.0.1 web", resolv_conf="nameserver 10.0.0.2")
+        print(*await bench.run("cat /etc/hostname /etc/hosts; echo; cat /etc/resolv.conf"))
+        made = image(busybox(), BASE, OVER, Cmd=["/bin/sh", "-c", "echo /[abc]/*"])
+        print(*await bench.run("", image=registry.add("app:1", made), command=[]))
+
+with ImageRegistry() as registry:
+    asyncio.run(story(registry))
+"""
+
+
+def pod(name, container=None, **spec):
+    main = {"name": "main", "image": "absent", "command": ["sleep", "900"], **(container or {})}
+    spec = {"terminationGracePeriodSeconds": 0, "containers": [main], **spec}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+
+def status(found):
+    return (found["status"].get("containerStatuses") or [{"state": {}}])[0]
+
+
+@pytest.mark.needs("libseccomp")
+def test_in_an_unprivileged_container_pods_run_or_wait_with_the_fix(pyb_factory, tmp_path):
+    def pybernetes(*arguments):
+        where = f"--data-dir={tmp_path / 'data'}"
+        return run(sys.executable, "-c", UNPRIVILEGED, PYBERNETES, *arguments, where)
+
+    made = image(layer(Entry("etc/motd", owner=7), Entry("var/.wh..wh..opq")), Cmd=["run"])
+    other_user = {
+        "securityContext": {"runAsUser": 1000, "runAsGroup": 7},
+        "resources": {"limits": {"memory": "1Gi"}},
+    }
+    mounts = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
+    said = pybernetes(
+        "up", "--runtime=process", f"--api-port={free_port()}", f"--owner={os.getpid()}"
+    )
+    try:
+        assert str(UNPRIVILEGED_CONTAINER) in said
+        assert "app:1" in pybernetes("load", docker_archive(tmp_path / "app", made, "app:1"))
+        with pyb_factory.existing(tmp_path / "data/kubeconfig") as cluster:
+            pyb = cluster.namespace()
+            pyb.apply(
+                pod("user", other_user),
+                pod("root", {"securityContext": {"capabilities": {"drop": ["ALL"]}}}),
+                pod("images", {"image": "app:1"}),
+                pod("volumes", mounts, volumes=[{"name": "data", "emptyDir": {}}]),
+            )
+            for name in ("images", "volumes"):
+                waiting = {"reason": "CreateContainerError"}
+                waiting["message"] = format_waiting(name, UNPRIVILEGED_CONTAINER)
+                state = {"waiting": waiting}
+                pyb.wait(
+                    "pod",
+                    name,
+                    lambda it, state=state: status(it)["state"] == state,
+                    timeout_s=WAIT_S,
+                )
+            for name in ("user", "root"):
+                pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
+            assert pyb.exec("user", "sh", "-c", "id -u; id -g >/dev/stdout") == "1000\n7\n"
+            assert pyb.exec("root", "grep", "CapEff", "/proc/self/status").split()[1] == "0" * 16
+            for name in ("images", "volumes"):  # they never settle
+                pyb.delete("pod", name)
+            pyb.settle()
+            told = {each["message"] for each in pyb.list("events")}
+            assert f"memory limits are not enforced: {CGROUPS_READ_ONLY}" in told
+    finally:
+        pybernetes("down", "--purge")
+
+
+@pytest.mark.needs("ip", "busybox")
+def test_in_a_privileged_container_pods_run_on_its_files_and_on_images_in_overlayfs(tmp_path):
+    if tuple(map(int, os.uname().release.split(".")[:2])) < (6, 8):
+        pytest.skip("this kernel cannot store whiteouts in overlayfs")
+    command = ["unshare", "-mn", "sh", "-c", PRIVILEGED, tmp_path, sys.executable, STORY]
+    assert subprocess.check_output(command, text=True, timeout=WAIT_S).splitlines() == [
+        "web 10.0.0.1 web nameserver 10.0.0.2",
+        "/a/kept /b/new /c/new",
+    ]

@@ -1,0 +1,259 @@
+"""A cluster that is left alone: hung services, a dead supervisor, upgrades, a full disk."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import pybernetes
+from pybernetes.cluster import control, launch, run_dir
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.operations import faults
+from pybernetes.testing.ports import free_port
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from tests.support.paths import ROOT
+from tests.support.small_disk import small_disk
+
+pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
+
+
+def until(cluster, name, **wanted):
+    """Return the states that a process goes through until its status has these values."""
+    states = []
+    for status in control.statuses(cluster.spec, 90):
+        (found,) = (each for each in status["processes"] if each["name"] == name)
+        states.append(found["state"])
+        if found.items() >= wanted.items():
+            return states
+    raise AssertionError(f"the supervisor has exited; {name} was {states}")
+
+
+def start_pod(cluster):
+    cluster.kubectl("run", "bare", "--image=none", "--command", "--", "sleep", "900")
+    cluster.kubectl("wait", "pod/bare", "--for=condition=Ready", "--timeout=60s")
+    return container_of(cluster)
+
+
+def container_of(cluster):
+    assert cluster.kubectl("exec", "bare", "--", "echo", "alive") == "alive\n"
+    (status,) = cluster.kubectl_json("get", "pod", "bare")["status"]["containerStatuses"]
+    return status["containerID"], status["restartCount"]
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    """For tests that leave it ready; they count restarts from what they find."""
+    with running(LocalCluster(tmp_path_factory.mktemp("shared") / "c", runtime="fake")) as cluster:
+        yield cluster
+
+
+def restarts_of(cluster):
+    status = next(control.statuses(cluster.spec, 30))
+    return {each["name"]: each["restarts"] for each in status["processes"]}
+
+
+def test_a_frozen_service_is_restarted_and_a_paused_one_is_left_alone(shared):
+    restarts = restarts_of(shared)["proxy"] + 1
+    paused = faults.pause(shared.spec, "scheduler")
+    faults.freeze(shared.spec, "proxy")
+    assert "unresponsive" in until(shared, "proxy", state="ready", restarts=restarts)
+    found = shared.processes()
+    assert found["proxy"]["detail"] == "hung: killed by the supervisor"
+    assert (found["scheduler"]["state"], found["scheduler"]["pid"]) == ("paused", paused)
+    faults.resume(shared.spec, "scheduler")
+    until(shared, "scheduler", state="ready", pid=paused)
+
+
+def test_services_that_die_together_are_all_heard_from_again(shared):
+    """One is restarted between the moments in which another closes its pipe and is reaped."""
+    names = ("apiserver", "controller", "scheduler", "proxy")
+    for _ in range(3):
+        before = restarts_of(shared)
+        for name in names:
+            shared.kill(name)
+        for name in names:
+            restarts = before[name] + 1
+            until(shared, name, state="ready", restarts=restarts, detail="killed by SIGKILL")
+
+
+def test_polling_the_status_leaks_no_descriptors(shared):
+    descriptors = f"/proc/{run_dir.locked_by(shared.spec.run)}/fd"
+    before = len(os.listdir(descriptors))
+    for _ in range(100):
+        next(control.statuses(shared.spec, 30))
+    assert len(os.listdir(descriptors)) < before + 5
+
+
+def test_services_keep_their_settings_when_the_supervisor_dies_during_up(tmp_path):
+    cluster = LocalCluster(tmp_path / "c", runtime="fake")
+    settings = {"PYBERNETES_NODEAGENT_REGISTER_NODE": "false"}  # so `up` waits until the kill
+    settings["PYBERNETES_TRANSPORT"] = "grpcio"
+    env = {**os.environ, **settings}
+    try:
+        with subprocess.Popen(cluster.up_command, env=env, stdout=subprocess.PIPE) as up:
+            assert b" is ready" in up.stdout.readline()
+            faults.kill(cluster.spec, "supervisor")
+            assert up.wait() == 1
+        assert launch.read(cluster.spec).settings.items() >= settings.items()
+        assert cluster.spec.transport == "grpcio"
+    finally:
+        cluster.down()
+
+
+def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_settings(tmp_path):
+    cluster = LocalCluster(tmp_path / "c")
+    cluster.data_dir.mkdir(mode=0o755)
+    where = f"--data-dir={cluster.data_dir}"
+    setting = "PYBERNETES_APISERVER_DISABLE_ADMISSION_PLUGINS"
+    run(*cluster.up_command, env={**os.environ, setting: "ServiceAccount"})
+    try:
+        assert cluster.data_dir.stat().st_mode & 0o777 == 0o700
+        container = start_pod(cluster)
+        before = cluster.processes()
+        assert f"{setting}: this cluster is running with another value" in failing(
+            "up", where, env={**os.environ, setting: "LimitRanger"}
+        )
+        faults.kill(cluster.spec, "supervisor")
+        faults.kill(cluster.spec, "scheduler")
+        faults.freeze(cluster.spec, "controller")
+        assert "The supervisor is dead" in failing("status", where)
+        assert {name: (x["state"], x["pid"]) for name, x in cluster.processes().items()} == {
+            **{name: ("unsupervised", x["pid"]) for name, x in before.items()},
+            "scheduler": ("stopped", 0),
+        }
+        cluster.up()
+        assert run_dir.wait_gone(before["proxy"]["pid"], 60)  # once it has drained
+        assert all(run_dir.wait_gone(each["pid"], 0) for each in before.values())
+        assert container_of(cluster) == container
+        tried = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
+        assert "volumes" not in tried["spec"]  # no token: the plugin is still disabled
+        run_dir.end([run_dir.locked_by(cluster.spec.run)], 60)  # as a reboot does
+        cluster.up()
+        tried = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
+        assert "volumes" not in tried["spec"]
+        faults.freeze(cluster.spec, "supervisor")
+        assert "The supervisor does not respond" in failing("status", where)
+    finally:
+        cluster.down()
+    assert failing("status", where) == "The cluster is down.\n"
+    assert launch.read(cluster.spec).settings == {}
+
+
+def test_after_a_package_upgrade_up_runs_the_new_code_and_pods_keep_running(tmp_path):
+    installed = tmp_path / "site-packages" / "pybernetes"
+    shutil.copytree(Path(pybernetes.__file__).parent, installed)
+    command = (sys.executable, "-P", "-m", "pybernetes")
+    env = {**os.environ, "PYTHONPATH": str(installed.parent)}
+    cluster = LocalCluster(tmp_path / "c")
+    run(*command, *cluster.up_command[1:], env=env)
+    try:
+        container = start_pod(cluster)
+        assert "has changed" not in run(*command, *cluster.up_command[1:], env=env)
+        source = installed / "services" / "proxy" / "__main__.py"
+        source.write_text(source.read_text().replace("    try:", "    print('new code')\n    try:"))
+        status = run(*command, "status", f"--data-dir={cluster.data_dir}", env=env)
+        assert "The package has changed" in status
+        said = run(*command, *replace(cluster, nodes=2).up_command[1:], env=env)
+        assert "restarting the services" in said
+        assert "node node-2 is Ready" in said
+        assert "new code" in (cluster.spec.logs / "proxy.log").read_text()
+        assert container_of(cluster) == container
+    finally:
+        cluster.down()
+
+
+@pytest.mark.needs("root")
+def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
+    with (
+        small_disk(tmp_path / "disk", 128) as disk,
+        running(LocalCluster(disk / "c", runtime="fake")) as cluster,
+    ):
+        cluster.kubectl("create", "configmap", "kept")
+        supervisor = run_dir.locked_by(cluster.spec.run)
+        with faults.DiskFiller(disk) as filler:
+            filler.fill()
+            for log in cluster.spec.logs.iterdir():  # not even the rest of a block is left
+                os.truncate(log, 4_096)
+            filler.fill()
+            for name in cluster.processes():
+                killed = faults.kill(cluster.spec, name)
+                assert cluster.processes()[name]["pid"] != killed
+            assert "No space left on device" in failing("up", f"--data-dir={disk / 'other'}")
+            launch.forget(cluster.spec)  # as if an earlier release had started it
+            filler.fill()
+            assert "No space left on device" in failing("up", f"--data-dir={cluster.data_dir}")
+        assert run_dir.locked_by(cluster.spec.run) == supervisor
+        for name in cluster.processes():
+            until(cluster, name, state="ready")
+        cluster.kubectl("create", "configmap", "again")
+        cluster.kubectl("get", "configmap", "kept")
+
+
+def shell(cluster, script):
+    """Run the commands of docs/backup.md that follow a comment."""
+    page = (ROOT / "docs" / "backup.md").read_text()
+    commands = page.partition(f"# {script}\n")[2].partition("```")[0]
+    assert commands
+    env = {
+        **os.environ,
+        "PYBERNETES_DATA_DIR": str(cluster.data_dir),
+        "PATH": f"{PYBERNETES.parent}{os.pathsep}{os.environ['PATH']}",
+    }
+    return run("bash", "-euc", f"cd {cluster.data_dir.parent}\n{commands}", env=env)
+
+
+@pytest.mark.needs("etcdctl")
+def test_lost_store_data_is_refused_and_the_documented_remedies_work(tmp_path):
+    with running(LocalCluster(tmp_path / "c", stores=3)) as cluster:
+        where = f"--data-dir={cluster.data_dir}"
+        cluster.kubectl("create", "configmap", "kept")
+        shell(cluster, "Back up")
+        cluster.down()
+        shutil.rmtree(cluster.data_dir / "store-2")
+        assert "store-2 failed to start" in failing("up", where)
+        cluster.kubectl("get", "configmap", "kept")
+        shell(cluster, "Replace store-2")
+        cluster.down()
+        for name in ("store-1", "store-3"):
+            shutil.rmtree(cluster.data_dir / name)
+        assert f"the store's data is missing from {cluster.data_dir}/store-1, " in failing(
+            "up", where
+        )
+        shell(cluster, "Restore")
+        cluster.kubectl("get", "configmap", "kept")
+
+
+def test_a_stopped_cluster_keeps_its_networks_and_never_starts_empty(tmp_path):
+    with running(LocalCluster(tmp_path / "c")) as cluster:
+        cluster.down()
+        with running(LocalCluster(tmp_path / "other")) as other:
+            assert other.spec.pod_cidr != cluster.spec.pod_cidr
+        shutil.rmtree(cluster.data_dir / "store-1")
+        (cluster.data_dir / "store-1").mkdir()  # as a mount point whose disk is not mounted
+        assert "restore a backup" in failing("up", f"--data-dir={cluster.data_dir}")
+        assert list((cluster.data_dir / "store-1").iterdir()) == []
+
+
+def test_the_chaos_command_reports_its_faults_and_refuses_bad_input(shared):
+    before = restarts_of(shared)["proxy"]
+    chaos = ("chaos", f"--data-dir={shared.data_dir}")
+    for flag, message in (
+        ("--targets=prxy", 'Unsupported value: "prxy": the processes of this cluster:'),
+        ("--faults=kill,melt", '--faults: Unsupported value: "melt"'),
+        ("--seconds=nan", "--seconds: Invalid value: nan"),
+        (f"--url=http://127.0.0.1:{free_port()}", "fails before any fault"),
+    ):
+        assert message in failing(*chaos, flag)
+    said = run(PYBERNETES, *chaos, "--seconds=2", "--seed=1", "--faults=kill", "--targets=proxy")
+    assert re.search(r"^kill proxy +1 +[\d.]+ s +[\d.]+ s +0\nall +1 .* 0 of \d+$", said, re.M)
+    assert shared.processes()["proxy"]["restarts"] == before + 1
+
+
+def test_the_disk_of_the_whole_machine_is_never_filled():
+    with pytest.raises(ClusterError, match="needs a dedicated file system"):
+        faults.check_disk(Path("/"))

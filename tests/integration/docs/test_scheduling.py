@@ -1,0 +1,55 @@
+"""docs/scheduling.md is true: its plugin keeps pods where it says, in a cluster that has it."""
+
+import re
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.machinery.resource import Json
+from pybernetes.pytest import Clusters
+from tests.support.paths import ROOT
+
+DOCUMENT = ROOT / "docs" / "scheduling.md"
+FILES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```\n", DOCUMENT.read_text(), re.DOTALL))
+
+
+def installed(directory: Path) -> Path:
+    """Install what the page says, as pip would; return the scheduler's file."""
+    for name, text in FILES.items():
+        (directory / name).write_text(text)
+    package = directory / "quiet-1.0.dist-info"
+    package.mkdir()
+    (package / "METADATA").write_text("Name: quiet\nVersion: 1.0\n")
+    project = tomllib.loads(FILES["pyproject.toml"])["project"]
+    ((group, entries),) = project["entry-points"].items()
+    lines = [f"[{group}]", *(f"{name} = {target}" for name, target in entries.items())]
+    (package / "entry_points.txt").write_text("\n".join(lines))
+    return directory / "scheduler.yaml"
+
+
+def pod(name: str, **labels: str) -> Json:
+    spec = {"containers": [{"name": "main", "image": "any"}]}
+    return {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": name, "labels": labels}} | {
+        "spec": spec
+    }
+
+
+def test_a_plugin_of_ones_own_decides_with_the_others(
+    pyb_factory: Clusters, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.syspath_prepend(tmp_path)
+    config = installed(tmp_path)
+    with pyb_factory(runtime="fake", scheduler_config=config) as up, up.namespace() as pyb:
+        pyb.apply(pod("before"))
+        pyb.wait(Pod, "before", "Ready")
+        label = {"example.com/quiet": "yes"}
+        metadata = {"name": "node-1", "labels": label}
+        pyb.apply({"kind": "Node", "apiVersion": "v1", "metadata": metadata})
+        pyb.settle()
+        pyb.apply(pod("loud"), pod("silent", **label))
+        pyb.wait(Pod, "silent", "Ready")
+        pyb.settle()
+        (told,) = [each.message for each in pyb.get(Pod, "loud").status.conditions]
+        assert told.startswith("0/1 nodes are available: 1 node(s) want no noise.")

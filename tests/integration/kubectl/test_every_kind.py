@@ -1,0 +1,180 @@
+"""Stock kubectl does the same things with one object of every kind."""
+
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.support.apiserver_process import ApiServerProcess
+from tests.support.paths import MANIFESTS
+
+NAMESPACE = "every"
+
+UNKNOWN_TO_DESCRIBE = {"ipaddresses", "servicecidrs", "volumeattributesclasses"}
+"""kubectl 1.32 describes these in their beta versions only, which 1.36 no longer serves."""
+
+LEFT_ALONE = {"replace": {"Pod", "Job"}}
+"""Kinds of which a manifest without what defaulting and admission added is refused."""
+
+
+def manifests() -> list[dict[str, Any]]:
+    """Return one small object of every kind."""
+    return [
+        tree
+        for path in sorted(MANIFESTS.glob("every_*_kind.yaml"))
+        for tree in yaml.safe_load_all(path.read_text())
+    ]
+
+
+@pytest.fixture(scope="module")
+def served(kube: ApiServerProcess) -> dict[tuple[str, str], str]:
+    """Return the full name of each listable resource, by API version and kind.
+
+    Figures are left out: they need nodes that run.
+    """
+    lines = kube.kubectl("api-resources", "--verbs=list", "--no-headers").splitlines()
+    found = {}
+    for line in lines:
+        words = line.split()
+        group = words[-3].rpartition("/")[0]
+        if group == "metrics.k8s.io":
+            continue
+        found[words[-3], words[-1]] = f"{words[0]}.{group}" if group else f"{words[0]}.v1."
+    return found
+
+
+@pytest.fixture(scope="module")
+def everything(
+    kube: ApiServerProcess, served: dict[tuple[str, str], str]
+) -> Iterator[list[dict[str, Any]]]:
+    """Create one object of every kind served; delete them all again in the end."""
+    kube.add_namespace(NAMESPACE)
+    trees = [tree for tree in manifests() if (tree["apiVersion"], tree["kind"]) in served]
+    created = on(kube, "create", trees)
+    assert created.count(" created") == len(trees)
+    for judged in ("Available=false apiservice/v1.things.example.org", "Established crd --all"):
+        kube.kubectl("wait", *f"--for=condition={judged}".split())
+    kube.kubectl("wait", "--for=create", "apiservice/v1.example.com")  # it is that of the latter
+    yield trees
+    deleted = on(kube, "delete", trees, "--wait=false")
+    assert deleted.count('" deleted') == len(trees)
+
+
+def on(kube: ApiServerProcess, verb: str, trees: list[dict[str, Any]], *more: str) -> str:
+    """Run a verb of kubectl over manifests."""
+    stdin = yaml.safe_dump_all(trees)
+    return kube.kubectl(verb, "-n", NAMESPACE, "-f", "-", *more, stdin=stdin)
+
+
+def names(served: dict[tuple[str, str], str]) -> str:
+    return ",".join(served.values())
+
+
+def test_every_kind_that_can_be_made_has_a_manifest(
+    served: dict[tuple[str, str], str],
+) -> None:
+    known = {(tree["apiVersion"], tree["kind"]) for tree in manifests()}
+    assert set(served) - known == {("v1", "ComponentStatus")}
+
+
+def test_tables_have_the_columns_that_kubernetes_prints(
+    kube: ApiServerProcess,
+    everything: list[dict[str, Any]],
+    served: dict[tuple[str, str], str],
+) -> None:
+    expected = (MANIFESTS / "tables.txt").read_text()
+    blocks = {block.split(None, 1)[0]: block for block in expected.split("\n\n")}
+    wrong = {}
+    tables = kube.kubectl("get", "-n", NAMESPACE, names(served), "-o", "wide").split("\n\n")
+    for ((version, kind), resource), table in zip(served.items(), tables, strict=True):
+        group = f".{version.partition('/')[0]}" if "/" in version else ""
+        shown = table.replace(f"{kind.lower()}{group}/", "")  # tells one table from another
+        actual = f"{resource}\n{without_ages(shown)}".strip()
+        if actual != blocks.get(resource, "").strip():
+            wrong[resource] = actual
+    assert not wrong, "\n\n".join(wrong.values())
+
+
+def without_ages(table: str) -> str:
+    """Return a table without what depends on the clock, on random names and on widths."""
+    rows = [row for row in table.splitlines() if not row.startswith(("default ", "kube-"))]
+    text = "\n".join(row.rstrip() for row in rows if not row.startswith("system"))
+    text = re.sub(r"[0-9a-f]{8}-[0-9a-f-]{27}", "UID", text)
+    text = re.sub(r"\b\d+[smhd](\d+[smh])?\b", "AGE", text)
+    text = re.sub(r"\d{4}-\d\d-\d\dT[\d:]+Z", "TIME", text)
+    return re.sub(r" {2,}", "  ", text)
+
+
+def test_yaml_of_every_kind_can_be_applied_again_without_change(
+    kube: ApiServerProcess, everything: list[dict[str, Any]]
+) -> None:
+    shown = on(kube, "get", everything, "-o", "json")
+    items = json.loads(shown)["items"]
+    assert [item["kind"] for item in items] == [tree["kind"] for tree in everything]
+    applied = on(kube, "apply", items, "--dry-run=server")
+    assert applied.count("(server dry run)") == len(items)
+    again = json.loads(on(kube, "get", everything, "-o", "json"))["items"]
+    assert again == items
+
+
+def test_every_kind_takes_labels_annotations_and_the_three_patches(
+    kube: ApiServerProcess, everything: list[dict[str, Any]]
+) -> None:
+    count = len(everything)
+    assert on(kube, "label", everything, "tier=test").count(" labeled") == count
+    assert on(kube, "annotate", everything, "note=one").count(" annotated") == count
+    for kind, patch in (
+        ("strategic", '{"metadata":{"annotations":{"note":"two"}}}'),
+        ("merge", '{"metadata":{"annotations":{"note":null}}}'),
+        ("json", '[{"op":"remove","path":"/metadata/labels/tier"}]'),
+    ):
+        done = on(kube, "patch", everything, f"--type={kind}", "-p", patch)
+        assert done.count(" patched") == count
+    for item in json.loads(on(kube, "get", everything, "-o", "json"))["items"]:
+        assert "note" not in item["metadata"].get("annotations", {})
+        assert "tier" not in item["metadata"].get("labels", {})
+
+
+def test_what_is_replaced_by_its_manifest_differs_from_it_in_nothing(
+    kube: ApiServerProcess, everything: list[dict[str, Any]]
+) -> None:
+    trees = [tree for tree in everything if tree["kind"] not in LEFT_ALONE["replace"]]
+    assert on(kube, "replace", trees).count(" replaced") == len(trees)
+    assert on(kube, "diff", [tree for tree in trees if tree["kind"] != "Secret"]) == ""
+
+
+def test_every_kind_is_described(
+    kube: ApiServerProcess,
+    everything: list[dict[str, Any]],
+    served: dict[tuple[str, str], str],
+) -> None:
+    asked = [name for name in served.values() if name.split(".")[0] not in UNKNOWN_TO_DESCRIBE]
+    described = kube.kubectl("describe", "-n", NAMESPACE, ",".join(asked))
+    for tree in everything:
+        name = tree["metadata"]["name"]
+        if served[tree["apiVersion"], tree["kind"]] in asked:
+            assert re.search(rf"^Name: +{re.escape(name)}$", described, re.M), name
+
+
+def test_kinds_of_every_group_are_explained_with_all_their_fields(
+    kube: ApiServerProcess, served: dict[tuple[str, str], str]
+) -> None:
+    one_each = {api_version: (kind, resource) for (api_version, kind), resource in served.items()}
+    for api_version, (kind, resource) in one_each.items():
+        plural = resource.split(".")[0]
+        text = kube.kubectl("explain", plural, f"--api-version={api_version}", "--recursive")
+        assert re.search(rf"^KIND: +{kind}$", text, re.M), text
+        assert "  metadata\t<ObjectMeta>" in text
+
+
+def test_every_kind_is_selected_by_name_label_and_deleted_by_collection(
+    kube: ApiServerProcess, served: dict[tuple[str, str], str]
+) -> None:
+    resources = names(served)
+    for selector in ("-l=kubernetes.io/none=such", "--field-selector=metadata.name=none-such"):
+        assert kube.kubectl("get", resources, "-A", selector, "-o", "name") == ""
+    kube.kubectl("delete", resources, "-A", "-l=kubernetes.io/none=such", "--wait=false")

@@ -1,0 +1,243 @@
+"""Restore and quorum recovery on several machines: fencing, rejoining and drills."""
+
+import json
+import shlex
+import time
+
+import pytest
+
+from pybernetes.component.tls import TlsFiles
+from pybernetes.machinery.errors import Forbidden
+from pybernetes.operations.machines import client as calls
+from pybernetes.rpc.machines import v1_pb2 as pb
+from tests.support.machines.clusters import form_cluster, join, wait_until_ready
+
+from .test_join_and_leave import call
+
+pytestmark = pytest.mark.timeout(600)
+NO_IMAGES = "--images=never"
+
+
+def refusal(machine, *arguments):
+    done = machine.attempt("pybernetes", *arguments)
+    assert (done.returncode, "Traceback" in done.stderr) == (1, False), done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def until(check):
+    """Poll; the test's timeout ends the wait."""
+    while not check():
+        time.sleep(0.1)
+
+
+def status(machine):
+    return json.loads(machine.pybernetes("status", "--json"))
+
+
+def states(machine):
+    listed = status(machine)["machines"]
+    return {it["name"]: it["state"] + " unfenced" * it["is_unfenced"] for it in listed}
+
+
+def wait_until_fenced(*machines):
+    for machine in machines:
+        run = machine.data_dir / "run"
+        until(lambda m=machine, run=run: m.spec.fenced_by and not (run / "store-1.pid").exists())
+
+
+def rejoin(machine):
+    """Run the command that `up` prints."""
+    machine.run(*shlex.split(refusal(machine, "up").strip().splitlines()[-1]))
+
+
+def names(machine):
+    found = machine.kubectl_json("get", "configmaps")["items"]
+    return {each["metadata"]["name"] for each in found} - {"kube-root-ca.crt"}
+
+
+def start_pod(through, machine):
+    on = json.dumps({"spec": {"nodeName": machine.name}})
+    run = ("run", machine.name, "--image=none", f"--overrides={on}")
+    through.kubectl(*run, "--command", "--", "sleep", "900")
+    through.kubectl("wait", f"pod/{machine.name}", "--for=condition=Ready", "--timeout=90s")
+
+
+def sleepers(machine):
+    found = set()
+    for pid in machine.pids():
+        try:
+            if machine.path(f"/proc/{pid}/cmdline").read_bytes().endswith(b"sleep\x00900\x00"):
+                found.add(pid)
+        except (FileNotFoundError, ProcessLookupError):
+            continue  # it has just exited
+    return found
+
+
+def back_up(machine):
+    machine.pybernetes("backup", "backup.tar.gz")
+    return machine.directory / "backup.tar.gz"
+
+
+def test_a_restore_on_a_spare_machine_fences_the_old_one_which_rejoins_with_its_pod(lab):
+    old, spare = lab.add("old"), lab.add("spare")
+    form_cluster([old], [], NO_IMAGES)
+    start_pod(old, old)
+    pod = sleepers(old)
+    archive = back_up(old)
+    old.kubectl("create", "configmap", "later")
+    assert f"still respond: old ({old.address})" in refusal(spare, "restore", archive)
+    spare.pybernetes("restore", archive, "--replace")
+    wait_until_fenced(old)
+    assert f"pybernetes join {spare.address} --control-plane" in refusal(old, "status")
+    rejoin(old)
+    assert states(old) == {"old": "Ready", "spare": "Ready"}
+    assert (names(old), sleepers(old), len(pod)) == (set(), pod, 1)
+    assert len(list(old.data_dir.glob("replaced.*/store-1/member.json"))) == 1
+    assert len(list(old.data_dir.glob("replaced.*/pki/ca.key"))) == 1
+
+
+@pytest.mark.long
+def test_a_machine_that_joined_after_the_backup_rejoins_although_the_ca_was_rotated(lab):
+    a, late, worker = lab.add("a"), lab.add("late"), lab.add("worker")
+    form_cluster([a], [], NO_IMAGES)
+    archive = back_up(a)
+    variable = "PYBERNETES_CONTROLLER_NODE_MONITOR_GRACE_S"
+    late.env[variable] = "50"
+    join(late, a, control_plane=True)
+    del late.env[variable]
+    join(worker, a)
+    token = a.pybernetes("token", "create").strip()
+    a.pybernetes("rotate", "start")
+    a.pybernetes("rotate", "finish", "--force")
+    request = pb.JoinRequest(secret="s" * 32, token=token)
+    assert call(worker, a, "Join", request) == "Unauthorized"
+    a.pybernetes("down")
+    a.pybernetes("restore", archive, "--replace")
+    join(late, a, control_plane=True)
+    join(worker, a)
+    assert states(late) == dict.fromkeys(lab.machines, "Ready")
+    assert variable not in late.spec.environment
+    a.pybernetes("up", f"--backup-to={a.directory}/scheduled")
+    a.pybernetes("down")
+    a.pybernetes("restore", archive, "--copy")
+    assert (a.spec.backup_to, a.spec.cluster_id == late.spec.cluster_id) == ("", False)
+
+
+@pytest.mark.long
+def test_an_old_quorum_behind_a_partition_is_reported_and_then_fenced(lab):
+    a, b, c, late = lab.add("a"), lab.add("b"), lab.add("c", 1), lab.add("late", 1)
+    worker, late_worker = lab.add("worker"), lab.add("late-worker")
+    form_cluster([a, b], [worker], NO_IMAGES)
+    join(c, a, control_plane=True)
+    start_pod(a, worker)
+    pod = sleepers(worker)
+    a.kubectl("label", "pod", "worker", "state=backed-up")
+    archive = back_up(b)
+    join(late, a, control_plane=True)
+    join(late_worker, a)
+    a.kubectl("label", "pod", "worker", "state=later", "--overwrite")
+    a.pybernetes("down")
+    for other in (b, c, late):
+        lab.cut(a, other)
+    a.pybernetes("restore", archive)
+    b.kubectl("create", "configmap", "in-the-old-cluster")
+    assert "may still run the old cluster: b, c" in refusal(a, "status")
+    lab.heal()
+    wait_until_fenced(b, c, late)
+    until(lambda: worker.spec.epoch == a.spec.epoch)
+    until(lambda: {states(a)[name] for name in "bc"} == {"MustRejoin"})
+    c.power_off()
+    c.boot()
+    for machine in (b, c):
+        rejoin(machine)
+    assert "needs a --token" in refusal(late, "join", a.address, "--control-plane")
+    join(late, b, control_plane=True)
+    join(late_worker, c)
+    wait_until_ready(a, *lab.machines.values())
+    assert states(late) == dict.fromkeys(lab.machines, "Ready")
+    assert (names(late), sleepers(worker)) == (set(), pod)
+    assert c.kubectl_json("get", "pod", "worker")["metadata"]["labels"]["state"] == "backed-up"
+    c.kubectl("delete", "pod", "worker", "--grace-period=1", "--timeout=90s")
+    assert sleepers(worker) == set()
+
+
+@pytest.mark.long
+def test_recovery_from_one_survivor_keeps_its_pods_and_fences_members_that_return(lab):
+    a, b, c = lab.add("a"), lab.add("b"), lab.add("c")
+    form_cluster([a, b, c], [], NO_IMAGES)
+    start_pod(a, c)
+    pod = sleepers(c)
+    b.pybernetes("down")
+    assert "quorum without this machine" in refusal(b, "recover", "--yes")
+    c.kubectl("create", "configmap", "last")
+    a.power_off()
+    b.power_off()
+    asked = refusal(c, "recover")
+    assert f"dropped: a ({a.address}), b ({b.address})" in asked
+    assert "nothing has changed" in asked
+    c.pybernetes("recover", "--yes")
+    assert (names(c), sleepers(c)) == ({"last"}, pod)
+    assert states(c) == {"a": "MustRejoin unfenced", "b": "MustRejoin unfenced", "c": "Ready"}
+    c.pybernetes("remove", "b")
+    a.boot()
+    assert f"pybernetes join {c.address} --control-plane" in refusal(a, "up")
+    rejoin(a)
+    b.boot()
+    refusal(b, "up")
+    until((b.data_dir / "removed").exists)
+    assert (states(a), names(a)) == ({"a": "Ready", "c": "Ready"}, {"last"})
+
+
+@pytest.mark.long
+async def test_a_drill_and_a_worker_cannot_stop_the_cluster_and_a_replacement_can(lab):
+    a, worker, spare = lab.add("a"), lab.add("worker"), lab.add("spare")
+    form_cluster([a], [worker], NO_IMAGES)
+    a.kubectl("create", "configmap", "kept")
+    a.kubectl("create", "deployment", "app", "--image=none", "--", "sleep", "900")
+    a.kubectl("rollout", "status", "deployment/app")
+    archive = back_up(a)
+    spare.pybernetes("restore", archive, "--copy")
+    assert (states(spare), names(spare)) == ({"spare": "Ready"}, {"kept"})
+    assert spare.kubectl("get", "nodes", "-oname") == "node/spare\n"
+    until(lambda: sleepers(spare))
+    assert (spare.spec.pki / "ca.crt").read_text() != (a.spec.pki / "ca.crt").read_text()
+
+    pki, request = worker.spec.pki, pb.FenceRequest(epoch=pb.Epoch(number=2**60))
+    for tls in (pki / "ca.crt", TlsFiles(pki / "ca.crt", pki / "node-1.crt", pki / "node-1.key")):
+        with worker.network():
+            async with calls.connect(f"{a.address}:6445", tls) as client:
+                with pytest.raises(Forbidden):
+                    await client.call(client.stub.Fence, request, 0)
+    assert states(a) == {"a": "Ready", "worker": "Ready"}
+
+    spare.pybernetes("down", "--purge")
+    spare.pybernetes("restore", archive, "--replace", "--machine-name=a")
+    until((a.data_dir / "removed").exists)
+    worker.pybernetes("join", spare.address)
+    wait_until_ready(spare, worker)
+    assert states(spare) == {"a": "Ready", "worker": "Ready"}
+    assert spare.spec.first_subnet == a.spec.first_subnet
+
+
+@pytest.mark.long
+@pytest.mark.needs("etcd")
+def test_a_cluster_moves_to_etcd_and_back_while_a_workers_pod_runs(lab):
+    a, b, worker, host = lab.add("a"), lab.add("b"), lab.add("worker"), lab.add("host")
+    url = f"http://{host.address}:2379"
+    host.start("etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
+    form_cluster([a, b], [worker], NO_IMAGES)
+    start_pod(a, worker)
+    pod = sleepers(worker)
+    for flags in ([f"--etcd-servers={url}"], []):
+        b.pybernetes("down")
+        a.pybernetes("down")
+        a.pybernetes("restore", back_up(a), *flags)
+        b.pybernetes("join", a.address, "--control-plane")
+        assert (b.spec.etcd_servers, b.spec.stores) == ((url, 0) if flags else ("", 1))
+        until(lambda: worker.spec.epoch == a.spec.epoch)
+        assert states(b) == dict.fromkeys(("a", "b", "worker"), "Ready")
+        assert sleepers(worker) == pod
+        if flags:  # its node agent must accept a lower resourceVersion
+            b.kubectl("delete", "pod", "worker", "--grace-period=1", "--timeout=90s")
+            start_pod(b, worker)
+            pod = sleepers(worker)

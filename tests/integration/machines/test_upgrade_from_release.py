@@ -1,0 +1,216 @@
+"""A local cluster that a released version created becomes one of three machines.
+
+The releases are installed from this repository's history, with dependencies from the index.
+"""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.machines.clusters import (
+    IMAGE,
+    RUNTIME,
+    join,
+    load_busybox,
+    wait_until_ready,
+)
+from tests.support.machines.endpoints import Endpoint, until
+from tests.support.paths import ROOT
+
+pytestmark = [pytest.mark.long, pytest.mark.needs("busybox"), pytest.mark.timeout(900)]
+
+FIRST, SECOND = RELEASES = ("8e5c40a", "a2a864b")
+"""The first has no images, PVCs or CRDs."""
+SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
+OBJECTS = """
+apiVersion: v1
+kind: Secret
+metadata: {name: password}
+stringData: {value: swordfish}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: settings}
+data: {color: blue}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8000}]}
+"""
+CRD_AND_PVC = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: widgets.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {kind: Widget, plural: widgets}
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+"""
+WIDGET = "{apiVersion: example.com/v1, kind: Widget, metadata: {name: one}, spec: {size: 3}}"
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def release(request, tmp_path_factory):
+    """Install a release; return its name and the directory of its programs."""
+    name, directory = request.param, tmp_path_factory.mktemp(request.param)
+    source, venv, uv = directory / "source", directory / "venv", (sys.executable, "-m", "uv", "-q")
+    for command in (
+        ("git", "-C", ROOT, "archive", "--prefix=source/", "-o", directory / "source.tar", name),
+        ("tar", "-xf", "source.tar"),
+        (*uv, "venv", "--python", sys.executable, venv),
+        (*uv, "pip", "install", "--python", venv, "-c", source / "constraints.txt", source),
+    ):
+        subprocess.run(command, cwd=directory, check=True)
+    return name, venv / "bin"
+
+
+def create(machine, text):
+    machine.kubectl("create", "--validate=false", "-f", "-", stdin=text)
+
+
+def deploy(machine, name, image, script, *, claim=""):
+    main = {"name": "main", "image": image, "command": ["sh", "-c", script]}
+    spec = {"terminationGracePeriodSeconds": 0, "containers": [main]}
+    if claim:
+        main["volumeMounts"] = [{"name": claim, "mountPath": "/data"}]
+        spec["volumes"] = [{"name": claim, "persistentVolumeClaim": {"claimName": claim}}]
+    labels = {"app": name}
+    template = {"metadata": {"labels": labels}, "spec": spec}
+    deployment = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}}
+    deployment["spec"] = {"selector": {"matchLabels": labels}, "template": template}
+    create(machine, yaml.safe_dump(deployment))
+    machine.kubectl("rollout", "status", f"deployment/{name}")
+
+
+def contents(machine, kinds):
+    """Return what users wrote, and the UIDs."""
+    items = machine.kubectl_json("get", kinds)["items"]
+    return {
+        (each["kind"], each["metadata"]["name"]): (
+            each["metadata"]["uid"],
+            each.get("data"),
+            {key: each.get("spec", {}).get(key) for key in ("clusterIP", "volumeName", "size")},
+        )
+        for each in items
+        if each["metadata"]["name"] != "kube-root-ca.crt"
+    }
+
+
+def volume_data(machine):
+    return machine.attempt("kubectl", "exec", "deployment/db", "--", "cat", "/data/file").stdout
+
+
+def files_of(machine):
+    paths = (each for each in machine.data_dir.rglob("*") if each.is_file())
+    return {each: (each.stat().st_size, each.stat().st_mtime_ns) for each in paths}
+
+
+def test_a_cluster_of_a_release_grows_into_three_machines_and_survives_the_first(lab, release):
+    name, old = release
+    first, second, third = lab.add("one"), lab.add("two"), lab.add("three", subnet=1)
+    where, today = f"--data-dir={first.data_dir}", first.bin
+    first.bin = old
+    first.pybernetes("up", where, RUNTIME, "--nodes=2")
+    kinds = "deployments,services,secrets,configmaps"
+    create(first, OBJECTS)
+    deploy(first, "on-host", "not-loaded", "exec sleep 3600")
+    if name == SECOND:
+        load_busybox(first)
+        create(first, CRD_AND_PVC)
+        first.kubectl("wait", "crd/widgets.example.com", "--for=condition=Established")
+        create(first, WIDGET)
+        deploy(first, "web", IMAGE, SERVE)
+        deploy(first, "db", IMAGE, "exec sleep 3600", claim="data")
+        first.kubectl("exec", "deployment/db", "--", "sh", "-c", "echo kept > /data/file")
+        kinds += ",pvc,pv,crd,widgets"
+    before = contents(first, kinds)
+
+    first.bin = today
+    assert "pybernetes down" in first.attempt("pybernetes", "up", "--multi-machine").stderr
+    first.pybernetes("down")
+    grown = first.attempt("pybernetes", "up", "--multi-machine")
+    assert grown.returncode == 0, grown.stderr
+    named = [line for line in grown.stderr.splitlines() if line.startswith("  ")]
+    assert [(each.split("-")[:2], each.split()[-1]) for each in named] == [
+        (["  default/on", "host"], "'not-loaded'")
+    ]
+    assert contents(first, kinds) == before
+    if name == SECOND:
+        until(lambda: volume_data(first), "kept\n")
+    else:
+        load_busybox(first)
+        deploy(first, "web", IMAGE, SERVE)
+        before = contents(first, kinds)
+    for machine in (second, third):
+        join(machine, first, control_plane=True)
+        load_busybox(machine)
+    wait_until_ready(first, second, third)
+    address = first.kubectl_json("get", "service/web")["spec"]["clusterIP"]
+    until(lambda: Endpoint.of_machine(third).get(address), "ok\n")
+
+    first.power_off()
+    for machine in (second, third):
+        until(lambda it=machine: it.attempt("kubectl", "get", "--raw=/readyz").stdout, "ok")
+    until(lambda: second.attempt("kubectl", "get", "service/web").returncode, 0)
+    assert contents(second, kinds) == contents(third, kinds) == before
+    second.kubectl("cordon", "node-1", "node-2")
+    deploy(third, "new", IMAGE, "exec sleep 3600")
+
+    first.boot()
+    files = files_of(first)
+    for command in (["up"], ["down"], ["down", "--purge"], ["status"]):
+        refused = first.attempt(old / "pybernetes", *command, where)
+        assert (refused.returncode, "has format 2" in refused.stderr) == (1, True), refused
+    assert files_of(first) == files
+    first.pybernetes("up")
+    if name == SECOND:
+        until(lambda: volume_data(first), "kept\n")
+    machines = json.loads(first.pybernetes("status", "--json"))["machines"]
+    assert sorted(each["name"] for each in machines) == ["node-1", "three", "two"]
+
+
+def test_a_cluster_with_three_local_members_is_converted_as_the_error_says(lab, release):
+    _, old = release
+    first, second = lab.add("one"), lab.add("two")
+    first.pybernetes("up", f"--data-dir={first.data_dir}", RUNTIME, "--stores=3", bin=old)
+    create(first, OBJECTS)
+    before = contents(first, "services,secrets")
+    assert (
+        "restore FILE.tar.gz --stores 1"
+        in first.attempt("pybernetes", "up", "--multi-machine").stderr
+    )
+    for command in ("backup a.tar.gz", "down", "restore a.tar.gz --stores 1", "down"):
+        first.pybernetes(*command.split())
+    first.pybernetes("up", "--multi-machine")
+    join(second, first, control_plane=True)
+    assert contents(second, "services,secrets") == before
+
+
+def test_up_replaces_the_services_of_a_running_release(lab, release):
+    machine = lab.add("one")
+    machine.pybernetes("up", f"--data-dir={machine.data_dir}", RUNTIME, bin=release[1])
+    create(machine, OBJECTS)
+    deploy(machine, "web", "not-loaded", "exec python3 -m http.server 8000")
+    address = machine.kubectl_json("get", "service/web")["spec"]["clusterIP"]
+    container = "-o=jsonpath={.items[*].status.containerStatuses[*].containerID}"
+    before = machine.kubectl("get", "pods", container)
+    assert "The package has changed" in machine.pybernetes("up")
+    until(lambda: "Directory listing" in Endpoint.of_machine(machine).get(address))
+    assert machine.kubectl("get", "pods", container) == before
+    machine.pybernetes("down")
+    until(machine.pids, set())

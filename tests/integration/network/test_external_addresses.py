@@ -1,0 +1,121 @@
+"""Addresses outside a root cluster's networks: load balancers, externalIPs, further ServiceCIDRs.
+
+One network namespace is the cluster's machine, and another the outside world.
+"""
+
+import json
+import signal
+import subprocess
+import sys
+from contextlib import ExitStack
+
+import pytest
+import yaml
+
+from pybernetes.cluster.run_dir import pause_marker
+
+from ..machines.test_bootstrap_kubeconfig import REACHED, WAIT, machines
+from .test_pod_egress import SEEN_AS, SERVER, pod
+
+__all__ = ["machines"]
+
+pytestmark = [pytest.mark.needs("root", "ip", "iptables", "kubectl"), pytest.mark.timeout(240)]
+
+POOL, BALANCER = "192.0.2.64/32", "192.0.2.64"
+"""On the LAN, so the machine must answer ARP for it."""
+FURTHER, FURTHER_IP = "10.196.0.0/24", "10.196.0.9"
+
+
+def service(name, **spec):
+    ports = [
+        {"name": x.lower(), "protocol": x, "port": 80, "targetPort": 8000} for x in ("UDP", "TCP")
+    ]
+    spec = {"selector": {"app": "server"}, "ports": ports, **spec}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
+
+
+def service_cidr(name, cidr):
+    kind = {"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR"}
+    return {**kind, "metadata": {"name": name}, "spec": {"cidrs": [cidr]}}
+
+
+class Lab:
+    def __init__(self, host, directory):
+        self.host, self.directory = host, directory
+
+    def pybernetes(self, *arguments):
+        return self.host.run("pybernetes", *arguments, f"--data-dir={self.directory}")
+
+    def kubectl(self, *arguments, stdin=""):
+        kubeconfig = f"--kubeconfig={self.directory}/kubeconfig"
+        return self.host.run("kubectl", kubeconfig, *arguments, stdin=stdin)
+
+    def create(self, *objects):
+        self.kubectl("create", "-f", "-", stdin=yaml.safe_dump_all(objects))
+
+    def routing(self):
+        return self.host.run("sh", "-c", "ip -4 rule; ip -4 route show table all")
+
+    def wait_without(self, text):
+        while text in self.routing():
+            pass
+
+
+def seen_as(machine, *targets):
+    return machine.run(sys.executable, "-c", SEEN_AS, *targets).split()
+
+
+def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_path):
+    host, outside = machines
+    lab = Lab(host, tmp_path / "cluster")
+    outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
+    before = lab.routing()
+    with pytest.raises(AssertionError, match=r"overlaps 192.0.2.11/32 \(this machine or another"):
+        lab.pybernetes("up", "--load-balancer-cidr=192.0.2.0/24")
+
+    with ExitStack() as held:
+        world = outside.start(sys.executable, "-c", SERVER, stdout=subprocess.PIPE)
+        assert held.enter_context(world.stdout).readline() == "listening\n"
+        held.callback(lab.pybernetes, "down")
+        lab.pybernetes("up", "--runtime=process", "--images=never", f"--load-balancer-cidr={POOL}")
+        lab.create(service_cidr("more", FURTHER), service_cidr("lan", "192.0.2.0/24"))
+        lab.create(pod("client", "node-1"), pod("server", "node-1"))
+        lab.kubectl(
+            "wait", "pods/client", "pods/server", "servicecidr/more", "--for=condition=Ready"
+        )
+        ranges = [f"{outside.address}/32"]
+        lab.create(
+            service("front", type="LoadBalancer", loadBalancerSourceRanges=ranges),
+            service("neighbor", externalIPs=[outside.address], clusterIP=FURTHER_IP),
+        )
+        outside.run(sys.executable, "-c", WAIT, BALANCER)
+        host.run(sys.executable, "-c", WAIT, outside.address)
+
+        assert seen_as(outside, f"tcp:{BALANCER}:80", f"udp:{BALANCER}:80") == [outside.address] * 2
+        with pytest.raises(AssertionError, match="ConnectionResetError"):
+            seen_as(host, f"tcp:{BALANCER}:80")
+        targets = [
+            f"{kind}:{x}:80" for x in (outside.address, FURTHER_IP) for kind in ("tcp", "udp")
+        ]
+        status = json.loads(lab.kubectl("get", "pod/client", "-o=json"))["status"]
+        client, node = status["podIP"], status["hostIP"]
+        said = lab.kubectl("exec", "client", "--", "python3", "-c", SEEN_AS, *targets)
+        assert said.split() == [client] * 4
+        assert seen_as(host, *targets) == [node] * 4
+        # An external IP takes only its own port, and a ServiceCIDR does not take the LAN.
+        assert seen_as(host, f"tcp:{outside.address}:8000") == [host.address]
+        assert outside.run(sys.executable, "-c", REACHED, "0.5", f"{FURTHER_IP}:80").split() == []
+
+        processes = json.loads(lab.pybernetes("status", "--json"))["processes"]
+        pids = {each["name"]: each["pid"] for each in processes}
+        pause_marker(lab.directory / "run", "proxy").touch()  # or it is restarted in 5 s
+        host.kill(pids["proxy"], signal.SIGSTOP)
+        change = {"spec": {"externalIPs": ["198.51.100.7"]}}
+        lab.kubectl("patch", "service/neighbor", "--patch", json.dumps(change))
+        (lab.directory / "proxy" / "table.json").unlink()
+        for name in ("proxy", "controller"):
+            host.kill(pids[name], signal.SIGKILL)
+        lab.wait_without(f"to {outside.address}")
+        assert seen_as(host, "tcp:198.51.100.7:80") == [node]
+        assert seen_as(outside, f"tcp:{BALANCER}:80") == [outside.address]
+    assert lab.routing() == before

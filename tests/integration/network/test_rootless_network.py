@@ -1,0 +1,293 @@
+"""A cluster of an unprivileged user whose pods have their own network. The tests run in order."""
+
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+from urllib.request import urlopen
+
+import pytest
+
+from pybernetes.cluster import run_dir
+from pybernetes.cluster.ports import free_port
+from pybernetes.cluster.spec import ClusterSpec, load
+from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
+from pybernetes.operations import faults
+from pybernetes.pytest import Clusters, Pyb
+from pybernetes.services.proxy.firewall import is_bridge_filtered
+from tests.support.local_cluster import PYBERNETES, run
+from tests.support.routes import ingress
+
+from ..machines.test_bootstrap_kubeconfig import CLOSED, REACHED
+from ..node.test_rootless_runtime import NOBODY, somebody
+
+pytestmark = [pytest.mark.needs("setpriv"), pytest.mark.timeout(300)]
+
+WAIT_S = 120
+NETWORKS = ("--pod-cidr=127.82.0.0/16", "--service-cidr=127.83.0.0/16")
+"""No other cluster takes these while this one is down."""
+SERVER = """
+import socket, threading
+def echo(udp=socket.socket(type=socket.SOCK_DGRAM)):
+    udp.bind(("", 80))
+    while True:
+        udp.sendto(*udp.recvfrom(99))
+threading.Thread(target=echo).start()
+server = socket.create_server(("", 80))
+while True:
+    with server.accept()[0] as client:
+        if client.recv(9999):
+            client.sendall(b"HTTP/1.0 200 OK\\r\\n\\r\\n" + socket.gethostname().encode())
+"""
+CLIENT = """
+import os, socket, ssl, sys
+def get(connection, path="/", token=""):
+    connection.sendall(f"GET {path} HTTP/1.1\\r\\nHost: x\\r\\nConnection: close\\r\\n"
+        f"Authorization: Bearer {token}\\r\\n\\r\\n".encode())
+    print(connection.recv(9999).split()[1].decode())
+account, name = "/var/run/secrets/kubernetes.io/serviceaccount/", "kubernetes.default.svc"
+tls = ssl.create_default_context(cafile=account + "ca.crt")
+api = tls.wrap_socket(socket.create_connection((name, 443)), server_hostname=name)
+get(api, "/api", open(account + "token").read())
+endpoint = socket.create_connection((sys.argv[2], sys.argv[3]))
+get(tls.wrap_socket(endpoint, server_hostname=sys.argv[2]), "/api", open(account + "token").read())
+for host in ("web", sys.argv[1]):
+    get(socket.create_connection((host, 80)))
+udp = socket.socket(type=socket.SOCK_DGRAM)
+udp.sendto(b"echo", ("web", 80))
+print(udp.recv(99).decode())
+"""
+NO_USER_NAMESPACES = (
+    *("unshare", "--user", "--map-root-user", "sh", "-c"),
+    'echo 0 > /proc/sys/user/max_user_namespaces && exec setpriv --bounding-set=-all "$@"',
+    "sh",
+)
+
+
+class Rootless:
+    """The cluster, and a namespace with two replicas that listen on port 80."""
+
+    def __init__(self, home: Path) -> None:
+        self.home = home
+        self.wrapper: Sequence[str] = ()
+        self.host_port = free_port()
+        self.pyb: Pyb
+
+    def run(self, *arguments: str) -> str:
+        """Run `pybernetes` as the unprivileged user."""
+        environment = {**os.environ, "HOME": str(self.home), "XDG_STATE_HOME": str(self.home)}
+        where = f"--data-dir={self.home / 'data'}"
+        return run(*somebody(), *self.wrapper, PYBERNETES, *arguments, where, env=environment)
+
+    @property
+    def spec(self) -> ClusterSpec:
+        spec = load(self.home / "data")
+        assert spec is not None
+        return spec
+
+    def pods(self) -> list[Any]:
+        return list(self.pyb.list("pods", "app=web"))
+
+    def wait_ready(self) -> None:
+        for name in "ab":
+            self.pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
+        self.pyb.settle()
+
+    def assert_pods_are_connected(self) -> None:
+        self.wait_ready()
+        first, second = self.pods()
+        client = (sys.executable, "-IS", "-c", CLIENT, second["status"]["podIP"])
+        endpoint = (self.spec.api_endpoint, str(self.spec.api_port))
+        said = self.pyb.exec(first["metadata"]["name"], *client, *endpoint)
+        assert said.split() == ["200", "200", "200", "200", "echo"]
+
+
+def web(name: str, **port: int) -> dict[str, Any]:
+    container = {
+        "name": "web",
+        "image": "python",
+        "command": [sys.executable, "-IS", "-c", SERVER],
+        "ports": [{"containerPort": 80, **port}],
+        "startupProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 1, "failureThreshold": WAIT_S},
+        "readinessProbe": {"httpGet": {"port": 80}, "periodSeconds": 1, "timeoutSeconds": WAIT_S},
+    }
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "labels": {"app": "web"}},
+        "spec": {"terminationGracePeriodSeconds": 0, "containers": [container]},
+    }
+
+
+SERVICE = """
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec:
+  type: LoadBalancer
+  selector: {app: web}
+  ports: [{name: http, port: 80}, {name: echo, port: 80, protocol: UDP}]
+"""
+
+
+def get(address: str) -> str:
+    with urlopen(f"http://{address}/", timeout=WAIT_S) as answer:
+        return str(answer.read().decode())
+
+
+@pytest.fixture(scope="module")
+def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
+    for check in (("unshare", "--map-root-user", "--net", "true"), ("test", "-r", __file__)):
+        if subprocess.run([*somebody(), *check], check=False).returncode != 0:
+            pytest.skip("this user has no namespaces, or cannot read the tests")
+    with tempfile.TemporaryDirectory(dir="/tmp") as home:
+        if os.getuid() == 0:
+            os.chown(home, NOBODY, NOBODY)
+        found = Rootless(Path(home))
+        shape = ("--rootless-network=isolated", "--images=never", f"--api-port={free_port()}")
+        found.run("up", *shape, *NETWORKS, f"--owner={os.getpid()}")
+        try:
+            with pyb_factory.existing(found.spec.kubeconfig) as cluster:
+                found.pyb = cluster.namespace()
+                found.pyb.apply(web("a", hostPort=found.host_port), web("b"), SERVICE)
+                found.wait_ready()
+                yield found
+        finally:
+            found.run("down")
+
+
+def test_pods_reach_the_api_server_services_and_each_other(rootless: Rootless) -> None:
+    rootless.assert_pods_are_connected()
+
+
+def test_the_host_reaches_services_node_ports_and_host_ports(rootless: Rootless) -> None:
+    node, service = rootless.spec.node_ip(1), rootless.pyb.get("service", "web")["spec"]
+    address = rootless.pyb.address("web", "http")
+    assert address == f"{service['clusterIP']}:64080"
+    assert {get(address), get(f"{node}:{service['ports'][0]['nodePort']}")} <= {"a", "b"}
+    assert get(f"{node}:{rootless.host_port}") == "a"
+
+
+def test_the_host_and_pods_reach_a_load_balancer(rootless: Rootless) -> None:
+    (balancer,) = rootless.pyb.get("service", "web")["status"]["loadBalancer"]["ingress"]
+    assert get(f"{balancer['ip']}:64080") in ("a", "b")
+    program = f"import socket; print(socket.socket().connect_ex(({balancer['ip']!r}, 80)))"
+    assert rootless.pyb.exec("a", sys.executable, "-IS", "-c", program) == "0\n"
+
+
+def test_an_ingress_redirects_each_client_to_a_port_that_it_reaches(rootless: Rootless) -> None:
+    rootless.pyb.apply(ingress("web", "", nginx={"force-ssl-redirect": "true"}))
+    found = rootless.pyb.wait("ingress", "web", lambda it: it["status"]["loadBalancer"])
+    rootless.pyb.settle()
+    address = found["status"]["loadBalancer"]["ingress"][0]["ip"]
+    program = (
+        "import ssl, sys, urllib.request as u; any_certificate = ssl._create_unverified_context();"
+        "print(u.urlopen(sys.argv[1], context=any_certificate).url)"
+    )
+    client = (sys.executable, "-IS", "-c", program)
+    assert rootless.pyb.exec("a", *client, f"http://{address}/") == f"https://{address}/\n"
+    assert run(*client, f"http://{address}:64080/").strip() == f"https://{address}:64443/"
+
+
+@pytest.mark.needs("kubectl")
+def test_the_api_server_reaches_a_pod(rootless: Rootless) -> None:
+    path = f"/api/v1/namespaces/{rootless.pyb.namespace}/pods/b/proxy/"
+    assert rootless.pyb.kubectl("get", "--raw", path) == "b"
+
+
+@pytest.mark.parametrize("address", ["node", "127.1.2.3"])
+def test_a_pod_reaches_a_server_outside_the_cluster(rootless: Rootless, address: str) -> None:
+    if "cannot reach nodes" in (rootless.spec.logs / "proxy.log").read_text():
+        pytest.skip("this kernel has no NAT in nftables")
+    host = rootless.spec.node_ip(1) if address == "node" else address
+    with socket.create_server((host, 0)) as server, ThreadPoolExecutor() as threads:
+        server.settimeout(WAIT_S)
+        program = f"import socket; print(socket.create_connection({server.getsockname()}).recv(9))"
+        said = threads.submit(rootless.pyb.exec, "a", sys.executable, "-IS", "-c", program)
+        with server.accept()[0] as client:
+            client.sendall(b"hello")
+        assert said.result() == "b'hello'\n"
+
+
+def test_network_policies_are_enforced(rootless: Rootless) -> None:
+    if not is_bridge_filtered():
+        pytest.skip("the kernel has no br_netfilter")
+    pyb, node = rootless.pyb, rootless.spec.node_ip(1)
+    a, b = (f"{each['status']['podIP']}:80" for each in rootless.pods())
+    targets = (a, f"{node}:{rootless.host_port}", b)
+
+    def reached() -> list[str]:
+        pyb.settle()
+        return pyb.exec("b", sys.executable, "-IS", "-c", REACHED, "0.3", *targets).split()
+
+    pyb.apply(CLOSED)
+    assert reached() == [b]
+    assert get(targets[1]) == "a"
+    pyb.apply(
+        CLOSED.replace("{podSelector: {}}", "{podSelector: {}, ingress: [{ports: [{port: 80}]}]}")
+    )
+    assert reached() == [*targets]
+
+
+def test_pods_keep_their_network_when_services_are_killed(rootless: Rootless) -> None:
+    before = [pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()]
+    for name in ("supervisor", "node-1", "proxy"):
+        faults.kill(rootless.spec, name)
+    rootless.run("up")
+    rootless.assert_pods_are_connected()
+    old_proxy = run_dir.living(rootless.spec.run)["proxy"]
+    faults.kill(rootless.spec, "supervisor")
+    rootless.run("up")
+    assert 'event="took over" unclaimed=0' in (rootless.spec.logs / "proxy.log").read_text()
+    assert run_dir.wait_gone(old_proxy, WAIT_S)
+    rootless.assert_pods_are_connected()
+    assert before == [
+        pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()
+    ]
+
+
+def test_pods_are_restarted_when_their_network_is_killed(rootless: Rootless) -> None:
+    def is_back(pod: Any) -> bool:
+        (status,) = pod["status"]["containerStatuses"]
+        return bool(status["restartCount"] and status["ready"])
+
+    run_dir.end([run_dir.living(rootless.spec.run)["network"]], 0)
+    for name in "ab":
+        rootless.pyb.wait("pod", name, is_back, timeout_s=WAIT_S)
+    rootless.run("up")  # waits for the proxy
+    rootless.assert_pods_are_connected()
+
+
+def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
+    def users_of(process: Path) -> str:
+        try:
+            return os.readlink(process / "ns" / "user")
+        except OSError:  # it has exited, or is another user's
+            return ""
+
+    ours = users_of(Path("/proc", str(run_dir.living(rootless.spec.run)["network"])))
+    inside = [int(each.name) for each in Path("/proc").glob("[0-9]*") if users_of(each) == ours]
+    assert len(inside) >= 5  # the holder, and each pod's shim and server
+    rootless.run("down")
+    assert [pid for pid in inside if not run_dir.wait_gone(pid, WAIT_S)] == []
+    assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []
+
+
+def test_without_user_namespaces_an_event_names_the_cause(rootless: Rootless) -> None:
+    cause = str(NAMESPACE_LIMIT)
+    rootless.wrapper = NO_USER_NAMESPACES
+    assert cause in rootless.run("up", f"--owner={os.getpid()}")
+    for name in "ab":  # they cannot listen on port 80 here
+        rootless.pyb.delete("pod", name)
+    pod = web("shared")
+    pod["spec"]["containers"] = [{"name": "sleep", "image": "busybox", "command": ["sleep", "900"]}]
+    rootless.pyb.apply(pod)
+    rootless.pyb.wait("pod", "shared", "Ready", timeout_s=WAIT_S)
+    rootless.pyb.settle()
+    events = [each for each in rootless.pyb.list("events") if each["reason"] == "SharedHostNetwork"]
+    assert {each["message"].partition(". Cause: ")[2] for each in events} == {cause}

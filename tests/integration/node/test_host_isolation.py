@@ -1,0 +1,155 @@
+"""A container on the host's files runs the developer's programs and reads none of the secrets."""
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import venv
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pybernetes.services.nodeagent.node import private_dirs
+from pybernetes.services.nodeagent.runtime.protocol import BoundMount
+from tests.support.runtime_bench import running
+
+from .test_rootless_runtime import somebody
+
+WAIT = "echo ready; exec sleep 1000"
+ON_OVERLAY = """
+mount -t tmpfs top "$0"; cd "$0"; mkdir upper work root
+mount -t overlay root -o xino=on,lowerdir=/,upperdir=upper,workdir=work root
+for each in proc sys dev; do mount --rbind /$each root/$each; done
+cd root; mkdir old; PATH=$PATH:/usr/sbin pivot_root . old; umount --lazy /old; exec "$@"
+"""
+ALWAYS_HIDDEN = {"own", "own-node", "other", "in-project", "kube", "ssh", "through-proc"}
+
+
+def write(path: Path, text: str = "secret") -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"{text}\n")
+    return path
+
+
+def cluster(directory: Path) -> Path:
+    """Make what `pybernetes up` would; return the key."""
+    directory.mkdir(parents=True, mode=0o700)
+    key = write(directory / "pki" / "ca.key")
+    private_dirs.register(directory)
+    return key
+
+
+async def observe(kind: str, top: Path, *, has_volume: bool) -> dict[str, Any]:
+    """Run a script from a checkout in HOME with a virtualenv in /tmp; try to read secrets."""
+    home = Path(os.environ["HOME"])
+    project = home / "shop"
+    write(project / "greeting.py", "TEXT = 'hello'")
+    script = write(project / "app.py", "import greeting, sys; print(greeting.TEXT, sys.prefix)")
+    venv.create(top / "venv", symlinks=True)
+    secrets = {
+        "own": cluster(top / "own"),
+        "own-node": write(top / "own/nodes/node/volumes/other-pod/token"),
+        "other": cluster(top / "elsewhere/other"),
+        "in-project": cluster(project / ".pybernetes"),
+        "kube": write(home / ".kube/config"),
+        "ssh": write(home / ".ssh/id_ed25519"),
+    }
+    (top / "volume").mkdir()
+    mounts = [BoundMount(str(top / "volume"), "/mnt")] if has_volume else []
+    async with running(kind, top / "own/nodes") as bench:
+        await bench.sandbox()
+        said = await bench.run(f"{top}/venv/bin/python {script} 2>&1", mounts=mounts)
+        await bench.until_it_speaks(WAIT, name="neighbour", env={"TOKEN": "secret"})
+        neighbour = (await bench.runtime.inspect(bench.uid)).newest("neighbour").pid
+        named = " ".join(map(str, secrets.values()))  # naming a path must not reveal it
+        await bench.until_it_speaks(f": {project} {top} {named}; {WAIT}", mounts=mounts)
+        secrets["later-in-project"] = cluster(project / "later")
+        secrets["through-proc"] = Path(f"/proc/{os.getpid()}/root{secrets['own']}")
+        secrets["neighbour"] = Path(f"/proc/{neighbour}/environ")
+        tries = (f"grep -qs secret {path} && echo {name}" for name, path in secrets.items())
+        read = await bench.command("; ".join(tries))
+    return {"said": said, "read": read}
+
+
+def run_observer(
+    kind: str, *, rootless: bool, has_volume: bool, wrapper: Sequence[str] = ()
+) -> list[str]:
+    """Return the secrets that were read, having checked that the developer's script ran."""
+    user = somebody() if rootless else ()
+    for check in (("unshare", "--user", "--mount", "true"), ("test", "-r", __file__)):
+        if subprocess.run([*user, *check], check=False).returncode != 0:
+            pytest.skip("this user has no namespaces, or cannot read the tests")
+    program = f"from {__name__} import main; main({kind!r}, {has_volume})"
+    root = Path(__file__).parents[__name__.count(".")]
+    environment = {**os.environ, "TMPDIR": "/tmp", "PYTHONPATH": str(root)}
+    command = [*wrapper, *user, sys.executable, "-c", program]
+    done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
+    assert done.returncode == 0, done.stderr
+    found = json.loads(done.stdout)
+    assert found["said"] == [f"hello {found['top']}/venv"]
+    return found["read"]
+
+
+def main(kind: str, has_volume: bool) -> None:
+    with tempfile.TemporaryDirectory() as top, tempfile.TemporaryDirectory(dir="/var/tmp") as home:
+        os.environ.update(HOME=home, XDG_STATE_HOME=f"{home}/.state")
+        os.umask(0o022)
+        found = asyncio.run(observe(kind, Path(top), has_volume=has_volume))
+        print(json.dumps(found | {"top": top}))
+
+
+def is_on_overlay() -> bool:
+    lines = Path("/proc/self/mounts").read_text().splitlines()
+    return ["/", "overlay"] in (line.split()[1:3] for line in lines)
+
+
+@pytest.mark.needs("root")
+def test_as_root_not_even_a_cluster_that_is_created_later_is_readable() -> None:
+    read = run_observer("process", rootless=False, has_volume=False)
+    assert read == (["later-in-project"] if is_on_overlay() else [])
+
+
+@pytest.mark.needs("root")
+def test_on_an_overlay_root_pods_start_and_existing_clusters_are_hidden(tmp_path: Path) -> None:
+    if is_on_overlay() or Path(__file__).stat().st_dev != Path("/").stat().st_dev:
+        pytest.skip("the tests would not be visible in an overlay of /")
+    wrapper = ["unshare", "--mount", "sh", "-ec", ON_OVERLAY, str(tmp_path)]
+    read = run_observer("process", rootless=False, has_volume=False, wrapper=wrapper)
+    assert read == ["later-in-project"]
+
+
+@pytest.mark.needs("setpriv")
+@pytest.mark.parametrize("has_volume", [False, True])
+def test_rootless_the_clusters_that_exist_are_hidden(has_volume: bool) -> None:
+    assert run_observer("plain", rootless=True, has_volume=has_volume) == ["later-in-project"]
+
+
+@pytest.mark.needs("root")
+def test_root_on_the_hosts_network_does_not_see_the_clusters_that_exist() -> None:
+    assert ALWAYS_HIDDEN.isdisjoint(run_observer("plain", rootless=False, has_volume=False))
+
+
+@pytest.mark.needs("root")
+async def test_root_of_a_container_reads_only_what_every_user_may(tmp_path: Path) -> None:
+    if is_on_overlay():
+        pytest.skip("overlays stack only two deep")
+    with tempfile.TemporaryDirectory(dir="/var/lib") as name:
+        top = Path(name)
+        top.chmod(0o755)
+        async with running("process", tmp_path) as bench:
+            await bench.sandbox()
+            await bench.until_it_speaks(WAIT)
+            write(top / "public", "public").chmod(0o644)
+            write(top / "private").chmod(0o600)
+            write(top / "closed" / "inside").parent.chmod(0o700)
+            paths = f"{top}/public {top}/private {top}/closed/inside"
+            script = f"chmod -R 777 {top}; ln {top}/private {top}/link; cat {paths} {top}/link"
+            assert await bench.command(f"({script}) 2>/dev/null") == ["public"]
+            volume = [BoundMount(str(top), f"{top}/closed/volume")]
+            assert await bench.run(f"cat {top}/closed/*/public", name="b", mounts=volume) == [
+                "public"
+            ]

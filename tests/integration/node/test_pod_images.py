@@ -1,0 +1,217 @@
+"""Pods that run on images, in a cluster without an engine; their registry is on this machine."""
+
+import base64
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pybernetes.api.core_v1 import ContainerStatus, Event, Pod
+from pybernetes.component.clock import SystemClock
+from pybernetes.operations.images import load_image
+from pybernetes.pytest import Cluster, Clusters, Pyb
+from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
+from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
+from tests.support import one_node
+from tests.support.image_layers import Entry, Image, busybox, folder, image, layer
+from tests.support.image_registry import ImageRegistry
+
+from .test_image_load import docker_archive
+
+pytestmark = [
+    pytest.mark.needs("root", "busybox"),
+]
+
+USERS = layer(folder("etc"), Entry("etc/passwd", b"web:x:7:8:web:/srv:/bin/sh\n"))
+
+
+def web_image() -> Image:
+    return image(
+        busybox(),
+        USERS,
+        Entrypoint=["sh", "-c"],
+        Cmd=["echo $COLOUR $(id -u) $HOME $PWD"],
+        Env=["COLOUR=blue", "PATH=/bin"],
+        User="web",
+        WorkingDir="/work",
+    )
+
+
+@pytest.fixture(scope="module")
+def registry() -> Iterator[ImageRegistry]:
+    with ImageRegistry() as running:
+        running.add("team/app:1", web_image())
+        yield running
+
+
+@pytest.fixture(scope="module")
+def with_images(pyb_factory: Clusters) -> Iterator[Cluster]:
+    with pyb_factory(images="auto") as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def pyb(with_images: Cluster) -> Iterator[Pyb]:
+    with with_images.namespace("images") as made:
+        yield made
+
+
+def pod(name: str, image: str, **container: Any) -> dict[str, Any]:
+    spec = {
+        "restartPolicy": "Never",
+        "terminationGracePeriodSeconds": 0,  # the first process of a container heeds no SIGTERM
+        "containers": [{"name": "main", "image": image, **container}],
+    }
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+
+def ended(pyb: Pyb, name: str) -> ContainerStatus:
+    def has_ended(found: Pod | None) -> bool:
+        return found is not None and found.status.phase in ("Succeeded", "Failed")
+
+    return pyb.wait(Pod, name, has_ended).status.container_statuses[0]
+
+
+def waits(pyb: Pyb, name: str, reason: str) -> str:
+    """Return why the container of a pod waits, once it does so for this reason."""
+
+    def does(found: Pod | None) -> bool:
+        return any(
+            each.state.waiting is not None and each.state.waiting.reason == reason
+            for each in (found.status.container_statuses if found else ())
+        )
+
+    waiting = pyb.wait(Pod, name, does).status.container_statuses[0].state.waiting
+    assert waiting is not None
+    return waiting.message
+
+
+def events(pyb: Pyb, name: str) -> list[tuple[str, str]]:
+    pyb.settle()
+    found = [each for each in pyb.list(Event) if each.involved_object.name == name]
+    return [(each.reason, each.message) for each in found if each.reason != "Scheduled"]
+
+
+def test_an_image_says_what_runs_and_its_pod_tells_which_it_was(
+    pyb: Pyb, registry: ImageRegistry
+) -> None:
+    name = f"{registry.host}/team/app:1"
+    pyb.apply(pod("one", name), pod("two", name, args=["echo $0 $COLOUR", "two"]))
+    status = ended(pyb, "one")
+    digest = registry.tags["team/app:1"]
+    assert (status.image, status.image_id) == (name, f"{registry.host}/team/app@{digest}")
+    assert pyb.logs("one") == "blue 7 /srv /work\n"
+    assert ended(pyb, "two").state.terminated is not None
+    assert pyb.logs("two") == "two blue\n"
+    told = dict(events(pyb, "one"))
+    assert set(told) == {"Pulling", "Pulled", "Created", "Started"} or "already" in told["Pulled"]
+    assert "machine" not in told["Created"]
+    manifests = [each for each in registry.asked if each.path.endswith("/team/app/manifests/1")]
+    assert len(manifests) == 1
+
+
+def test_an_image_that_was_loaded_goes_by_its_short_name(pyb: Pyb, tmp_path: Path) -> None:
+    assert pyb.cluster.spec is not None
+    load_image(
+        pyb.cluster.spec, str(docker_archive(tmp_path / "saved", web_image(), "shop:dev")), ""
+    )
+    pyb.apply(pod("shop", "shop:dev", args=["exec sleep 1000"], imagePullPolicy="Always"))
+    pyb.wait(Pod, "shop", "Ready")
+    pyb.settle()
+    status = pyb.get(Pod, "shop").status.container_statuses[0]
+    assert (status.image, status.restart_count) == ("docker.io/library/shop:dev", 0)
+    assert status.image_id.startswith("sha256:")
+
+
+def test_a_command_that_this_machine_has_needs_no_image(pyb: Pyb) -> None:
+    pyb.apply(pod("own", "example.invalid/none:1", command=["sh", "-c", "echo here"]))
+    assert ended(pyb, "own").image == "example.invalid/none:1"
+    assert pyb.logs("own") == "here\n"
+    assert dict(events(pyb, "own"))["Created"] == (
+        'Container created on the host\'s file system, not on image "example.invalid/none:1"'
+    )
+
+
+def test_a_pull_secret_opens_a_private_registry(pyb: Pyb) -> None:
+    with ImageRegistry() as private:
+        name = private.add("secret/app:1", web_image())
+        private.logins, private.sells_tokens = {"ann:secret"}, True
+        pyb.apply(pod("shut", name))
+        assert "denies access to secret/app" in waits(pyb, "shut", "ErrImagePull")
+        pyb.delete("pod", "shut")
+        auths = {"auths": {private.host: {"username": "ann", "password": "secret"}}}
+        data = base64.b64encode(json.dumps(auths).encode()).decode()
+        secret = {
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": "login"},
+            "type": "kubernetes.io/dockerconfigjson",
+            "data": {".dockerconfigjson": data},
+        }
+        opened = pod("open", name)
+        opened["spec"]["imagePullSecrets"] = [{"name": "login"}, {"name": "missing"}]
+        pyb.apply(secret, opened)
+        assert ended(pyb, "open").state.terminated is not None
+        assert "missing" in dict(events(pyb, "open"))["FailedToRetrieveImagePullSecret"]
+        pyb.apply(pod("curious", name), pod("quiet", name, imagePullPolicy="Never"))
+        assert "denies access to secret/app" in waits(pyb, "curious", "ErrImagePull")
+        assert "not present" in waits(pyb, "quiet", "ErrImageNeverPull")
+
+
+async def test_an_image_stays_as_long_as_a_container_runs_on_it(
+    tmp_path: Path, registry: ImageRegistry
+) -> None:
+    settings = replace(one_node.config(tmp_path, "127.201", "process"), images="always")
+    runtime = ProcessRuntime(settings, SystemClock())
+    await runtime.start(lambda _uid: None)
+    sandbox = SandboxConfig(uid="uid", name="pod", namespace="ns", hostname="pod", ip="127.201.1.2")
+    await runtime.create_sandbox(sandbox)
+    name = f"{registry.host}/team/app:1"
+    config = ContainerConfig(name="main", attempt=0, image=name, args=["exec sleep 1000"])
+    await runtime.start_container("uid", config)
+    (found,) = await runtime.images()
+    await runtime.remove_image(found.id)
+    assert await runtime.images() == [found]
+    await runtime.remove_sandbox("uid")
+    await runtime.remove_image(found.id)
+    assert await runtime.images() == []
+    assert list((settings.data_dir / "images" / "layers").iterdir()) == []
+    await runtime.close()
+
+
+def test_what_keeps_an_image_away_is_told(pyb: Pyb, registry: ImageRegistry) -> None:
+    late = f"{registry.host}/team/late:1"
+    pyb.apply(
+        pod("late", late),
+        pod("never", f"{registry.host}/team/other:1", imagePullPolicy="Never"),
+        pod("wrong", "Not/A:name:at:all"),
+    )
+    reason = f"{late}: not found at {registry.host}: manifest unknown"
+    assert waits(pyb, "late", "ImagePullBackOff").endswith(reason)
+    assert "is not present with pull policy of Never" in waits(pyb, "never", "ErrImageNeverPull")
+    assert "invalid reference format" in waits(pyb, "wrong", "InvalidImageName")
+    for name in ("late", "never", "wrong"):
+        pyb.delete("pod", name)
+    assert ("Failed", f'Failed to pull image "{late}": {reason}') in events(pyb, "late")
+
+
+def test_the_files_of_an_image_are_a_volume_that_nobody_changes(
+    pyb: Pyb, registry: ImageRegistry
+) -> None:
+    name = f"{registry.host}/team/app:1"
+    source = {"reference": name, "pullPolicy": "IfNotPresent"}
+    mounts = [
+        {"name": "files", "mountPath": "/files"},
+        {"name": "files", "mountPath": "/part", "subPath": "etc"},
+    ]
+    look = "cat /part/passwd; ls /files/bin/busybox; touch /files/new || echo fixed"
+    it = pod("reads", name, args=[look], volumeMounts=mounts)
+    it["spec"]["volumes"] = [{"name": "files", "image": source}]
+    pyb.apply(it)
+    ended(pyb, "reads")
+    lines = pyb.logs("reads").splitlines()
+    assert lines[:2] == ["web:x:7:8:web:/srv:/bin/sh", "/files/bin/busybox"]
+    assert "fixed" in lines

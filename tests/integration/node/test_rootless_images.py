@@ -1,0 +1,65 @@
+"""Images where nobody is root: one user is enough for most of them."""
+
+import json
+import os
+import subprocess
+import sys
+
+import pytest
+
+from .test_rootless_runtime import somebody
+
+STORY = """
+import asyncio, json, pathlib, tempfile
+from dataclasses import replace
+from pybernetes.component.clock import SystemClock
+from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
+from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
+from tests.support import one_node
+from tests.support.image_layers import Entry, busybox, folder, image, layer
+from tests.support.image_registry import ImageRegistry
+
+BASE = layer(folder("closed", 0o500), Entry("closed/old", owner=7), folder("full"), Entry("full/a"))
+OVER = layer(Entry("closed/.wh.old"), Entry("closed/new", owner=8), Entry("full/.wh..wh..opq"))
+TELL = "id -u; ls /closed; ls /full; echo x > /made; cat /made"
+
+async def story(directory, registry):
+    made = image(busybox(), BASE, OVER, Env=["PATH=/bin"], Cmd=["sh", "-c", TELL], User="1000")
+    settings = replace(one_node.config(directory, "127.202", "process"), images="always")
+    runtime = ProcessRuntime(settings, SystemClock())
+    ended = asyncio.Event()
+    await runtime.start(lambda _uid: ended.set())
+    sandbox = SandboxConfig(uid="uid", name="pod", namespace="ns", hostname="pod", ip="127.202.1.2")
+    await runtime.create_sandbox(sandbox)
+    config = ContainerConfig(name="main", attempt=0, image=registry.add("app:1", made))
+    await runtime.start_container("uid", config)
+    await ended.wait()
+    said = [each.text.decode() async for each in runtime.logs("uid", "main", 0, follow=True)]
+    await runtime.remove_sandbox("uid")
+    for each in await runtime.images():
+        await runtime.remove_image(each.id)
+    print(json.dumps([said, len(list(settings.data_dir.glob("images/layers/*")))]))
+    await runtime.close()
+
+with tempfile.TemporaryDirectory() as name, ImageRegistry() as registry:
+    asyncio.run(story(pathlib.Path(name), registry))
+"""
+
+
+@pytest.mark.needs("busybox", "setpriv")
+def test_an_image_is_pulled_and_runs_without_root() -> None:
+    if subprocess.run([*somebody(), "unshare", "--user", "true"], check=False).returncode != 0:
+        pytest.skip("unprivileged user namespaces are not available")
+    if subprocess.run([*somebody(), "test", "-r", __file__], check=False).returncode != 0:
+        pytest.skip("who is not root cannot read these files")
+    run = subprocess.run(
+        [*somebody(), sys.executable, "-c", STORY],
+        capture_output=True,
+        text=True,
+        check=False,
+        env={**os.environ, "HOME": "/", "TMPDIR": "/tmp"},
+        timeout=60,
+    )
+    assert run.returncode == 0, run.stderr
+    said, left = json.loads(run.stdout)
+    assert (said, left) == (["1000\n", "new\n", "x\n"], 0)

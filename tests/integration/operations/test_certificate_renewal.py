@@ -1,0 +1,110 @@
+"""A cluster outlives its certificates and its CAs."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from pybernetes.cluster import run_dir
+from pybernetes.cluster.pki import renewal
+from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
+from tests.support.paths import ROOT
+
+pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
+
+MANUAL = ROOT / "docs" / "security.md"
+WAIT_S = 90.0
+
+
+def until(is_so: Callable[[], object]) -> None:
+    deadline_s = time.monotonic() + WAIT_S
+    while not is_so():
+        assert time.monotonic() < deadline_s
+        time.sleep(0.1)
+
+
+def start_pod(cluster: LocalCluster, name: str) -> None:
+    cluster.kubectl("run", name, "--image=none", "--command", "--", "sleep", "900")
+    cluster.kubectl("wait", f"pod/{name}", "--for=condition=Ready", "--timeout=90s")
+
+
+def test_certificates_are_renewed_even_after_they_have_expired(tmp_path: Path) -> None:
+    cluster = LocalCluster(tmp_path / "c", stores=3)
+    where = f"--data-dir={cluster.data_dir}"
+    try:
+        run(*cluster.up_command, "--certificate-lifetime=20s")
+        spec = cluster.spec
+        start_pod(cluster, "first")
+        supervisor = run_dir.locked_by(spec.run)
+        pids = {name: each["pid"] for name, each in cluster.processes().items()}
+        os.kill(supervisor, signal.SIGSTOP)  # as on a suspended machine, nothing is renewed
+        try:
+            until(lambda: renewal.has_expired(renewal.expiry(spec)))
+            assert "EXPIRED" in renewal.format_expiry(renewal.expiry(spec))
+            cluster.kubectl("config", "set-credentials", "mine", "--token=kept")
+            expired = cluster.kubeconfig.read_text()
+        finally:
+            os.kill(supervisor, signal.SIGCONT)
+        until(lambda: cluster.kubeconfig.read_text() != expired)
+        assert "token: kept" in cluster.kubeconfig.read_text()
+
+        # These need new connections, in both directions, to processes that were not restarted.
+        for name in ("store-1", "apiserver"):
+            cluster.kill(name)
+            del pids[name]
+        cluster.up()
+        start_pod(cluster, "second")
+        assert cluster.kubectl("exec", "first", "--", "echo", "hello") == "hello\n"
+        (container,) = cluster.kubectl_json("get", "pod", "first")["status"]["containerStatuses"]
+        assert container["restartCount"] == 0
+        assert {name: cluster.processes()[name]["pid"] for name in pids} == pids
+        shown = json.loads(run(PYBERNETES, "status", where, "--json"))["certificates"]
+        assert datetime.fromisoformat(shown["ca_expires"]).year >= datetime.now(UTC).year + 9
+        assert "renewed automatically" in run(PYBERNETES, "status", where)
+    finally:
+        cluster.down()
+
+
+def test_the_documented_replacement_of_the_cas_revokes_old_credentials(tmp_path: Path) -> None:
+    script = re.search(r"### Offline replacement.*?```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)[
+        1
+    ]
+    with running(LocalCluster(tmp_path / "c")) as cluster:
+        cluster.kubectl("create", "configmap", "kept")
+        old = [f"--client-{flag}={tmp_path / flag}" for flag in ("certificate", "key")]
+        for name, copy in (("admin.crt", "certificate"), ("admin.key", "key")):
+            (tmp_path / copy).write_bytes((cluster.spec.pki / name).read_bytes())
+        old_ca = (cluster.spec.pki / "ca.crt").read_text()
+        token = cluster.kubectl("create", "token", "default").strip()
+        path = f"{PYBERNETES.parent}:{os.environ['PATH']}"
+        env = {**cluster.environment, "PYBERNETES_DATA_DIR": str(cluster.data_dir), "PATH": path}
+        run("sh", "-ec", script, env=env)
+
+        cluster.kubectl("get", "configmap", "kept")
+        ca = (cluster.spec.pki / "ca.crt").read_text()
+        assert ca != old_ca
+        stranger = ["kubectl", "--kubeconfig=/dev/null", "get", "--raw=/api"]
+        stranger += [f"--server=https://127.0.0.1:{cluster.api_port}"]
+        stranger += [f"--certificate-authority={cluster.spec.pki / 'ca.crt'}"]
+        for credentials in (old, [f"--token={token}"]):
+            done = subprocess.run([*stranger, *credentials], capture_output=True, check=False)
+            assert b"You must be logged in" in done.stderr
+
+        def published(namespace: str, name: str, key: str) -> str:
+            found = cluster.kubectl_json("get", "configmaps", "-n", namespace)["items"]
+            return "".join(it["data"][key] for it in found if it["metadata"]["name"] == name)
+
+        until(lambda: published("default", "kube-root-ca.crt", "ca.crt") == ca)
+        trust = ("kube-system", "extension-apiserver-authentication", "client-ca-file")
+        until(lambda: published(*trust).strip() == ca.strip())
+
+        cluster.down()
+        (cluster.spec.pki / "ca.key").unlink()
+        assert "ca.key is missing" in failing(*cluster.up_command[1:])

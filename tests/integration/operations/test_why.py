@@ -1,0 +1,334 @@
+"""`pybernetes why` on one real cluster: first healthy, then with every fault planted."""
+
+import asyncio
+import io
+import json
+import shlex
+import socket
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import redirect_stderr, redirect_stdout, suppress
+from pathlib import Path
+
+import pytest
+import yaml
+
+from pybernetes.cli import main
+from pybernetes.cli.why.report import addresses_of
+from pybernetes.client import connect
+from pybernetes.client.connection import open_connection
+from pybernetes.diagnosis import evidence
+from pybernetes.diagnosis.core.snapshot import Snapshot
+from pybernetes.operations import faults
+from pybernetes.pytest import accounts
+from tests.support import shop
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
+from tests.support.own_network import own_network
+from tests.support.paths import ROOT
+from tests.support.planted_faults import FAULTS, deploy_storefront, planted
+
+pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.timeout(400)]
+
+EXAMPLES = ROOT / "examples"
+WAIT_S, POLL_S = 120, 0.5
+NOTHING = {"findings": [], "unchecked": []}
+CAUSES = {
+    "crash-loop": ("CrashLoopBackOff", "checkout"),
+    "oom-kill": ("OOMKilled", "32Mi"),
+    "image-pull": ("ImagePullBackOff", "shop/search:2.4.1"),
+    "failing-probe": ("ReadinessProbeFailed", "503"),
+    "unschedulable": ("Unschedulable", "Insufficient cpu"),
+    "missing-configmap": ("ConfigMapNotFound", "mail-templates"),
+    "missing-secret": ("SecretNotFound", "payment-gateway"),
+    "unbound-pvc": ("StorageClassNotFound", "fast-ssd"),
+    "quota": ("QuotaExceeded", "team-budget"),
+    "webhook-denial": ("WebhookDenied", "cost-center"),
+    "selector": ("SelectorMatchesNothing", "app=catalogue"),
+    "target-port": ("WrongTargetPort", "9090"),
+    "network-policy": ("NetworkPolicyDenies", "sessions-ingress"),
+    "finalizer": ("StuckFinalizer", "example.com/deregister"),
+    "hpa": ("MissingResourceRequest", "no cpu request"),
+}
+"""The reason of each fault's finding, and a fact that it must name."""
+
+
+def command(*arguments: str) -> tuple[int, str]:
+    """Run the command in this process, which saves the imports."""
+    with redirect_stdout(io.StringIO()) as output, redirect_stderr(output):
+        return main.main(["why", *arguments]), output.getvalue()
+
+
+def why(*arguments: str) -> str:
+    code, output = command(*arguments)
+    assert code == 0, output
+    return output
+
+
+def report(*arguments: str) -> dict:
+    return json.loads(why("--json", *arguments))
+
+
+def error(*arguments: str) -> str:
+    code, output = command(*arguments)
+    assert code == 1, output
+    return output
+
+
+def about(found: dict, name: str) -> list[dict]:
+    fault = FAULTS[name]
+    return [
+        each
+        for each in found["findings"]
+        if any((it["kind"], it["name"]) == fault[:2] for it in each["chain"])
+    ]
+
+
+def causes(found: dict) -> dict[str, list[str]]:
+    return {name: [it["reason"] for it in about(found, name)] for name in FAULTS}
+
+
+def pod_of(cluster: LocalCluster, app: str) -> str:
+    pods = cluster.kubectl_json("-n", "shop", "get", "pods", "-l", f"app={app}")["items"]
+    return pods[0]["metadata"]["name"]
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("why") / "cluster"
+    with own_network(), pytest.MonkeyPatch.context() as patch:
+        run("ip", "link", "set", "lo", "up")
+        patch.setenv("PYBERNETES_DATA_DIR", str(directory))
+        patch.setattr(evidence, "TIMEOUT_S", WAIT_S)
+        with running(LocalCluster(directory, images="auto")) as made:
+            yield made
+
+
+@pytest.fixture(scope="module")
+def rollout(cluster) -> list[dict]:
+    """Deploys the healthy application and updates it; the reports from that time."""
+    seen = []
+    with ThreadPoolExecutor() as threads:
+        deploying = threads.submit(deploy_storefront, cluster)
+        while not wait([deploying], timeout=POLL_S).done:
+            seen.append(report())
+        deploying.result()
+    return seen
+
+
+@pytest.mark.usefixtures("rollout")
+class TestHealthy:
+    def test_there_are_no_findings_at_any_time_of_a_rollout(self, rollout):
+        assert [each for each in rollout if each != NOTHING] == []
+        assert run(PYBERNETES, "why") == "No problems found in the cluster.\n"
+
+    @pytest.mark.parametrize(
+        ("arguments", "subject"),
+        [
+            ("-n shop", "namespace shop"),
+            ("ing/storefront -n shop", "Ingress shop/storefront"),
+            ("service -n shop storefront", "Service shop/storefront"),
+            ("-n shop deployments.apps storefront", "Deployment shop/storefront"),
+            ("cm/kube-root-ca.crt", "ConfigMap default/kube-root-ca.crt"),
+            ("node/node-1", "Node node-1"),
+        ],
+    )
+    def test_an_object_is_named_as_for_kubectl(self, cluster, arguments, subject):
+        assert why(*arguments.split()) == f"No problems found in {subject}.\n"
+
+    @pytest.mark.long
+    def test_the_guestbook_has_no_findings(self, cluster):
+        run(sys.executable, EXAMPLES / "demo.py", cluster.kubeconfig)
+        assert report() == NOTHING
+        cluster.kubectl("delete", "--wait=false", "-f", str(EXAMPLES / "guestbook.yaml"))
+
+    @pytest.mark.parametrize(
+        ("arguments", "message"),
+        [
+            ("gadget/a", 'the server doesn\'t have a resource type "gadget"'),
+            ("deploy/a", 'deployments.apps "a" not found in namespace default'),
+            ("a -n shop", 'pods "a" not found in namespace shop'),
+            ("-n absent", 'namespaces "absent" not found'),
+            ("-n a/b", 'may not contain "/"'),
+            ("deploy/a b", "expected KIND/NAME"),
+            ("deploy/", "expected KIND/NAME"),
+            ("'deploy/\x1b[2J'", '"\\x1b[2J" not found'),
+            ("--node node-1", "--node needs a pod"),
+            ("svc/a --to svc/b", "--to needs a pod"),
+            ("a --to svc/b --json", "--json cannot be used with --to"),
+            ("a --port 80", "need --to"),
+            ("--kubeconfig /absent", "/absent: No such file"),
+            ("--name other", "there is no cluster in"),
+        ],
+    )
+    def test_bad_input_is_an_error_that_names_the_cause(self, cluster, arguments, message):
+        assert message in error(*shlex.split(arguments))
+
+
+@pytest.fixture(scope="module")
+def broken(cluster):
+    """The cluster, once every fault is older than its rule's grace period."""
+    with planted(cluster):
+        deadline = time.monotonic() + WAIT_S
+        while not all(causes(report()).values()) and time.monotonic() < deadline:
+            time.sleep(POLL_S)
+        yield cluster
+
+
+def user(cluster, name: str, *binding: str, has_certificate: bool = True) -> str:
+    """Return the --kubeconfig flag of a ServiceAccount in `shop` with one role binding."""
+    cluster.kubectl("-n", "shop", "create", "serviceaccount", name)
+    if binding:
+        kind, role = binding
+        flags = (f"--clusterrole={role}", f"--serviceaccount=shop:{name}")
+        cluster.kubectl("-n", "shop", "create", kind, name, *flags)
+
+    async def write() -> Path:
+        authority = cluster.spec.pki if has_certificate else None
+        async with connect(cluster.kubeconfig) as client:
+            directory = cluster.data_dir.parent
+            return await accounts.of_service_account(
+                cluster.kubeconfig, directory, authority, client, name, "shop"
+            )
+
+    return f"--kubeconfig={asyncio.run(write())}"
+
+
+class TestBroken:
+    def test_each_fault_is_one_finding_and_errors_come_first(self, broken):
+        found = report()
+        assert causes(found) == {name: [reason] for name, (reason, _) in CAUSES.items()}
+        assert (len(found["findings"]), found["unchecked"]) == (len(FAULTS), [])
+        severities = [each["severity"] for each in found["findings"]]
+        assert severities == sorted(severities)
+        text = why()
+        assert [fact for _, fact in CAUSES.values() if fact not in text] == []
+
+    @pytest.mark.parametrize("name", FAULTS)
+    def test_the_affected_object_leads_to_the_cause(self, broken, name):
+        fault, (reason, fact) = FAULTS[name], CAUSES[name]
+        arguments = (f"{fault.kind}/{fault.name}", "-n", fault.namespace)
+        (finding,) = report(*arguments)["findings"]
+        assert finding["reason"] == reason
+        assert finding["next"]
+        assert fact in why(*arguments)
+
+    def test_a_crash_loop_comes_with_its_log(self, broken):
+        (finding,) = about(report(), "crash-loop")
+        assert sorted(finding["log"]) == sorted(shop.CRASH_LOG)
+
+    def test_the_proxys_failed_connections_confirm_a_wrong_port(self, broken):
+        service = broken.kubectl_json("-n", "shop", "get", "service/reviews")
+        address = (service["spec"]["clusterIP"], 80)
+        with suppress(ConnectionError), socket.create_connection(address, WAIT_S) as client:
+            assert client.recv(1) == b""
+        (finding,) = report("svc/reviews", "-n", "shop")["findings"]
+        assert "The proxy's last connection to each of the pods failed." in finding["evidence"]
+
+    def test_the_proxy_sends_only_the_routes_of_one_namespace(self, broken):
+        async def services(namespace: str) -> list[str]:
+            async with open_connection(broken.kubeconfig) as connection:
+                snapshot, addresses = Snapshot(), addresses_of(broken.spec)
+                await evidence.read_reports(snapshot, connection.access, addresses, namespace)
+                return list(snapshot.routes)
+
+        assert {each.partition("/")[0] for each in asyncio.run(services("shop"))} == {"shop"}
+        assert asyncio.run(services("sho")) == []
+
+    def test_a_namespace_limits_the_findings(self, broken):
+        assert [it["reason"] for it in report("-n", shop.ANALYTICS)["findings"]] == [
+            CAUSES["quota"][0]
+        ]
+
+    def test_a_pod_has_the_schedulers_explanation_first(self, broken):
+        pod = pod_of(broken, "forecast")
+        text = why(pod, "-n", "shop")
+        assert text == why(f"pod/{pod}", "-n", "shop")
+        assert text.startswith(f"shop/{pod} is unschedulable because of NodeResourcesFit")
+        assert "\n\nERROR Unschedulable: " in text
+        assert report(pod, "-n", "shop")["scheduler"]["refusals"][0]["nodes"] == ["node-1"]
+        assert why(pod, "-n", "shop", "--node", "node-1") == (
+            f"node-1 could not run shop/{pod}: Insufficient cpu (NodeResourcesFit)\n"
+        )
+
+    def test_a_user_of_one_namespace_learns_nothing_about_the_rest(self, broken):
+        flag = user(broken, "developer", "rolebinding", "view")
+        found = report(flag)
+        assert [name for name, reasons in causes(found).items() if not reasons] == ["quota"]
+        assert shop.ANALYTICS not in json.dumps(found)
+        unchecked = {each["what"]: each["reason"] for each in found["unchecked"]}
+        assert unchecked["pods"] == "only read in namespace shop"
+        assert [unchecked[each] for each in ("nodes", "controller", "proxy")] == ["forbidden"] * 3
+        pod = pod_of(broken, "forecast")
+        text = why(flag, pod)
+        assert "node-1" not in text
+        assert "scheduler (forbidden)" in text
+        assert "cannot list resource" in error(flag, pod, "--node", "node-1")
+        assert "is forbidden" in error(flag, "-n", shop.ANALYTICS)
+        for name in ("reports", "absent"):
+            assert "is forbidden" in error(flag, "-n", shop.ANALYTICS, "deploy", name)
+
+    def test_a_user_without_pods_log_sees_no_log(self, broken):
+        broken.kubectl("create", "clusterrole", "pods", "--verb=get,list", "--resource=pods")
+        flag = user(broken, "operator", "clusterrolebinding", "pods")
+        pod = pod_of(broken, "checkout")
+        for text in (why(flag), why(flag, "--json"), why(flag, pod)):
+            assert "CrashLoopBackOff" in text
+            assert "pods/log" in text
+            assert "DATABASE_URL" not in text
+
+    def test_a_user_without_any_right_gets_an_error_and_no_all_clear(self, broken):
+        assert "is forbidden" in error(user(broken, "nobody"))
+
+    def test_a_token_is_enough_and_no_local_cluster_is_needed(self, broken, tmp_path):
+        flag = user(broken, "robot", "clusterrolebinding", "cluster-admin", has_certificate=False)
+        found = report(flag)
+        assert causes(found) == causes(report())
+        assert about(found, "crash-loop")[0]["log"]
+        assert {it["reason"] for it in found["unchecked"]} == {
+            "needs a client certificate, not a token"
+        }
+        hidden = 'mount -t tmpfs none "$PYBERNETES_DATA_DIR" && exec "$@"'
+        elsewhere = ("unshare", "--mount", "sh", "-c", hidden, "-", PYBERNETES, "why", flag)
+        assert "controller, proxy (only available on a control-plane" in run(*elsewhere)
+        verdict = run(*elsewhere, pod_of(broken, "reviews"), "--to=svc/sessions")
+        assert "denied: isolated by NetworkPolicy shop/sessions-ingress" in verdict
+
+    def test_a_kubeconfig_is_used_as_it_is_or_refused(self, broken, tmp_path):
+        tree, path = yaml.safe_load(broken.kubeconfig.read_text()), tmp_path / "kubeconfig"
+        admin = tree["users"][0]["user"]
+        for entry, message in (
+            (admin | {"as": "eve"}, "user.as: not supported"),
+            ({"token": "wrong"}, "authentication failed"),
+        ):
+            tree["users"][0]["user"] = entry
+            path.write_text(yaml.safe_dump(tree))
+            assert message in error(f"--kubeconfig={path}")
+        assert 'contexts: Not found: "other"' in error(f"--kubeconfig={path}", "--context=other")
+
+    def test_a_frozen_component_is_only_a_gap(self, broken, monkeypatch):
+        monkeypatch.setattr(evidence, "TIMEOUT_S", 0.5)
+        faults.pause(broken.spec, "proxy")
+        try:
+            found = report("-n", shop.ANALYTICS)
+        finally:
+            faults.resume(broken.spec, "proxy")
+        assert "proxy" in [each["what"] for each in found["unchecked"]]
+        assert about(found, "quota")
+
+    def test_the_command_waits_out_an_api_server_restart(self, broken):
+        before = causes(report())
+        broken.kill("apiserver")
+        assert causes(report()) == before
+
+
+def test_a_cluster_that_is_down_is_an_error(cluster):
+    cluster.down()
+    assert "this cluster is down" in error()
+
+
+@pytest.mark.long
+def test_an_api_server_that_cannot_be_reached_is_an_error(cluster):
+    cluster.down()
+    message = error(f"--kubeconfig={cluster.kubeconfig}")
+    assert f"cannot reach the API server: https://127.0.0.1:{cluster.api_port}" in message
