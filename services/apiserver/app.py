@@ -88,7 +88,7 @@ from .writing.template_cache import TemplateCache
 from .writing.transact import Transactor
 
 DRAIN_S = 2.0
-"""How long requests in flight may take once we are told to stop; watches end at once."""
+"""Grace period for in-flight requests at shutdown; watches end immediately."""
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
@@ -165,7 +165,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
 def _advertise(
     config: Config, etcd: Etcd, caches: Caches, bootstrap: Bootstrap, tasks: asyncio.TaskGroup
 ) -> Callable[[], Awaitable[None]] | None:
-    """Publish endpoints; return what removes this server from them, if it is one of several."""
+    """Publish endpoints. With the lease reconciler, return a function that withdraws ours."""
     if config.endpoint_reconciler_type != "lease":
         tasks.create_task(publish(config.components, bootstrap), name="component-services")
         return None
@@ -209,7 +209,7 @@ def _housekeep(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[
 
 
 def _compact(config: Config, etcd: Etcd, reader: Reader, tasks: asyncio.TaskGroup) -> None:
-    """Have the store's history dropped from time to time, unless others do."""
+    """Start periodic compaction of the store, unless it is disabled."""
     if config.compaction_interval_s:
         compacting = compact_regularly(etcd, config.compaction_interval_s, reader.forget)
         tasks.create_task(compacting, name="compaction")
@@ -236,7 +236,7 @@ async def _drain(
     if withdraw is not None and not activation.is_orphaned():
         await withdraw()
     caches.stop()
-    await http.drain(DRAIN_S)  # first: calls of gRPC may be on its connections
+    await http.drain(DRAIN_S)  # first, because gRPC calls may use its connections
     await rpc.drain(DRAIN_S)
 
 
@@ -247,7 +247,7 @@ def _judges(
     registry: Callable[[], Registry],
     closing: AsyncExitStack,
 ) -> tuple[Authorizers, Chain]:
-    """Return who says what callers may do, and what they may store."""
+    """Build the authorizers and the admission chain."""
     rbac = Rbac(caches)
     authorizers = authorizers_of(config, caches, rbac, webhooks.clock, closing)
     acting = acting_of(config.enable_admission_plugins, config.disable_admission_plugins)

@@ -16,23 +16,20 @@ from .chain import Attributes
 ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=True)
 DEFAULT = "default"
 DEFAULT_WAIT_S = 1.5
-"""How long a pod in a new namespace waits for the account that a control loop makes there."""
+"""How long a pod in a new namespace waits for the controller to create `default`."""
 
 
 class ServiceAccount:
-    """The plugin."""
-
     name = "ServiceAccount"
 
     def __init__(self, caches: Caches) -> None:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New pods."""
         return (verb, resource.group, resource.plural, subresource) == ("create", "", "pods", "")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Complete a pod by its account. Raises Forbidden without such an account."""
+        """Apply the ServiceAccount to the pod. Raises Forbidden if it does not exist."""
         pod = attributes.new
         assert pod is not None
         if MIRROR in trees.annotations_of(pod):
@@ -51,7 +48,7 @@ class ServiceAccount:
         account_volumes.complete(pod, account)
 
     def basis(self, attributes: Attributes) -> int | None:
-        """Return the revision of the pod's account; the object is not judged yet."""
+        """Return the ServiceAccount's revision. The pod has not been validated yet."""
         key = paths.key(
             ACCOUNTS, attributes.namespace, _name(trees.members(attributes.new, "spec"))
         )

@@ -20,29 +20,29 @@ _VERSIONS = ("apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """What the plugins are made with."""
+    """The settings and dependencies of the admission plugins."""
 
     acting: frozenset[str]
-    """Names of those that act."""
+    """Names of the enabled plugins."""
     toleration_s: int
-    """How long pods stay on a node in trouble, unless they say how long."""
+    """Default tolerationSeconds for not-ready and unreachable nodes."""
     controlled_toleration_s: int | None = None
-    """The same for pods that have a controller; None: no different."""
+    """The same for pods that have a controller; None means use `toleration_s`."""
     is_rootless: bool = False
     """Whether Services and pods have addresses in 127/8."""
     configurations: Mapping[str, Json]
-    """What the file says, by plugin."""
+    """Plugin configurations from the AdmissionConfiguration file, by plugin name."""
     make_namespace: Callable[[str], Awaitable[None]]
     webhooks: WebhookSettings
     policies: PolicySettings
     authorizers: Authorizers
     rbac: Rbac
     closing: AsyncExitStack
-    """Where plugins leave what is to be done at the end."""
+    """Plugins register their cleanup here."""
 
 
 def read_configurations(path: Path | None) -> dict[str, Json]:
-    """Return what an AdmissionConfiguration says, by plugin. Raises ValueError."""
+    """Return an AdmissionConfiguration's settings by plugin name. Raises ValueError."""
     if path is None:
         return {}
     tree = _load(path)

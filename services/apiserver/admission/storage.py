@@ -29,7 +29,7 @@ _SIZE = "spec.resources.requests.storage"
 
 
 class DefaultStorageClass:
-    """Gives claims that name no class the default one."""
+    """Sets the default StorageClass on PVCs without a class."""
 
     name = "DefaultStorageClass"
 
@@ -37,11 +37,9 @@ class DefaultStorageClass:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New claims."""
         return verb == "create" and (resource.group, resource.plural) == _CLAIMS and not subresource
 
     async def admit(self, attributes: Attributes) -> None:
-        """Name the default class, if there is one."""
         claim = attributes.new
         assert claim is not None
         spec = trees.ensure(claim, "spec")
@@ -62,17 +60,15 @@ class DefaultStorageClass:
 
 
 class StorageObjectInUseProtection:
-    """Lets volumes and claims go only when nobody uses them: control loops say when."""
+    """Adds the finalizers that block deleting a PV or PVC in use; controllers remove them."""
 
     name = "StorageObjectInUseProtection"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New volumes, claims and classes of attributes."""
         place = (resource.group, resource.plural)
         return verb == "create" and place in _FINALIZERS and not subresource
 
     async def admit(self, attributes: Attributes) -> None:
-        """Add the finalizer that such objects have."""
         resource = attributes.resource
         finalizer = _FINALIZERS[resource.group, resource.plural]
         assert attributes.new is not None
@@ -87,7 +83,7 @@ class StorageObjectInUseProtection:
 
 
 class PersistentVolumeClaimResize:
-    """Refuses that a claim grows whose volume cannot."""
+    """Rejects expanding a PVC whose volume cannot be expanded."""
 
     name = "PersistentVolumeClaimResize"
 
@@ -95,11 +91,10 @@ class PersistentVolumeClaimResize:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Changes of claims."""
         return verb == "update" and (resource.group, resource.plural) == _CLAIMS and not subresource
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden unless the claim is bound, and its class allows it."""
+        """Raise Forbidden unless the PVC is bound and its class allows volume expansion."""
         new, old = attributes.new, attributes.old
         if new is None or old is None or not _grows(new, old):
             return
@@ -116,7 +111,7 @@ class PersistentVolumeClaimResize:
             raise self._refusal(attributes, why)
 
     def basis(self, _: Attributes) -> None:
-        """What the claim was before decides."""
+        """Not cacheable: the result depends on the old PVC."""
 
     def _refusal(self, attributes: Attributes, why: str) -> errors.Forbidden:
         return errors.forbidden(attributes.resource, attributes.name, why)

@@ -13,19 +13,19 @@ T = TypeVar("T")
 
 
 class Objects(Protocol):
-    """Where plugins find objects."""
+    """The watch caches, as admission plugins use them."""
 
     def of(self, resource: Resource) -> WatchCache:
         """Return the cache of a resource."""
         ...
 
     async def fresh(self) -> int:
-        """Wait until the caches hold every write acknowledged before."""
+        """Wait until the caches contain all previously acknowledged writes."""
         ...
 
 
 class Summary(Generic[T]):
-    """One such thing."""
+    """A lazily computed value over all objects of a resource."""
 
     def __init__(
         self, objects: Objects, resource: Resource, make: Callable[[Iterable[Json]], T]
@@ -35,17 +35,17 @@ class Summary(Generic[T]):
         self._make = make
         self._made: list[T] = []
         self.changes = 0
-        """How often any of the objects changed: equal, and it is the same."""
+        """Change counter: the value stays the same while this does."""
         self._cache.listen(self.forget)
 
     def get(self) -> T:
-        """Return it as of now."""
+        """Return the current value, computing it if needed."""
         if not self._made:
             found = self._cache.select(self._prefix, Selection())
             self._made.append(self._make(entry.tree() for entry in found))
         return self._made[0]
 
     def forget(self) -> None:
-        """Work it out anew when it is needed next."""
+        """Invalidate the value."""
         self.changes += 1
         self._made.clear()

@@ -25,7 +25,7 @@ def _handles_pods(verb: str, resource: Resource, subresource: str) -> bool:
 
 
 class DefaultTolerationSeconds:
-    """Lets pods stay on a node in trouble for a while."""
+    """Adds default tolerations for the not-ready and unreachable taints."""
 
     name = "DefaultTolerationSeconds"
 
@@ -35,11 +35,9 @@ class DefaultTolerationSeconds:
         self._controlled_seconds = seconds if controlled_seconds is None else controlled_seconds
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Pods that are made or changed."""
         return _handles_pods(verb, resource, subresource)
 
     async def admit(self, attributes: Attributes) -> None:
-        """Add what a pod does not say itself."""
         spec = trees.members(attributes.new, "spec")
         present = trees.items(spec, "tolerations")
         owners = trees.items(attributes.new, "metadata.ownerReferences")
@@ -49,32 +47,30 @@ class DefaultTolerationSeconds:
             spec["tolerations"] = [*present, *added]
 
     def basis(self, attributes: Attributes) -> str:
-        """Nothing but the pod decides."""
+        """The result depends only on the pod."""
         return ""
 
 
 class ExtendedResourceToleration:
-    """Lets pods run on the nodes that are kept for the devices that they request."""
+    """Adds tolerations for the extended resources that a pod requests."""
 
     name = "ExtendedResourceToleration"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Pods that are made or changed."""
         return _handles_pods(verb, resource, subresource)
 
     async def admit(self, attributes: Attributes) -> None:
-        """Tolerate each device's own taint."""
         spec = trees.members(attributes.new, "spec")
         if found := tolerations.for_extended_resources(spec):
             spec["tolerations"] = found
 
     def basis(self, attributes: Attributes) -> str:
-        """Nothing but the pod decides."""
+        """The result depends only on the pod."""
         return ""
 
 
 class PodTolerationRestriction:
-    """Namespaces say what their pods tolerate, and what they may."""
+    """Applies a namespace's default tolerations and enforces its allowlist."""
 
     name = "PodTolerationRestriction"
 
@@ -84,11 +80,10 @@ class PodTolerationRestriction:
         self._allowed = configuration.get("whitelist") or ()
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Pods that are made or changed."""
         return _handles_pods(verb, resource, subresource)
 
     async def admit(self, attributes: Attributes) -> None:
-        """Add what the namespace wants. Raises Unexplained for what it does not allow."""
+        """Add the default tolerations. Raises Unexplained if the allowlist is violated."""
         pod = attributes.new
         assert pod is not None
         spec = trees.ensure(pod, "spec")
@@ -104,7 +99,7 @@ class PodTolerationRestriction:
         await self.validate(attributes)
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Unexplained for what the namespace, or else the cluster, does not allow."""
+        """Raise Unexplained if the namespace's allowlist, or else the cluster's, is violated."""
         found = trees.items(attributes.new, "spec.tolerations")
         said = await self._said(attributes, _ALLOWED) if found else ()
         allowed, scope = (self._allowed, "cluster") if said is None else (said, "namespace")
@@ -115,7 +110,7 @@ class PodTolerationRestriction:
             )
 
     def basis(self, _: Attributes) -> None:
-        """Namespaces change their minds."""
+        """Not cacheable: the namespace's annotations may change."""
 
     async def _said(self, attributes: Attributes, key: str) -> list[Json] | None:
         annotations = trees.annotations_of(await namespace_of(self._objects, attributes.namespace))

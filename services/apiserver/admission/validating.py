@@ -33,9 +33,9 @@ from .webhooks import ValidatingWebhooks
 
 
 def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Validating]:
-    """Yield each of them; quotas are charged last, when nobody else objects.
+    """Yield the validating plugins. Optional ones are imported only if enabled.
 
-    What few enable is loaded only for them.
+    ResourceQuota runs last, so that rejected writes are not charged.
     """
     acting, configurations = settings.acting, settings.configurations
     yield ImmortalNamespaces()

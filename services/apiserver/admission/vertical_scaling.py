@@ -1,7 +1,7 @@
 """VerticalPodAutoscaler (VPA) admission: sets a new pod's requests from the recommendation.
 
-Elsewhere this is a webhook of its own. A pod that would be given something that makes no sense is
-left as it is: its strategy judges what comes out.
+Upstream this is a separate webhook. A pod is left unchanged if the recommendation is unusable; the
+pod strategy validates the result.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
@@ -26,25 +26,22 @@ _BETWEEN: Final = {
     ("apps", "ReplicaSet"): Resource("apps", "v1", "ReplicaSet", "replicasets", namespaced=True),
     ("batch", "Job"): Resource("batch", "v1", "Job", "jobs", namespaced=True),
 }
-"""What stands between pods and the workload that people know."""
+"""Intermediate owners between a pod and its top-level workload."""
 UPDATES: Final = "vpaUpdates"
-"""Annotation that says where a pod's resources come from."""
+"""Annotation that records which VPA set a pod's resources."""
 
 
 class VerticalScaling:
-    """The plugin."""
-
     name = "VerticalPodAutoscaler"
 
     def __init__(self, cache_of: Callable[[Resource], WatchCache]) -> None:
         self._cache_of = cache_of
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """New pods."""
         return (verb, resource.group, resource.plural, subresource) == ("create", "", "pods", "")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Give a pod's containers the resources that are recommended for them."""
+        """Set the recommended resources on the pod's containers."""
         pod = attributes.new
         assert pod is not None
         found = self._all(AUTOSCALERS, attributes.namespace)
@@ -59,7 +56,7 @@ class VerticalScaling:
                 return
 
     def basis(self, attributes: Attributes) -> Hashable:
-        """Where nobody scales vertically it is always the same change: none."""
+        """Cacheable only in namespaces without VPAs, where nothing is mutated."""
         return None if self._all(AUTOSCALERS, attributes.namespace) else True
 
     def _all(self, resource: Resource, namespace: str) -> list[Entry]:
@@ -67,7 +64,7 @@ class VerticalScaling:
         return [*self._cache_of(resource).select(prefix, Selection(namespace))]
 
     def _owners(self, pod: Json, namespace: str) -> Iterator[tuple[str, str, str]]:
-        """Yield whose a pod is, and whose that is."""
+        """Yield the pod's chain of controller owners."""
         obj: Json | None = pod
         while obj is not None:
             refs = trees.items(obj, "metadata.ownerReferences")
@@ -98,11 +95,11 @@ def _scale(pod: Json, vpa: Json, ranges: Sequence[Json]) -> None:
 
 
 def _age(vpa: Json) -> tuple[str, str]:
-    """Of several for one workload the oldest counts."""
+    """Sort key: the oldest VPA of a workload wins."""
     return trees.text(vpa, "metadata.creationTimestamp"), trees.name_of(vpa)
 
 
 def _place(reference: Json) -> tuple[str, str, str]:
-    """Return the group, kind and name that a reference says."""
+    """Return the group, kind and name of an object reference."""
     group = trees.text(reference, "apiVersion").rpartition("/")[0]
     return group, trees.text(reference, "kind"), trees.text(reference, "name")

@@ -13,17 +13,17 @@ from ..served_resources import ServedResources
 
 
 class Views:
-    """Finds kinds and versions among what is served."""
+    """Looks up and converts between the served kinds and versions."""
 
     def __init__(self, resources: ServedResources) -> None:
         self._resources = resources
 
     def served(self, resource: Resource) -> ResourceType:
-        """Return a resource as it is served. Raises NotFound."""
+        """Return the served type of a resource. Raises NotFound."""
         return self._resources.find(resource.group, resource.version, resource.plural)
 
     def by_kind(self, group: str, version: str, kind: str) -> ResourceType | None:
-        """Return the resource of a kind, None without it."""
+        """Return the resource type of a kind, or None."""
         found = self._resources.scheme.by_kind(group, version, kind)
         if found is not None:
             return found
@@ -51,14 +51,14 @@ class Views:
         ]
 
     def kind_of(self, resource: Resource, subresource: str) -> Kind:
-        """Return of which kind the objects of requests are: subresources may have their own."""
+        """Return the kind of a request's objects; a subresource may have its own."""
         part = self.served(resource).subresources.get(subresource)
         if part is None or not part.version:
             return Kind(resource.group, resource.version, resource.kind)
         return Kind(part.group, part.version, part.kind)
 
     def type_of(self, resource: Resource, subresource: str) -> Type:
-        """Return the schema of the objects of requests."""
+        """Return the schema of a request's objects."""
         kind = self.kind_of(resource, subresource)
         if kind.kind == resource.kind:
             return self.served(resource).type
@@ -69,7 +69,7 @@ class Views:
     def converted(
         self, obj: Json | None, subresource: str, source: Resource, wanted: Resource
     ) -> Json | None:
-        """Return an object in another version in which it is served."""
+        """Convert an object to another served version."""
         if obj is None or source == wanted or self.kind_of(source, subresource).kind != source.kind:
             return obj
         stored = versions.to_storage(obj, self.served(source))

@@ -37,7 +37,7 @@ log = get_logger("webhooks")
 
 
 class _Failure(Exception):
-    """A webhook could not be asked, or its answer makes no sense."""
+    """A webhook call failed, or its response is invalid."""
 
     def __init__(self, text: str, code: int = _UNASKED_CODE) -> None:
         super().__init__(text)
@@ -45,17 +45,17 @@ class _Failure(Exception):
 
 
 class WebhookCalls:
-    """Asks webhooks about one request after the other."""
+    """Calls the webhooks of one admission stage."""
 
     def __init__(self, settings: WebhookSettings, stage: str) -> None:
-        """`stage` is how metrics call what the webhooks are there for."""
+        """`stage` is the `type` label in metrics."""
         self.views = Views(settings.resources)
         self._settings = settings
         self._stage = stage
         self._conditions: dict[str, tuple[Hook, Conditions]] = {}
 
     async def is_meant(self, invocation: Invocation[Hook], asked: Attributes) -> bool:
-        """Return whether selectors and conditions select a request. Raises NotFound, Forbidden."""
+        """Return whether the selectors and matchConditions match. Raises NotFound, Forbidden."""
         hook, place = invocation.hook, place_of(asked)
         if not hook.matcher.namespaces.is_everything and in_namespace(place):
             found = namespace_labels(place, asked.new, await self._namespace(asked))
@@ -83,9 +83,9 @@ class WebhookCalls:
     async def ask(
         self, invocation: Invocation[Hook], asked: Attributes, index: int
     ) -> Verdict | None:
-        """Return what a webhook says; None if it cannot be asked and need not be.
+        """Call a webhook and return its verdict; None if the call failed open.
 
-        Raises the ApiError that refuses the request.
+        Raises ApiError to reject the request.
         """
         hook = invocation.hook
         which = (hook.name, self._stage, asked.verb.upper())
@@ -145,13 +145,13 @@ class WebhookCalls:
     async def shown(
         self, obj: Json | None, asked: Attributes, source: Resource, wanted: Resource
     ) -> Json | None:
-        """Return an object of a request in another version; others may have to convert it."""
+        """Convert a request's object to another version, which may call a conversion webhook."""
         return await run_decision(
             partial(self.views.converted, obj, asked.subresource, source, wanted)
         )
 
     async def _request(self, invocation: Invocation[Hook], asked: Attributes) -> Json:
-        """Return what a webhook is told."""
+        """Build the AdmissionRequest for a webhook."""
         wanted, part, kind_of = invocation.resource, asked.subresource, self.views.kind_of
         namespace = asked.namespace
         if (asked.resource.group, asked.resource.plural) == OF_NAMESPACES:
@@ -170,7 +170,7 @@ class WebhookCalls:
         }
 
     async def _namespace(self, asked: Attributes) -> Json | None:
-        """Return the namespace of a request as it is there. Raises NotFound without it."""
+        """Return the stored namespace of a request. Raises NotFound."""
         is_itself = (asked.resource.group, asked.resource.plural) == OF_NAMESPACES
         name = asked.name if is_itself else asked.namespace
         if is_itself and asked.verb == "create":
@@ -187,17 +187,17 @@ class WebhookCalls:
 
 
 def place_of(asked: Attributes) -> RequestTarget:
-    """Return where in the API something is asked."""
+    """Return the verb, resource and subresource of a request."""
     return RequestTarget(asked.verb, asked.resource, asked.subresource)
 
 
 def internal(text: str) -> Internal:
-    """Return the error for a request that fails by no fault of its own."""
+    """Return an Internal error with Kubernetes' wording."""
     return Internal(f"Internal error occurred: {text}", details={"causes": [{"message": text}]})
 
 
 def _options(asked: Attributes) -> Json | None:
-    """Return the options of a request, as their own kind."""
+    """Return the request's options as a CreateOptions, UpdateOptions or DeleteOptions."""
     if asked.verb == "connect":
         return None
     kind = f"{asked.verb.title()}Options"

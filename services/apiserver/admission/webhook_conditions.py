@@ -18,7 +18,7 @@ from .policy_authorizer import AuthorizerChecks
 
 
 class Conditions:
-    """Those of one webhook."""
+    """The compiled matchConditions of one webhook."""
 
     def __init__(self, webhook: Json) -> None:
         compiler = Compiler(composes=False)
@@ -29,9 +29,9 @@ class Conditions:
         }
 
     async def are_met(self, request: Json, asked: Attributes, authorizers: Authorizers) -> bool:
-        """Return whether all are true; `request` is what the webhook would be told.
+        """Return whether all conditions are true for the AdmissionRequest `request`.
 
-        Raises Forbidden if one has no value and the webhook must not be passed by.
+        Raises Forbidden if one fails to evaluate and failurePolicy is Fail.
         """
         questions = AuthorizerChecks(authorizers, asked)
         values = {

@@ -12,13 +12,13 @@ if TYPE_CHECKING:
 
 SECONDS: Final = (0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0)
 CODE_MAX: Final = 600
-"""Webhooks may answer with any code; larger ones count as this."""
+"""Webhooks may return any status code; larger codes are recorded as this."""
 
 _WHICH: Final = ("name", "type", "operation")
 
 
 class WebhookMetrics:
-    """Counters by webhook; nothing is there before one is asked."""
+    """Counters by webhook; a series appears on the first call."""
 
     def __init__(self) -> None:
         self._seconds: defaultdict[tuple[str, ...], Histogram] = defaultdict(
@@ -32,25 +32,24 @@ class WebhookMetrics:
     def asked(
         self, which: tuple[str, str, str], seconds: float, code: int, *, is_rejected: bool
     ) -> None:
-        """Count a call; `which` is a webhook, `admit` or `validating`, and the operation."""
+        """Record a call. `labels` are the webhook name, `admit` or `validating`, and operation."""
         rejected = "true" if is_rejected else "false"
         self._seconds[*which, rejected].observe(seconds)
         self._requests[*which, str(min(code, CODE_MAX)), rejected] += 1
 
     def rejected(self, which: tuple[str, str, str], error_type: str, code: int) -> None:
-        """Count a request that a webhook, or our failure to ask it, has refused."""
+        """Count a request rejected by a webhook or because the call failed."""
         self._rejections[*which, error_type, str(min(code, CODE_MAX))] += 1
 
     def failed_open(self, name: str, stage: str) -> None:
-        """Count a webhook that could not be asked and need not be."""
+        """Count a failed webhook call that was ignored (fail open)."""
         self._open[name, stage] += 1
 
     def excluded(self, which: tuple[str, str, str]) -> None:
-        """Count a request that a match condition has kept from a webhook."""
+        """Count a request excluded from a webhook by a match condition."""
         self._excluded[which] += 1
 
     def collect(self) -> "Iterator[Metric]":
-        """Yield every metric."""
         prefix = "apiserver_admission_webhook"
         yield labelled_histogram(
             f"{prefix}_admission_duration_seconds",

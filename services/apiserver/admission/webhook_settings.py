@@ -16,7 +16,7 @@ from .webhook_metrics import WebhookMetrics
 
 @dataclass(frozen=True, slots=True)
 class WebhookSettings:
-    """The parts of the server that are needed."""
+    """The API server components that the webhook plugins use."""
 
     webhooks: Webhooks
     resources: ServedResources
@@ -24,5 +24,5 @@ class WebhookSettings:
     clock: Clock
     ids: Ids
     authorizers: Callable[[], Authorizers]
-    """Whom match conditions ask; they are there once the server serves."""
+    """Returns the authorizers for match conditions; available once the server is serving."""
     figures: WebhookMetrics = field(default_factory=WebhookMetrics)

@@ -1,7 +1,7 @@
 """The MutatingAdmissionWebhook and ValidatingAdmissionWebhook admission plugins.
 
-Who is concerned is worked out when a configuration changes: a request that nobody wants to see
-never comes here.
+The matching resources are computed when a configuration changes, so requests that no webhook
+matches skip these plugins.
 """
 
 import asyncio
@@ -47,7 +47,7 @@ _ANNOTATION = "mutation.webhook.admission.k8s.io/"
 
 
 class _Webhooks:
-    """What both plugins have in common."""
+    """Base class of both webhook plugins."""
 
     def __init__(self, settings: WebhookSettings, configurations: Resource, stage: str) -> None:
         self._settings = settings
@@ -56,11 +56,11 @@ class _Webhooks:
         settings.resources.custom.listeners.append(lambda before, after: self._hooks.forget())
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Whatever the rules of a webhook name."""
+        """Requests that match the rules of a webhook."""
         return bool(self._concerned(RequestTarget(verb, resource, subresource)))
 
     def basis(self, _: Attributes) -> None:
-        """Webhooks may say something else each time."""
+        """Not cacheable: a webhook's response may differ each time."""
 
     @cached_property
     def _calls(self) -> "WebhookCalls":
@@ -74,7 +74,7 @@ class _Webhooks:
 
 
 class MutatingWebhooks(_Webhooks):
-    """Asks one webhook after the other, and changes the object as it says."""
+    """Calls the mutating webhooks in order and applies their patches."""
 
     name = "MutatingAdmissionWebhook"
 
@@ -82,7 +82,7 @@ class MutatingWebhooks(_Webhooks):
         super().__init__(settings, MUTATING, "admit")
 
     async def admit(self, attributes: Attributes) -> None:
-        """Raise the ApiError of the first webhook that refuses, or that cannot be asked."""
+        """Raise the ApiError of the first webhook that rejects the request or fails."""
         rounds = attributes.rounds
         part = rounds.of(self.name)
         part.begin(attributes.new, is_second=rounds.is_second)
@@ -112,7 +112,7 @@ class MutatingWebhooks(_Webhooks):
     async def _patched(
         self, invocation: "Invocation[Hook]", asked: Attributes, said: "Verdict"
     ) -> bool:
-        """Change the object in place as a webhook wants it; return whether it is another one."""
+        """Apply a webhook's patch in place and return whether the object changed."""
         from .webhook_calls import internal
 
         if not said.patch:
@@ -143,7 +143,7 @@ class MutatingWebhooks(_Webhooks):
 
 
 class ValidatingWebhooks(_Webhooks):
-    """Asks all webhooks at once."""
+    """Calls the validating webhooks concurrently."""
 
     name = "ValidatingAdmissionWebhook"
 
@@ -151,7 +151,7 @@ class ValidatingWebhooks(_Webhooks):
         super().__init__(settings, VALIDATING, "validating")
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise the ApiError of a webhook that refuses, or that cannot be asked."""
+        """Raise the ApiError of a webhook that rejects the request or fails."""
         place = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
         meant = [
             invocation
@@ -181,7 +181,7 @@ class ValidatingWebhooks(_Webhooks):
 
 
 def _read(configurations: Iterable[Json]) -> "Hooks | None":
-    """Return the webhooks of all configurations, None without any."""
+    """Return the webhooks of all configurations, or None if there are none."""
     found = list(configurations)
     if not found:
         return None

@@ -18,7 +18,7 @@ from .local_services import LocalServices
 
 @dataclass(frozen=True, slots=True)
 class Aggregator:
-    """The parts of the server that it takes."""
+    """The aggregation layer and the server components that it uses."""
 
     local: LocalServices
     resources: ServedResources
@@ -29,7 +29,7 @@ class Aggregator:
     rng: random.Random
     tls: TlsFiles | None
     documents: Documents
-    """What tells users of the groups of other servers."""
+    """The discovery and OpenAPI documents, which include aggregated groups."""
     outages: Counter[tuple[str, str]]
     """How often an APIService became unavailable, by its name and the reason."""
 

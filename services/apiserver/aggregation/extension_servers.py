@@ -1,7 +1,8 @@
 """Checks the availability of extension API servers, and fetches their discovery.
 
-Each is looked at when its APIService, its service or its endpoints change, and regularly. Loaded
-with the first of them.
+Each server is checked periodically and when its APIService, Service or endpoints change. This
+module is imported when the first one is registered.
+
 Source: Kubernetes staging/src/k8s.io/kube-aggregator/pkg/controllers/status/remote.
 """
 
@@ -34,11 +35,11 @@ if TYPE_CHECKING:
 
 ASK_S: Final = 5.0
 CHECK_S: Final = 30.0
-"""So often a server is asked though nothing has changed: networks break without a word."""
+"""Interval of checks when nothing has changed, since networks can fail silently."""
 SWAGGER_S: Final = 60.0
-"""So long a schema is believed."""
+"""How long an OpenAPI v2 document is cached."""
 GATHER_S: Final = 0.02
-"""What changes together is looked at once."""
+"""Debounce interval for changes."""
 RETRY_INITIAL_S: Final = 0.2
 NAMES: Final = (
     ("X-Remote-User", "system:kube-aggregator"),
@@ -48,21 +49,21 @@ NAMES: Final = (
 log = get_logger("aggregation")
 
 Seen = tuple[object, ...]
-"""What a look at a server depended on: equal, and nothing has changed."""
+"""The inputs of an availability check, compared to detect changes."""
 
 
 @dataclass(slots=True)
 class _State:
-    """What is known of one server."""
+    """The check state of one extension API server."""
 
     seen: Seen
     due_s: float
-    """When it is looked at again."""
+    """When the next check is due."""
     failures: int = 0
 
 
 class ExtensionServers:
-    """Keeps the condition `Available`, and tells discovery."""
+    """Maintains the `Available` condition of APIServices, and updates discovery."""
 
     def __init__(self, parts: "Aggregator") -> None:
         self._registry = parts.registry
@@ -79,7 +80,9 @@ class ExtensionServers:
         self._states: dict[str, _State] = {}
         self._described: dict[str, GroupVersionDiscovery] = {}
         self._swaggers: dict[str, tuple[float, Json]] = {}
-        """What servers have at /openapi/v2, and when they were asked: few clients want it."""
+        """Each server's /openapi/v2 with its fetch time; fetched on demand, as few clients
+        use it.
+        """
         self._woken = asyncio.Event()
         self._woken.set()
         caches.of(API_SERVICES).listen(self._woken.set)
@@ -87,7 +90,7 @@ class ExtensionServers:
             caches.of(each).listen(self._stir)
 
     async def run(self) -> None:
-        """Look at whoever is due, until cancelled."""
+        """Check the servers that are due, until cancelled."""
         while True:
             now_s = self._clock.monotonic_s()
             wait_s = min((state.due_s - now_s for state in self._states.values()), default=CHECK_S)
@@ -101,7 +104,7 @@ class ExtensionServers:
             await asyncio.sleep(GATHER_S)
 
     async def swaggers(self) -> dict[str, Json]:
-        """Return the OpenAPI v2 of each server that is there, by the root that it describes."""
+        """Return the OpenAPI v2 document of each available server, by its root path."""
         found = {}
         now_s = self._clock.monotonic_s()
         for name, described in list(self._described.items()):
@@ -118,7 +121,7 @@ class ExtensionServers:
         return found
 
     def _stir(self) -> None:
-        """Some service has changed, perhaps one of ours."""
+        """Wake the loop after a Service changed, since it may back an APIService."""
         if self._states:
             self._woken.set()
 
@@ -160,7 +163,7 @@ class ExtensionServers:
         return (orjson.dumps(trees.members(apiservice, "spec")), found, *versions)
 
     async def _check(self, name: str, apiservice: Json) -> None:
-        """Ask one server; write down what it is worth."""
+        """Check one server and record its availability."""
         spec = trees.members(apiservice, "spec")
         condition = conditions.check_service(spec["service"], *self._around(apiservice))
         before = self._described.get(name)
@@ -191,7 +194,7 @@ class ExtensionServers:
         await self._write(name, condition)
 
     async def _ask(self, spec: Json, described: GroupVersionDiscovery) -> GroupVersionDiscovery:
-        """Return what a server says of a version. Raises ApiError."""
+        """Fetch a server's discovery information for one version. Raises ApiError."""
         resources = descriptions.of_list(await self._get(spec, f"/{described.root}", JSON_TYPE))
         document = await self._get(spec, "/apis", descriptions.ACCEPT, may_fail=True)
         if document.get("kind") == descriptions.AGGREGATED:
@@ -226,7 +229,7 @@ class ExtensionServers:
         return found if isinstance(found, dict) else {}
 
     async def _write(self, name: str, condition: Condition) -> None:
-        """Write a condition into an APIService, unless it says so already."""
+        """Write a condition to an APIService, unless it is unchanged."""
         entry = self._caches.of(API_SERVICES).get(paths.key(API_SERVICES, "", name))
         if entry is None:
             return
@@ -238,7 +241,7 @@ class ExtensionServers:
             await self._registry.update(
                 self._served, "", name, tree, Options(), subresource="status"
             )
-        except ApiError as error:  # somebody else has written it: that wakes us
+        except ApiError as error:  # a concurrent write wakes the loop again
             log.info("cannot update the APIService condition", name=name, why=error.message)
         else:
             if was_available and condition.status != "True":

@@ -1,6 +1,6 @@
 """Maintains a local APIService for each group and version that this server serves.
 
-Several servers may do it beside each other: they come to the same decisions.
+Several API servers may run this concurrently, because they make the same decisions.
 """
 
 import asyncio
@@ -25,11 +25,11 @@ API_SERVICES = Resource(
     "apiregistration.k8s.io", "v1", "APIService", "apiservices", namespaced=False
 )
 TOGETHER = 60
-"""So many are made in one transaction: etcd refuses more than 128."""
+"""APIServices created per transaction; etcd allows at most 128 operations."""
 
 
 class LocalServices:
-    """Puts right what is missing or left over, whenever something changes."""
+    """Reconciles the local APIServices whenever APIServices or CRDs change."""
 
     def __init__(
         self,
@@ -48,18 +48,18 @@ class LocalServices:
         self._ids = ids
         self._served = resources.find(*_place(API_SERVICES))
         self.has_remote = asyncio.Event()
-        """There is an APIService of another server."""
+        """Set once an APIService points to an extension API server."""
         self._woken = asyncio.Event()
         self._woken.set()
         caches.of(API_SERVICES).listen(self._woken.set)
         resources.custom.listeners.append(lambda before, after: self._woken.set())
 
     async def run(self) -> None:
-        """Keep them until cancelled."""
+        """Reconcile until cancelled."""
         await reconcile_on_wake("apiservices", self._woken, self.settle)
 
     async def settle(self) -> None:
-        """Make, mark and remove what has to be. Raises ApiError, as a Conflict."""
+        """Create, mark as available and delete APIServices. Raises ApiError, e.g. Conflict."""
         found = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
         there = {entry.name: entry.tree() for entry in found}
         if any(trees.at(tree, "spec.service") is not None for tree in there.values()):

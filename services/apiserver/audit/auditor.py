@@ -30,15 +30,15 @@ _WRITING = ("POST", "PUT", "PATCH", "DELETE")
 
 
 class Backend(Protocol):
-    """Where events go."""
+    """An audit backend."""
 
     def write(self, events: Sequence[Json]) -> None:
-        """Take events; never fails."""
+        """Accept events. Never raises."""
         ...
 
 
 class Auditor:
-    """Writes down what a policy says."""
+    """Records audit events according to the audit policy."""
 
     def __init__(self, policy: Policy, backends: Sequence[Backend], clock: Clock) -> None:
         self._policy = policy
@@ -46,13 +46,13 @@ class Auditor:
         self._clock = clock
 
     def begin(self, request: Request, user: User, access: Access, version: str) -> None:
-        """Follow a request of a user from now on, if the policy wants it."""
+        """Start auditing an HTTP request, if the policy selects it."""
         event = self.follow(_asked(request), user, access, version)
         if event is not None and request.method in _WRITING:
             request.read = _overheard(request, event)
 
     def follow(self, asked: RequestInfo, user: User, access: Access, version: str) -> Event | None:
-        """Return the event of what a user asks, None if the policy wants none."""
+        """Start and return a request's audit event; None if the policy does not select it."""
         event = self._event(asked, user, access, version)
         if event is not None:
             CURRENT.set(event)
@@ -60,7 +60,7 @@ class Auditor:
         return event
 
     def impersonated(self, user: User, constraint: str = "") -> None:
-        """Note in whose name the request goes on, and by which kind of right."""
+        """Record the impersonated user and the impersonation constraint."""
         event = CURRENT.get()
         if event is not None:
             event.impersonate(user, constraint)
@@ -86,7 +86,7 @@ class Auditor:
             event.answered(code, value_of(body, "", is_response=True) if is_wanted else None)
 
     def authorized(self, reason: str, *, is_allowed: bool) -> None:
-        """Note whether the request is allowed, and why."""
+        """Record the authorization decision and its reason."""
         event = CURRENT.get()
         if event is not None:
             decision = "allow" if is_allowed else "forbid"
@@ -94,7 +94,7 @@ class Auditor:
             event.annotations.setdefault(f"{AUTHORIZATION}/reason", reason)
 
     def refuse(self, request: Request, access: Access, version: str) -> None:
-        """Write down that nobody was known by what a request shows."""
+        """Record an HTTP request that failed authentication."""
         self.unauthenticated(_asked(request), access, version, _tried(request))
 
     def unauthenticated(self, asked: RequestInfo, access: Access, version: str, why: str) -> None:
@@ -105,7 +105,7 @@ class Auditor:
             self._write(event, STARTED)
 
     def answered(self, answer: Answer, remarks: RequestNotes | None) -> None:
-        """Note the answer to the request that is being served, and what was said beside it."""
+        """Record the current request's response and audit annotations."""
         event = CURRENT.get()
         if event is None:
             return
@@ -119,7 +119,7 @@ class Auditor:
         self.started()
 
     def end(self) -> None:
-        """Write down that the request has been served."""
+        """Write the ResponseComplete event."""
         event = CURRENT.get()
         if event is not None:
             if not event.is_answered:
@@ -128,7 +128,7 @@ class Auditor:
             CURRENT.set(None)
 
     def started(self) -> None:
-        """Write down that an answer has begun that may take long."""
+        """Write the ResponseStarted event of a long-running request."""
         event = CURRENT.get()
         if event is not None:
             self._write(event, STARTED)
@@ -154,7 +154,7 @@ def _asked(request: Request) -> RequestInfo:
 
 
 def _overheard(request: Request, event: Event) -> Callable[[], Awaitable[bytes]]:
-    """Return what reads a body, and tells the event of it."""
+    """Wrap the request's body reader so that it records the body in the event."""
     read = request.read
 
     async def overheard() -> bytes:
@@ -173,7 +173,7 @@ def _tree(answer: Response) -> Any:
 
 
 def value_of(body: bytes, media_type: str, *, is_response: bool = False) -> Any:
-    """Return a body as JSON; None if it is none, and not even similar."""
+    """Decode a JSON, YAML or protobuf body; None if that fails."""
     try:
         if body.startswith(protobuf.MAGIC):
             return protobuf.decode_any(body, is_response=is_response)
@@ -185,7 +185,7 @@ def value_of(body: bytes, media_type: str, *, is_response: bool = False) -> Any:
 
 
 def _sources(request: Request) -> tuple[str, ...]:
-    """Return the addresses from which a request came, as proxies say, and the last by itself."""
+    """Return the source IPs: those from proxy headers, then the peer's address."""
     said = [each.strip() for each in request.header("x-forwarded-for").split(",")]
     real = request.header("x-real-ip").strip()
     if real and real not in said:

@@ -1,7 +1,7 @@
 """The audit log backend: JSON lines in a file that is rotated by size.
 
-Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/audit/log, and lumberjack, by which old
-files are named.
+Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/audit/log, and lumberjack for the names
+of rotated files.
 """
 
 import gzip
@@ -26,7 +26,7 @@ log = get_logger("audit")
 
 
 class LogFile:
-    """Writes events before their requests go on."""
+    """Writes audit events synchronously, before the request continues."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class LogFile:
         backups_max: int,
         compresses: bool,
     ) -> None:
-        """`-` is the standard output. A limit of zero is none. Raises OSError."""
+        """`-` means stdout. A limit of zero means unlimited. Raises OSError."""
         self._path = Path(path)
         self._clock = clock
         self._bytes_max = bytes_max
@@ -50,7 +50,7 @@ class LogFile:
         self._rotates = path != "-" and bytes_max > 0
 
     def write(self, events: Sequence[Json]) -> None:
-        """Append events. Whatever the disk refuses is logged, and lost."""
+        """Append events. On a disk error they are dropped and the error is logged."""
         data = b"".join(orjson.dumps(event, option=orjson.OPT_APPEND_NEWLINE) for event in events)
         try:
             if self._rotates and self._size and self._size + len(data) > self._bytes_max:
@@ -62,7 +62,6 @@ class LogFile:
             log.error("audit events lost", events=len(events), why=str(error))
 
     async def close(self) -> None:
-        """Close the file."""
         if self._path != Path("-"):
             self._file.close()
 
@@ -86,14 +85,14 @@ class LogFile:
         self._drop_old(now)
 
     def _drop_old(self, now: datetime) -> None:
-        """Remove files that are too old, or too many."""
+        """Remove rotated files that exceed the age or count limit."""
         found = []
         for each in self._path.parent.glob(f"{self._path.stem}-*"):
             stamp = each.name.removeprefix(f"{self._path.stem}-")[: len("2006-01-02T15-04-05")]
             try:
                 found.append((datetime.strptime(stamp, STAMP).replace(tzinfo=UTC), each.name, each))
             except ValueError:
-                continue  # somebody else's
+                continue  # not a rotated audit log
         found.sort(reverse=True)
         for index, (made, _, file) in enumerate(found):
             is_late = bool(self._age_max) and made < now - self._age_max

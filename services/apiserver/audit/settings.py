@@ -20,10 +20,7 @@ from .webhook import TIMEOUT_S, Webhook
 def auditor(
     options: AuditOptions, clock: Clock, tasks: asyncio.TaskGroup, closing: AsyncExitStack
 ) -> Auditor | None:
-    """Return who writes the log, None if nothing is to be written.
-
-    Raises ValueError for settings that make no sense.
-    """
+    """Build the Auditor, or None if auditing is off. Raises ValueError for invalid settings."""
     file = options.audit_policy_file
     if file is None:
         return None

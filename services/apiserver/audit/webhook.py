@@ -20,7 +20,7 @@ log = get_logger("audit")
 
 
 class Webhook:
-    """Keeps events until they are sent; the oldest stay if there are too many."""
+    """Buffers events until they are sent; new events are dropped when the buffer is full."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class Webhook:
         self._is_full = asyncio.Event()
 
     def write(self, events: Sequence[Json]) -> None:
-        """Take events to send. What does not fit is logged, and lost."""
+        """Buffer events. Those that do not fit are dropped, with an error logged."""
         lost = 0
         for event in events:
             if len(self._events) < self._buffer_max:
@@ -55,18 +55,18 @@ class Webhook:
             self._is_full.set()
 
     async def run(self) -> None:
-        """Send until cancelled: once a batch is full, or its first event has waited long enough."""
+        """Send a batch when it is full or the maximum wait has passed, until cancelled."""
         while True:
             try:
                 async with asyncio.timeout(self._wait_s):
                     await self._is_full.wait()
             except TimeoutError:
-                pass  # not full, but late
+                pass  # send the partial batch
             self._is_full.clear()
             await self._send_all()
 
     async def close(self) -> None:
-        """Send what is left, and close the connections."""
+        """Flush the remaining events and close the connections."""
         await self._send_all()
         await self._remote.close()
 

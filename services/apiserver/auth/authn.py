@@ -24,67 +24,66 @@ Extra = tuple[tuple[str, tuple[str, ...]], ...]
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A caller whom we know."""
+    """An authenticated user."""
 
     name: str
     groups: tuple[str, ...]
     uid: str = ""
     extra: Extra = ()
-    """What else is known about the caller, by key."""
+    """Extra attributes of the user, by key."""
 
 
 UNSECURED = User("system:unsecured", (MASTERS, AUTHENTICATED))
-"""Who everybody is on a listener without TLS, which is for tests only."""
+"""The user of every request on a listener without TLS, which is for tests only."""
 
 APISERVER = User("system:apiserver", (MASTERS, AUTHENTICATED))
-"""Who this server is to itself."""
+"""The API server's own identity."""
 
 ANONYMOUS = User("system:anonymous", (UNAUTHENTICATED,))
 
 
 @dataclass(frozen=True, slots=True)
 class Identified:
-    """A token's owner, and for whom the token is meant."""
+    """A token's user and audiences."""
 
     user: User
     audiences: tuple[str, ...]
 
 
 class TokenAuthenticator(Protocol):
-    """Knows one kind of bearer token."""
+    """Authenticates one kind of bearer token."""
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Return whose token this is, if it is meant for one of the audiences.
+        """Return the token's user, if the token is valid for one of the audiences.
 
-        None: not a token of this kind. Raises Unauthorized, saying why, for a bad one.
+        Returns None for another kind of token. Raises Unauthorized, with the reason, for a bad one.
         """
         ...
 
 
 class StaticTokens:
-    """Tokens of a file, meant for this server."""
+    """Authenticates tokens from the static token file, for this server's audiences."""
 
     def __init__(self, users: Mapping[str, User], audiences: Sequence[str]) -> None:
         self._users = users
         self._audiences = audiences
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Return whose token this is."""
         user = self._users.get(token)
         meant = tuple(each for each in audiences if each in self._audiences)
         return Identified(user, meant) if user is not None and meant else None
 
 
 class Authenticators:
-    """Every way to say who one is; the first that knows the caller decides."""
+    """The chain of token authenticators; the first that recognizes a token wins."""
 
     def __init__(self, tokens: Sequence[TokenAuthenticator], audiences: Sequence[str]) -> None:
         self._tokens = tokens
         self.audiences = tuple(audiences)
-        """For whom tokens must be meant that are shown to this server."""
+        """The audiences that this server accepts in tokens."""
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified:
-        """Return whose token this is. Raises Unauthorized."""
+        """Authenticate a token. Raises Unauthorized."""
         wanted = audiences or self.audiences
         for kind in self._tokens:
             found = await kind.identify(token, wanted)
@@ -94,7 +93,7 @@ class Authenticators:
 
 
 def with_implied_group(user: User) -> User:
-    """Return a user with the group that everybody who is known is in."""
+    """Add `system:authenticated` to a user's groups, unless the user is anonymous."""
     if (
         AUTHENTICATED in user.groups
         or UNAUTHENTICATED in user.groups
@@ -118,17 +117,17 @@ def bearer(authorization: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Named:
-    """What a certificate says."""
+    """The user and validity period of a client certificate."""
 
     user: User | None
-    """None: it names nobody."""
+    """None if the certificate has no common name."""
     begins: datetime
     ends: datetime
 
 
 @lru_cache(maxsize=REMEMBERED_MAX)
 def named_by(certificate: bytes) -> Named:
-    """Return whom a certificate (DER) names, and when. Raises Unauthorized."""
+    """Return the user and validity period of a DER certificate. Raises Unauthorized."""
     try:
         names, validity = names_of(certificate), validity_of(certificate)
     except ValueError as error:

@@ -21,7 +21,7 @@ from .webhook_reviews import ask
 
 REMEMBERED_MAX: Final = 8_192
 CHARACTERS_MAX: Final = 10_000
-"""Of what is remembered of one question, where its asker chooses them."""
+"""Size limit on the client-controlled parts of a cache key; larger ones are not cached."""
 
 _LABELS: Final = {
     "=": "In",
@@ -37,8 +37,6 @@ log = get_logger("authorization")
 
 
 class AuthorizationWebhook:
-    """The authorizer."""
-
     def __init__(self, remote: Remote, url: str, settings: Webhook, clock: Clock) -> None:
         self._remote = remote
         self._url = url
@@ -47,7 +45,7 @@ class AuthorizationWebhook:
         self._known: OrderedDict[tuple[str, Access], tuple[Verdict, float]] = OrderedDict()
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
-        """Return what the webhook says; it is not asked about what does not concern it."""
+        """Return the webhook's decision. Requests that fail the matchConditions are not sent."""
         spec = spec_of(user, access)
         try:
             if not self._is_concerned(spec):
@@ -78,14 +76,14 @@ class AuthorizationWebhook:
         return verdict
 
     def held(self, user: Requester, namespace: str) -> Permissions:
-        """Return that it cannot be listed."""
+        """Return an incomplete result: a webhook cannot list its rules."""
         return Permissions(gap="webhook authorizer does not support user rule resolution")
 
     def _failed(self) -> Verdict:
         return Verdict(False, denied=self._settings.denies_on_failure)
 
     def _is_concerned(self, spec: Json) -> bool:
-        """Return whether every condition is true; one that is false outweighs errors."""
+        """Return whether all matchConditions are true. A false one takes precedence over errors."""
         error: ValueError | None = None
         for condition in self._settings.conditions:
             try:
@@ -109,7 +107,7 @@ class AuthorizationWebhook:
 
 
 def spec_of(user: Requester, access: Access) -> Json:
-    """Return a question as the spec of a SubjectAccessReview."""
+    """Build the spec of a SubjectAccessReview."""
     extra = {key: list(values) for key, values in user.extra}
     asker = {"user": user.name, "groups": list(user.groups), "uid": user.uid, "extra": extra}
     if access.path:
@@ -142,7 +140,7 @@ def _labels(access: Access) -> Iterator[Json]:
 
 
 def _as(version: str, spec: Json) -> Json:
-    """Return a spec in a version: the elder one calls groups `group`."""
+    """Convert a spec to an API version: v1beta1 names the `groups` field `group`."""
     if version != "v1beta1":
         return spec
     return {("group" if key == "groups" else key): value for key, value in spec.items()}
