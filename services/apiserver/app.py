@@ -111,10 +111,17 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     served.custom.asker = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted)
 
     transactor = _transactor(config, etcd, caches, clock, ids, rng)
-    asking = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
-    authorizers, admission = _judges(config, caches, asking, lambda: registry, resources)
-    registry, own = Registry(transactor, clock, ids, admission), Registry(transactor, clock, ids)
-    _housekeep(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
+    webhook_settings = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
+    authorizers, admission = _authorizers_and_admission(
+        config, caches, webhook_settings, lambda: registry, resources
+    )
+    registry, internal = (
+        Registry(transactor, clock, ids, admission),
+        Registry(transactor, clock, ids),
+    )
+    _start_background(
+        tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run
+    )
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
         config, served, reader, registry, authorizers, clock, ids, tls, resources
@@ -122,21 +129,25 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     operations = _operations(
         served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
-    roles = DefaultRoles(served, own, transactor, caches, clock, ids)
-    bootstrap = _bootstrap(config, served, own, caches, clock)
-    addresses = partial(settle_addresses, served, own, caches, clock, config.service_cidr)
-    fill = partial(_fill, addresses, roles, bootstrap, served, caches, tasks)
+    roles = DefaultRoles(served, internal, transactor, caches, clock, ids)
+    bootstrap = _bootstrap(config, served, internal, caches, clock)
+    addresses = partial(settle_addresses, served, internal, caches, clock, config.service_cidr)
+    create_objects = partial(
+        _create_system_objects, addresses, roles, bootstrap, served, caches, tasks
+    )
     may_compact = bool(config.compaction_interval_s)
-    await (compacting_if_full(etcd, reader.forget, fill) if may_compact else fill())
+    await (
+        compacting_if_full(etcd, reader.forget, create_objects) if may_compact else create_objects()
+    )
 
     streams = Streams(operations, nodes, rng, tls)
     auditor = optional.auditor(config, clock, tasks, resources)
     recorder = Recorder(served, clock.monotonic_s)
-    flow_control = optional.flow_control(config, served, own, caches, watches, clock, tasks)
+    flow_control = optional.flow_control(config, served, internal, caches, watches, clock, tasks)
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids, recorder)
     rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
     metrics = ApiServerMetrics(
-        *(recorder, watches, caches, etcd.timings, VERSION, asking.figures),
+        *(recorder, watches, caches, etcd.timings, VERSION, webhook_settings.figures),
         *(flow_control, identity.callers, crds),
     )
     documents = _documents(config, served, caches, clock, Metrics(metrics.collect))
@@ -152,11 +163,11 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
-        trust = ClusterTrust(served, own, reader, watches, clock, tls, config)
-        _housekeep(tasks, "cluster-trust", trust.run)
+        trust = ClusterTrust(served, internal, reader, watches, clock, tls, config)
+        _start_background(tasks, "cluster-trust", trust.run)
     local = LocalServices(served, registry, transactor, caches, clock, ids)
     parts = (local, served, registry, caches, webhooks, clock, rng, tls, documents, metrics.outages)
-    _housekeep(tasks, "aggregator", Aggregator(*parts).run)
+    _start_background(tasks, "aggregator", Aggregator(*parts).run)
     _compact(config, etcd, reader, tasks)
     withdraw = _advertise(config, etcd, caches, bootstrap, tasks)
     return Service(partial(_drain, documents.health, withdraw, caches, http, rpc))
@@ -174,7 +185,7 @@ def _advertise(
 
     server = config.advertise_address, config.advertise_port
     reconciler = LeaseReconciler(etcd, bootstrap, server, config.components)
-    _housekeep(tasks, "endpoints", reconciler.run)
+    _start_background(tasks, "endpoints", reconciler.run)
     tasks.create_task(watch_quorum(etcd, caches), name="quorum")
     return reconciler.withdraw
 
@@ -204,7 +215,9 @@ def _transactor(
     return Transactor(etcd, caches, allocation, Leases(etcd, clock))
 
 
-def _housekeep(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
+def _start_background(
+    tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]
+) -> None:
     tasks.create_task(restarted_on_error(name, run), name=name)
 
 
@@ -240,7 +253,7 @@ async def _drain(
     await rpc.drain(DRAIN_S)
 
 
-def _judges(
+def _authorizers_and_admission(
     config: Config,
     caches: Caches,
     webhooks: WebhookSettings,
@@ -250,9 +263,9 @@ def _judges(
     """Build the authorizers and the admission chain."""
     rbac = Rbac(caches)
     authorizers = authorizers_of(config, caches, rbac, webhooks.clock, closing)
-    acting = acting_of(config.enable_admission_plugins, config.disable_admission_plugins)
+    enabled = acting_of(config.enable_admission_plugins, config.disable_admission_plugins)
     settings = Settings(
-        acting=acting,
+        acting=enabled,
         toleration_s=config.default_toleration_s,
         controlled_toleration_s=config.controlled_pod_toleration_s,
         is_rootless=ip_network(config.service_cidr).is_loopback,
@@ -266,8 +279,8 @@ def _judges(
         rbac=rbac,
         closing=closing,
     )
-    judging = validating(caches, webhooks.clock, settings)
-    chain = Chain(mutating(caches, settings), judging, acting)
+    validators = validating(caches, webhooks.clock, settings)
+    chain = Chain(mutating(caches, settings), validators, enabled)
     for configurations in (MUTATING, VALIDATING, *POLICIES):
         caches.of(configurations).listen(chain.forget)
     webhooks.resources.custom.listeners.append(lambda before, after: chain.forget())
@@ -327,21 +340,21 @@ def _bootstrap(
     )
 
 
-async def _fill(
+async def _create_system_objects(
     addresses: Callable[[], Awaitable[None]],
     roles: DefaultRoles,
-    others: Bootstrap,
+    bootstrap: Bootstrap,
     served: ServedResources,
     caches: Caches,
     tasks: asyncio.TaskGroup,
 ) -> None:
     """Create the objects that every cluster has; outdated ones are updated in the background."""
     await addresses()
-    async with asyncio.TaskGroup() as making:
-        making.create_task(roles.make())
-        making.create_task(others.run())
-    _housekeep(tasks, "default-roles", roles.mend)
-    _housekeep(tasks, "essentials", SystemObjects(served, caches, others).run)
+    async with asyncio.TaskGroup() as creating:
+        creating.create_task(roles.make())
+        creating.create_task(bootstrap.run())
+    _start_background(tasks, "default-roles", roles.mend)
+    _start_background(tasks, "essentials", SystemObjects(served, caches, bootstrap).run)
 
 
 def _documents(

@@ -111,7 +111,7 @@ class Stages:
         rounds.begin()
         for plugin in self.mutating:
             await plugin.admit(attributes)
-        if rounds.is_wanted:
+        if rounds.needs_reinvocation:
             rounds.is_second = True
             for plugin in self.mutating:
                 await plugin.admit(attributes)

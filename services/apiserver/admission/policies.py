@@ -87,13 +87,13 @@ class MutatingAdmissionPolicy:
 
     async def admit(self, attributes: Attributes) -> None:
         """Mutate the object. Raises Forbidden if a policy fails."""
-        await self._mutator.make(attributes)
+        await self._mutator.mutate(attributes)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: a policy's result may differ each time."""
 
     @cached_property
-    def _mutator(self) -> "Changes":
+    def _mutator(self) -> "PolicyMutator":
         from .policy_mutator import PolicyMutator
 
         return PolicyMutator(self._settings, self._policies, self._bindings)

@@ -21,7 +21,7 @@ class _PendingCheck(MissingInput):
         self._checks, self._check = checks, check
 
     async def fetch(self) -> None:
-        await self._checks.learn(self._check)
+        await self._checks.resolve(self._check)
 
 
 class AuthorizerChecks:
@@ -50,7 +50,7 @@ class AuthorizerChecks:
             raise _PendingCheck(self, check)
         return found
 
-    async def learn(self, check: Question) -> None:
+    async def resolve(self, check: Question) -> None:
         """Run an authorization check and cache the decision."""
         user = self._user
         if check.service_account is not None:

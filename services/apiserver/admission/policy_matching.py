@@ -188,12 +188,17 @@ def unconfigured(case: Case[Any]) -> str:
 
 
 def refusal(
-    attributes: Attributes, why: str, causes: Iterable[str], reason: str, code: int, whole: str = ""
+    attributes: Attributes,
+    why: str,
+    causes: Iterable[str],
+    reason: str,
+    code: int,
+    full_message: str = "",
 ) -> Quoted:
     """Return a rejection with a custom reason and status code."""
     status = errors.forbidden(attributes.resource, attributes.shown_name, why).to_status()
     details = {**status.get("details", {}), "causes": [{"message": text} for text in causes]}
-    message = whole or status["message"]
+    message = full_message or status["message"]
     return Quoted(
         {**status, "message": message, "reason": reason, "code": code, "details": details}
     )

@@ -26,7 +26,7 @@ class PolicyMutator(Cases[MutatingPolicy]):
 
     _make = MutatingPolicy
 
-    async def make(self, attributes: Attributes) -> None:
+    async def mutate(self, attributes: Attributes) -> None:
         """Apply every matching policy. Raises ApiError if any of them fails."""
         rounds, checks = (
             attributes.rounds,
@@ -58,12 +58,12 @@ class PolicyMutator(Cases[MutatingPolicy]):
             if not case.hook.ignores_faults:
                 failures += [f"{prefix}{fault}" for fault in faults]
             has_changed = orjson.dumps(attributes.new) != before
-            rounds.is_wanted = rounds.is_wanted or has_changed
+            rounds.needs_reinvocation = rounds.needs_reinvocation or has_changed
             is_reinvocable = case.hook.policy.is_reinvocable
-            state.asked(key, is_reinvocable=is_reinvocable, has_changed=has_changed)
+            state.record_invocation(key, is_reinvocable=is_reinvocable, has_changed=has_changed)
         state.end(attributes.new)
         if failures:
-            raise refusal(attributes, "", failures, "Invalid", 403, whole=failures[0])
+            raise refusal(attributes, "", failures, "Invalid", 403, full_message=failures[0])
 
     async def _change(
         self,

@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 class PluginState:
     """The reinvocation state of one plugin's webhooks or policies."""
 
-    __slots__ = ("_to_reinvoke", "_invoked", "_last")
+    __slots__ = ("_invoked", "_last", "_to_reinvoke")
 
     def __init__(self) -> None:
         self._invoked: set[str] = set()
@@ -32,7 +32,7 @@ class PluginState:
         """Return whether a hook must be reinvoked in the second round."""
         return name in self._to_reinvoke
 
-    def asked(self, name: str, *, is_reinvocable: bool, has_changed: bool) -> None:
+    def record_invocation(self, name: str, *, is_reinvocable: bool, has_changed: bool) -> None:
         """Record that a hook was invoked."""
         if has_changed:
             self._schedule_reinvocation()
@@ -47,18 +47,18 @@ class PluginState:
 class Rounds:
     """The reinvocation state of all mutating plugins for one object."""
 
-    __slots__ = ("_states", "is_second", "is_wanted")
+    __slots__ = ("_states", "is_second", "needs_reinvocation")
 
     def __init__(self) -> None:
         self._states: dict[str, PluginState] = {}
         self.is_second = False
-        self.is_wanted = False
+        self.needs_reinvocation = False
         """The object changed after plugins ran that may need reinvocation."""
 
     def begin(self) -> None:
         """Reset the state for a new object."""
         self._states.clear()
-        self.is_second = self.is_wanted = False
+        self.is_second = self.needs_reinvocation = False
 
     def of(self, plugin: str) -> PluginState:
         """Return a plugin's reinvocation state."""

@@ -62,11 +62,11 @@ class ServiceAccount:
             await self._caches.fresh()
             found = cache.get(key)
         if found is None and name == DEFAULT:
-            woken = asyncio.Event()
-            watcher = cache.watch(Selection(namespace, name), cache.revision, woken.set)
+            changed = asyncio.Event()
+            watcher = cache.watch(Selection(namespace, name), cache.revision, changed.set)
             try:
                 async with asyncio.timeout(DEFAULT_WAIT_S):
-                    await woken.wait()
+                    await changed.wait()
             except TimeoutError:
                 return None
             finally:

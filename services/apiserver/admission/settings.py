@@ -50,10 +50,10 @@ def read_configurations(path: Path | None) -> dict[str, Json]:
         raise ValueError(f"{path}: expected an {_KIND} of {_VERSIONS[0]}")
     found = {}
     for plugin in tree.get("plugins") or ():
-        name, given = plugin.get("name") or "", plugin.get("configuration")
-        if given is None and plugin.get("path"):
-            given = _load(path.parent / plugin["path"])
-        found[name] = given or {}
+        name, configuration = plugin.get("name") or "", plugin.get("configuration")
+        if configuration is None and plugin.get("path"):
+            configuration = _load(path.parent / plugin["path"])
+        found[name] = configuration or {}
     return found
 
 

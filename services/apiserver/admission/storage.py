@@ -19,9 +19,9 @@ from .chain import Attributes
 CLASSES: Final = Resource(
     "storage.k8s.io", "v1", "StorageClass", "storageclasses", namespaced=False
 )
-_CLAIMS: Final = ("", "persistentvolumeclaims")
+_PVCS: Final = ("", "persistentvolumeclaims")
 _FINALIZERS: Final[Mapping[tuple[str, str], str]] = {
-    _CLAIMS: "kubernetes.io/pvc-protection",
+    _PVCS: "kubernetes.io/pvc-protection",
     ("", "persistentvolumes"): "kubernetes.io/pv-protection",
     ("storage.k8s.io", "volumeattributesclasses"): "kubernetes.io/vac-protection",
 }
@@ -37,7 +37,7 @@ class DefaultStorageClass:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        return verb == "create" and (resource.group, resource.plural) == _CLAIMS and not subresource
+        return verb == "create" and (resource.group, resource.plural) == _PVCS and not subresource
 
     async def admit(self, attributes: Attributes) -> None:
         claim = attributes.new
@@ -53,10 +53,10 @@ class DefaultStorageClass:
         return volumes.default_class(self._classes())
 
     def _classes(self) -> Iterator[tuple[str, float, Mapping[str, str]]]:
-        everything = self._caches.of(CLASSES).select(paths.prefix(CLASSES), Selection())
-        for tree in (entry.tree() for entry in everything):
-            made = timestamps.parse(trees.text(tree, "metadata.creationTimestamp"))
-            yield trees.name_of(tree), made.timestamp(), trees.annotations_of(tree)
+        entries = self._caches.of(CLASSES).select(paths.prefix(CLASSES), Selection())
+        for tree in (entry.tree() for entry in entries):
+            created = timestamps.parse(trees.text(tree, "metadata.creationTimestamp"))
+            yield trees.name_of(tree), created.timestamp(), trees.annotations_of(tree)
 
 
 class StorageObjectInUseProtection:
@@ -73,9 +73,9 @@ class StorageObjectInUseProtection:
         finalizer = _FINALIZERS[resource.group, resource.plural]
         assert attributes.new is not None
         meta = trees.ensure(attributes.new, "metadata")
-        held: list[Any] = meta.get("finalizers") or []
-        if finalizer not in held:
-            meta["finalizers"] = [*held, finalizer]
+        finalizers: list[Any] = meta.get("finalizers") or []
+        if finalizer not in finalizers:
+            meta["finalizers"] = [*finalizers, finalizer]
 
     def basis(self, attributes: Attributes) -> str:
         """The finalizer is always the same."""
@@ -91,7 +91,7 @@ class PersistentVolumeClaimResize:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        return verb == "update" and (resource.group, resource.plural) == _CLAIMS and not subresource
+        return verb == "update" and (resource.group, resource.plural) == _PVCS and not subresource
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden unless the PVC is bound and its class allows volume expansion."""
@@ -99,7 +99,7 @@ class PersistentVolumeClaimResize:
         if new is None or old is None or not _grows(new, old):
             return
         if trees.text(old, "status.phase") != "Bound":
-            raise self._refusal(attributes, "Only bound persistent volume claims can be expanded")
+            raise self._forbidden(attributes, "Only bound persistent volume claims can be expanded")
         name = _class_of(new)
         found = self._caches.of(CLASSES).get(paths.key(CLASSES, "", name)) if name else None
         may_grow = found is not None and found.tree().get("allowVolumeExpansion")
@@ -108,18 +108,18 @@ class PersistentVolumeClaimResize:
                 "only dynamically provisioned pvc can be resized and the storageclass that "
                 "provisions the pvc must support resize"
             )
-            raise self._refusal(attributes, why)
+            raise self._forbidden(attributes, why)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the result depends on the old PVC."""
 
-    def _refusal(self, attributes: Attributes, why: str) -> errors.Forbidden:
+    def _forbidden(self, attributes: Attributes, why: str) -> errors.Forbidden:
         return errors.forbidden(attributes.resource, attributes.name, why)
 
 
 def _grows(new: Json, old: Json) -> bool:
-    wanted, had = trees.at(new, _SIZE), trees.at(old, _SIZE)
-    return wanted != had and quantity.parse(wanted or 0) > quantity.parse(had or 0)
+    new_size, old_size = trees.at(new, _SIZE), trees.at(old, _SIZE)
+    return new_size != old_size and quantity.parse(new_size or 0) > quantity.parse(old_size or 0)
 
 
 def _class_of(claim: Json) -> str:

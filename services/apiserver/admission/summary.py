@@ -28,24 +28,24 @@ class Summary(Generic[T]):
     """A lazily computed value over all objects of a resource."""
 
     def __init__(
-        self, objects: Objects, resource: Resource, make: Callable[[Iterable[Json]], T]
+        self, objects: Objects, resource: Resource, compute: Callable[[Iterable[Json]], T]
     ) -> None:
         self._cache = objects.of(resource)
         self._prefix = paths.prefix(resource)
-        self._make = make
-        self._made: list[T] = []
+        self._compute = compute
+        self._cached: list[T] = []
         self.changes = 0
         """Change counter: the value stays the same while this does."""
         self._cache.listen(self.forget)
 
     def get(self) -> T:
         """Return the current value, computing it if needed."""
-        if not self._made:
+        if not self._cached:
             found = self._cache.select(self._prefix, Selection())
-            self._made.append(self._make(entry.tree() for entry in found))
-        return self._made[0]
+            self._cached.append(self._compute(entry.tree() for entry in found))
+        return self._cached[0]
 
     def forget(self) -> None:
         """Invalidate the value."""
         self.changes += 1
-        self._made.clear()
+        self._cached.clear()

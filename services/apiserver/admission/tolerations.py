@@ -89,8 +89,8 @@ class PodTolerationRestriction:
         spec = trees.ensure(pod, "spec")
         added: Sequence[Json] = ()
         if attributes.verb == "create":
-            said = await self._said(attributes, _DEFAULTS)
-            added = self._default if said is None else said
+            annotated = await self._namespace_tolerations(attributes, _DEFAULTS)
+            added = self._default if annotated is None else annotated
         if qos_class(pod) != "BestEffort":
             key = "node.kubernetes.io/memory-pressure"
             added = [*added, {"key": key, "operator": "Exists", "effect": "NoSchedule"}]
@@ -101,8 +101,10 @@ class PodTolerationRestriction:
     async def validate(self, attributes: Attributes) -> None:
         """Raise Unexplained if the namespace's allowlist, or else the cluster's, is violated."""
         found = trees.items(attributes.new, "spec.tolerations")
-        said = await self._said(attributes, _ALLOWED) if found else ()
-        allowed, scope = (self._allowed, "cluster") if said is None else (said, "namespace")
+        annotated = await self._namespace_tolerations(attributes, _ALLOWED) if found else ()
+        allowed, scope = (
+            (self._allowed, "cluster") if annotated is None else (annotated, "namespace")
+        )
         if not tolerations.are_allowed(found, allowed):
             raise Unexplained(
                 "pod tolerations (possibly merged with namespace default tolerations) conflict "
@@ -112,7 +114,7 @@ class PodTolerationRestriction:
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the namespace's annotations may change."""
 
-    async def _said(self, attributes: Attributes, key: str) -> list[Json] | None:
+    async def _namespace_tolerations(self, attributes: Attributes, key: str) -> list[Json] | None:
         annotations = trees.annotations_of(await namespace_of(self._objects, attributes.namespace))
         if key not in annotations:
             return None

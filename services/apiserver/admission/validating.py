@@ -37,46 +37,46 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
 
     ResourceQuota runs last, so that rejected writes are not charged.
     """
-    acting, configurations = settings.acting, settings.configurations
+    enabled, configurations = settings.acting, settings.configurations
     yield ImmortalNamespaces()
     yield DeviceAdmins(caches)
     yield ResourceClaimStatus(settings.authorizers)
     yield RoleEscalation(settings.authorizers, settings.rbac)
-    if "NamespaceExists" in acting:
+    if "NamespaceExists" in enabled:
         from .namespace_presence import NamespaceExists
 
         yield NamespaceExists(caches)
-    if "LimitPodHardAntiAffinityTopology" in acting:
+    if "LimitPodHardAntiAffinityTopology" in enabled:
         from .placement import LimitPodHardAntiAffinityTopology
 
         yield LimitPodHardAntiAffinityTopology()
     yield LimitRanger(caches)
     yield NodeRestriction(caches, settings.authorizers)
-    if "AlwaysPullImages" in acting:
+    if "AlwaysPullImages" in enabled:
         from .images import AlwaysPullImages
 
         yield AlwaysPullImages()
-    if "ImagePolicyWebhook" in acting:
+    if "ImagePolicyWebhook" in enabled:
         from .image_policy import ImagePolicyWebhook
 
         images = ImagePolicyWebhook(configurations.get("ImagePolicyWebhook") or {}, clock)
         settings.closing.push_async_callback(images.close)
         yield images
     yield PodSecurity(caches, clock, configurations.get("PodSecurity") or {})
-    if "PodNodeSelector" in acting:
+    if "PodNodeSelector" in enabled:
         from .placement import PodNodeSelector
 
         yield PodNodeSelector(caches, configurations.get("PodNodeSelector") or {})
     yield Priority(caches)
-    if "PodTolerationRestriction" in acting:
+    if "PodTolerationRestriction" in enabled:
         from .tolerations import PodTolerationRestriction
 
         yield PodTolerationRestriction(caches, configurations.get("PodTolerationRestriction") or {})
-    if "EventRateLimit" in acting:
+    if "EventRateLimit" in enabled:
         from .event_rate_limit import EventRateLimit
 
         yield EventRateLimit(configurations.get("EventRateLimit") or {}, clock)
-    if "OwnerReferencesPermissionEnforcement" in acting:
+    if "OwnerReferencesPermissionEnforcement" in enabled:
         from .owner_references import OwnerReferencesPermissionEnforcement
 
         resources = settings.policies.resources
@@ -91,7 +91,7 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
     yield ValidatingAdmissionPolicy(settings.policies)
     yield ValidatingWebhooks(settings.webhooks)
     yield ResourceQuota(caches, clock)
-    if "AlwaysDeny" in acting:
+    if "AlwaysDeny" in enabled:
         from .always_deny import AlwaysDeny
 
         yield AlwaysDeny()

@@ -22,7 +22,7 @@ AUTOSCALERS: Final = Resource(
     "autoscaling.k8s.io", "v1", "VerticalPodAutoscaler", "verticalpodautoscalers", namespaced=True
 )
 RANGES: Final = Resource("", "v1", "LimitRange", "limitranges", namespaced=True)
-_BETWEEN: Final = {
+_INTERMEDIATE_OWNERS: Final = {
     ("apps", "ReplicaSet"): Resource("apps", "v1", "ReplicaSet", "replicasets", namespaced=True),
     ("batch", "Job"): Resource("batch", "v1", "Job", "jobs", namespaced=True),
 }
@@ -49,7 +49,7 @@ class VerticalScaling:
             return
         owners = set(self._owners(pod, attributes.namespace))
         for vpa in sorted((entry.tree() for entry in found), key=_age):
-            target = _place(trees.members(vpa, "spec.targetRef"))
+            target = _group_kind_name(trees.members(vpa, "spec.targetRef"))
             if target in owners and vertical_scaling.mode_of(vpa) != "Off":
                 ranges = [entry.tree() for entry in self._all(RANGES, attributes.namespace)]
                 _scale(pod, vpa, ranges)
@@ -71,25 +71,25 @@ class VerticalScaling:
             owner = next((ref for ref in refs if ref.get("controller")), None)
             if owner is None:
                 return
-            place = _place(owner)
-            yield place
-            resource = _BETWEEN.get(place[:2])
+            identity = _group_kind_name(owner)
+            yield identity
+            resource = _INTERMEDIATE_OWNERS.get(identity[:2])
             if resource is None:
                 return
-            found = self._cache_of(resource).get(paths.key(resource, namespace, place[2]))
+            found = self._cache_of(resource).get(paths.key(resource, namespace, identity[2]))
             obj = found.tree() if found is not None else None
 
 
 def _scale(pod: Json, vpa: Json, ranges: Sequence[Json]) -> None:
-    told = []
+    updates = []
     for number, container in enumerate(trees.items(pod, "spec.containers")):
         resources = vertical_scaling.resources_of(container, vpa, ranges)
         if resources is not None:
             container["resources"] = resources
             parts = [f"{name} request" for name in sorted(resources["requests"])]
-            told.append(f"container {number}: {', '.join(parts)}")
-    if told:
-        text = f"Pod resources updated by {trees.name_of(vpa)}: {'; '.join(told)}"
+            updates.append(f"container {number}: {', '.join(parts)}")
+    if updates:
+        text = f"Pod resources updated by {trees.name_of(vpa)}: {'; '.join(updates)}"
         metadata = trees.ensure(pod, "metadata")
         trees.ensure(metadata, "annotations")[UPDATES] = text
 
@@ -99,7 +99,7 @@ def _age(vpa: Json) -> tuple[str, str]:
     return trees.text(vpa, "metadata.creationTimestamp"), trees.name_of(vpa)
 
 
-def _place(reference: Json) -> tuple[str, str, str]:
+def _group_kind_name(reference: Json) -> tuple[str, str, str]:
     """Return the group, kind and name of an object reference."""
     group = trees.text(reference, "apiVersion").rpartition("/")[0]
     return group, trees.text(reference, "kind"), trees.text(reference, "name")

@@ -27,10 +27,10 @@ class Views:
         found = self._resources.scheme.by_kind(group, version, kind)
         if found is not None:
             return found
-        wanted = (group, version, kind)
+        target = (group, version, kind)
         for each in self._resources.all():
             resource = each.resource
-            if (resource.group, resource.version, resource.kind) == wanted:
+            if (resource.group, resource.version, resource.kind) == target:
                 return each
         return None
 
@@ -67,10 +67,10 @@ class Views:
         return found
 
     def converted(
-        self, obj: Json | None, subresource: str, source: Resource, wanted: Resource
+        self, obj: Json | None, subresource: str, source: Resource, target: Resource
     ) -> Json | None:
         """Convert an object to another served version."""
-        if obj is None or source == wanted or self.kind_of(source, subresource).kind != source.kind:
+        if obj is None or source == target or self.kind_of(source, subresource).kind != source.kind:
             return obj
         stored = versions.to_storage(obj, self.served(source))
-        return versions.from_storage(stored, self.served(wanted))
+        return versions.from_storage(stored, self.served(target))

@@ -31,15 +31,15 @@ if TYPE_CHECKING:
     from .webhook_conditions import Conditions
 
 ADMIT: Final = "admit"
-_UNASKED_CODE: Final = 503
+_CALL_FAILED_CODE: Final = 503
 
 log = get_logger("webhooks")
 
 
-class _Failure(Exception):
+class _CallError(Exception):
     """A webhook call failed, or its response is invalid."""
 
-    def __init__(self, text: str, code: int = _UNASKED_CODE) -> None:
+    def __init__(self, text: str, code: int = _CALL_FAILED_CODE) -> None:
         super().__init__(text)
         self.code = code
 
@@ -54,126 +54,137 @@ class WebhookCalls:
         self._stage = stage
         self._conditions: dict[str, tuple[Hook, Conditions]] = {}
 
-    async def is_meant(self, invocation: Invocation[Hook], asked: Attributes) -> bool:
+    async def is_meant(self, invocation: Invocation[Hook], attributes: Attributes) -> bool:
         """Return whether the selectors and matchConditions match. Raises NotFound, Forbidden."""
-        hook, place = invocation.hook, place_of(asked)
+        hook, place = invocation.hook, place_of(attributes)
         if not hook.matcher.namespaces.is_everything and in_namespace(place):
-            found = namespace_labels(place, asked.new, await self._namespace(asked))
+            found = namespace_labels(place, attributes.new, await self._namespace(attributes))
             if not hook.matcher.namespaces.matches(found):
                 return False
-        if not hook.matcher.selects(asked.new, asked.old):
+        if not hook.matcher.selects(attributes.new, attributes.old):
             return False
-        return not hook.config.get("matchConditions") or await self._is_met(invocation, asked)
+        return not hook.config.get("matchConditions") or await self._conditions_match(
+            invocation, attributes
+        )
 
-    async def _is_met(self, invocation: Invocation[Hook], asked: Attributes) -> bool:
+    async def _conditions_match(self, invocation: Invocation[Hook], attributes: Attributes) -> bool:
         """Return whether the match conditions of a webhook are all true. Raises Forbidden."""
         from .webhook_conditions import Conditions
 
         hook = invocation.hook
-        of_hook, conditions = self._conditions.get(hook.id) or (None, None)
-        if conditions is None or of_hook is not hook:
+        cached_hook, conditions = self._conditions.get(hook.id) or (None, None)
+        if conditions is None or cached_hook is not hook:
             conditions = Conditions(hook.config)
             self._conditions[hook.id] = hook, conditions
-        request = await self._request(invocation, asked)
-        found = await conditions.are_met(request, asked, self._settings.authorizers())
+        request = await self._request(invocation, attributes)
+        found = await conditions.are_met(request, attributes, self._settings.authorizers())
         if not found:
-            self._settings.figures.excluded((hook.name, self._stage, asked.verb.upper()))
+            self._settings.figures.excluded((hook.name, self._stage, attributes.verb.upper()))
         return found
 
     async def ask(
-        self, invocation: Invocation[Hook], asked: Attributes, index: int
+        self, invocation: Invocation[Hook], attributes: Attributes, index: int
     ) -> Verdict | None:
         """Call a webhook and return its verdict; None if the call failed open.
 
         Raises ApiError to reject the request.
         """
         hook = invocation.hook
-        which = (hook.name, self._stage, asked.verb.upper())
-        figures, clock = self._settings.figures, self._settings.clock
-        begun_s, code, is_rejected = clock.monotonic_s(), 0, True
+        labels = (hook.name, self._stage, attributes.verb.upper())
+        metrics, clock = self._settings.figures, self._settings.clock
+        started_s, code, is_rejected = clock.monotonic_s(), 0, True
         try:
-            said = await self._asked(invocation, asked)
-            if not said.is_allowed:
-                refusal = reviews.refusal(hook.name, said.status)
+            verdict = await self._send_review(invocation, attributes)
+            if not verdict.is_allowed:
+                refusal = reviews.refusal(hook.name, verdict.status)
                 code = refusal.http_code
-                figures.rejected(which, "no_error", code)
+                metrics.rejected(labels, "no_error", code)
                 raise refusal
             code, is_rejected = 200, False
-            return said
-        except _Failure as failure:
+            return verdict
+        except _CallError as failure:
             code, text = failure.code, f'failed calling webhook "{hook.name}": {failure}'
             is_rejected = not hook.may_fail
             if is_rejected:
-                figures.rejected(which, "calling_webhook_error", code)
+                metrics.rejected(labels, "calling_webhook_error", code)
                 raise internal(text) from None
             log.warning("webhook call failed", why=text)
-            figures.failed_open(hook.name, self._stage)
+            metrics.failed_open(hook.name, self._stage)
             kind = "mutation" if self._stage == ADMIT else "validating"
-            round_ = int(asked.rounds.is_second)
+            round_ = int(attributes.rounds.is_second)
             key = f"failed-open.{kind}.webhook.admission.k8s.io/round_{round_}_index_{index}"
             request_notes.annotate(key, hook.name)
             return None
         finally:
-            seconds = clock.monotonic_s() - begun_s
-            figures.asked(which, seconds, code, is_rejected=is_rejected)
+            seconds = clock.monotonic_s() - started_s
+            metrics.observe_call(labels, seconds, code, is_rejected=is_rejected)
 
-    async def _asked(self, invocation: Invocation[Hook], asked: Attributes) -> Verdict:
+    async def _send_review(self, invocation: Invocation[Hook], attributes: Attributes) -> Verdict:
         hook = invocation.hook
-        if asked.dry_run and not hook.allows_dry_run:
+        if attributes.dry_run and not hook.allows_dry_run:
             raise BadRequest(f'admission webhook "{hook.name}" does not support dry run')
         uid = self._settings.ids.uid()
         try:
             version = reviews.version_of(hook.config)
         except ValueError as error:
-            raise _Failure(str(error), BadRequest.http_code) from None
-        sent = reviews.review(version, uid, await self._request(invocation, asked))
+            raise _CallError(str(error), BadRequest.http_code) from None
+        review = reviews.review(version, uid, await self._request(invocation, attributes))
         config = trees.members(hook.config, "clientConfig")
         try:
-            answer = await self._settings.webhooks.call(config, sent, hook.timeout_s)
+            response = await self._settings.webhooks.call(config, review, hook.timeout_s)
         except ApiError as error:
-            raise _Failure(f"failed to call webhook: {error}", error.http_code) from None
+            raise _CallError(f"failed to call webhook: {error}", error.http_code) from None
         try:
-            said = reviews.verdict(version, uid, answer, is_mutating=self._stage == ADMIT)
+            verdict = reviews.verdict(version, uid, response, is_mutating=self._stage == ADMIT)
         except ValueError as error:
-            raise _Failure(f"received invalid webhook response: {error}") from None
-        for key, value in said.annotations.items():
+            raise _CallError(f"received invalid webhook response: {error}") from None
+        for key, value in verdict.annotations.items():
             request_notes.annotate(f"{hook.name}/{key}", value)
-        for text in said.warnings:
+        for text in verdict.warnings:
             request_notes.warn(text)
-        return said
+        return verdict
 
     async def shown(
-        self, obj: Json | None, asked: Attributes, source: Resource, wanted: Resource
+        self, obj: Json | None, attributes: Attributes, source: Resource, target: Resource
     ) -> Json | None:
         """Convert a request's object to another version, which may call a conversion webhook."""
         return await run_decision(
-            partial(self.views.converted, obj, asked.subresource, source, wanted)
+            partial(self.views.converted, obj, attributes.subresource, source, target)
         )
 
-    async def _request(self, invocation: Invocation[Hook], asked: Attributes) -> Json:
+    async def _request(self, invocation: Invocation[Hook], attributes: Attributes) -> Json:
         """Build the AdmissionRequest for a webhook."""
-        wanted, part, kind_of = invocation.resource, asked.subresource, self.views.kind_of
-        namespace = asked.namespace
-        if (asked.resource.group, asked.resource.plural) == OF_NAMESPACES:
-            namespace = asked.name
-        named = {"name": asked.name, "namespace": namespace}
+        target, subresource, kind_of = (
+            invocation.resource,
+            attributes.subresource,
+            self.views.kind_of,
+        )
+        namespace = attributes.namespace
+        if (attributes.resource.group, attributes.resource.plural) == OF_NAMESPACES:
+            namespace = attributes.name
+        identity = {"name": attributes.name, "namespace": namespace}
         return {
-            **reviews.place(wanted, kind_of(wanted, part), part),
-            **reviews.place(asked.resource, kind_of(asked.resource, part), part, "request"),
-            **{key: value for key, value in named.items() if value},
-            "operation": asked.verb.upper(),
-            "userInfo": reviews.user_info(asked.user),
-            "object": await self.shown(asked.new, asked, asked.resource, wanted),
-            "oldObject": await self.shown(asked.old, asked, asked.resource, wanted),
-            "dryRun": asked.dry_run,
-            "options": _options(asked),
+            **reviews.place(target, kind_of(target, subresource), subresource),
+            **reviews.place(
+                attributes.resource,
+                kind_of(attributes.resource, subresource),
+                subresource,
+                "request",
+            ),
+            **{key: value for key, value in identity.items() if value},
+            "operation": attributes.verb.upper(),
+            "userInfo": reviews.user_info(attributes.user),
+            "object": await self.shown(attributes.new, attributes, attributes.resource, target),
+            "oldObject": await self.shown(attributes.old, attributes, attributes.resource, target),
+            "dryRun": attributes.dry_run,
+            "options": _options(attributes),
         }
 
-    async def _namespace(self, asked: Attributes) -> Json | None:
+    async def _namespace(self, attributes: Attributes) -> Json | None:
         """Return the stored namespace of a request. Raises NotFound."""
-        is_itself = (asked.resource.group, asked.resource.plural) == OF_NAMESPACES
-        name = asked.name if is_itself else asked.namespace
-        if is_itself and asked.verb == "create":
+        is_itself = (attributes.resource.group, attributes.resource.plural) == OF_NAMESPACES
+        name = attributes.name if is_itself else attributes.namespace
+        if is_itself and attributes.verb == "create":
             return None
         key = paths.key(NAMESPACES, "", name)
         objects = self._settings.objects
@@ -186,9 +197,9 @@ class WebhookCalls:
         return {"metadata": {"labels": found.labels}}
 
 
-def place_of(asked: Attributes) -> RequestTarget:
+def place_of(attributes: Attributes) -> RequestTarget:
     """Return the verb, resource and subresource of a request."""
-    return RequestTarget(asked.verb, asked.resource, asked.subresource)
+    return RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
 
 
 def internal(text: str) -> Internal:
@@ -196,9 +207,9 @@ def internal(text: str) -> Internal:
     return Internal(f"Internal error occurred: {text}", details={"causes": [{"message": text}]})
 
 
-def _options(asked: Attributes) -> Json | None:
+def _options(attributes: Attributes) -> Json | None:
     """Return the request's options as a CreateOptions, UpdateOptions or DeleteOptions."""
-    if asked.verb == "connect":
+    if attributes.verb == "connect":
         return None
-    kind = f"{asked.verb.title()}Options"
-    return {"kind": kind, "apiVersion": "meta.k8s.io/v1", **(asked.options or {})}
+    kind = f"{attributes.verb.title()}Options"
+    return {"kind": kind, "apiVersion": "meta.k8s.io/v1", **(attributes.options or {})}

@@ -28,23 +28,25 @@ class Conditions:
             for each in trees.items(webhook, "matchConditions")
         }
 
-    async def are_met(self, request: Json, asked: Attributes, authorizers: Authorizers) -> bool:
+    async def are_met(
+        self, request: Json, attributes: Attributes, authorizers: Authorizers
+    ) -> bool:
         """Return whether all conditions are true for the AdmissionRequest `request`.
 
         Raises Forbidden if one fails to evaluate and failurePolicy is Fail.
         """
-        questions = AuthorizerChecks(authorizers, asked)
+        checks = AuthorizerChecks(authorizers, attributes)
         values = {
             "object": request["object"],
             "oldObject": request["oldObject"],
             "request": trees.without(request, "object", "oldObject"),
             "namespaceObject": None,
-            **questions.variables,
+            **checks.variables,
         }
         try:
             return await run_decision(partial(self._are_met, values))
         except Fault as error:
-            raise errors.forbidden(asked.resource, asked.shown_name, str(error)) from None
+            raise errors.forbidden(attributes.resource, attributes.shown_name, str(error)) from None
 
     def _are_met(self, values: Json) -> bool:
         run = Run(values, budget=CONDITIONS_BUDGET)

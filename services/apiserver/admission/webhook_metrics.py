@@ -14,7 +14,7 @@ SECONDS: Final = (0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0)
 CODE_MAX: Final = 600
 """Webhooks may return any status code; larger codes are recorded as this."""
 
-_WHICH: Final = ("name", "type", "operation")
+_LABELS: Final = ("name", "type", "operation")
 
 
 class WebhookMetrics:
@@ -26,56 +26,56 @@ class WebhookMetrics:
         )
         self._requests: Counter[tuple[str, ...]] = Counter()
         self._rejections: Counter[tuple[str, ...]] = Counter()
-        self._open: Counter[tuple[str, ...]] = Counter()
+        self._failed_open: Counter[tuple[str, ...]] = Counter()
         self._excluded: Counter[tuple[str, ...]] = Counter()
 
-    def asked(
-        self, which: tuple[str, str, str], seconds: float, code: int, *, is_rejected: bool
+    def observe_call(
+        self, labels: tuple[str, str, str], seconds: float, code: int, *, is_rejected: bool
     ) -> None:
         """Record a call. `labels` are the webhook name, `admit` or `validating`, and operation."""
         rejected = "true" if is_rejected else "false"
-        self._seconds[*which, rejected].observe(seconds)
-        self._requests[*which, str(min(code, CODE_MAX)), rejected] += 1
+        self._seconds[*labels, rejected].observe(seconds)
+        self._requests[*labels, str(min(code, CODE_MAX)), rejected] += 1
 
-    def rejected(self, which: tuple[str, str, str], error_type: str, code: int) -> None:
+    def rejected(self, labels: tuple[str, str, str], error_type: str, code: int) -> None:
         """Count a request rejected by a webhook or because the call failed."""
-        self._rejections[*which, error_type, str(min(code, CODE_MAX))] += 1
+        self._rejections[*labels, error_type, str(min(code, CODE_MAX))] += 1
 
     def failed_open(self, name: str, stage: str) -> None:
         """Count a failed webhook call that was ignored (fail open)."""
-        self._open[name, stage] += 1
+        self._failed_open[name, stage] += 1
 
-    def excluded(self, which: tuple[str, str, str]) -> None:
+    def excluded(self, labels: tuple[str, str, str]) -> None:
         """Count a request excluded from a webhook by a match condition."""
-        self._excluded[which] += 1
+        self._excluded[labels] += 1
 
     def collect(self) -> "Iterator[Metric]":
         prefix = "apiserver_admission_webhook"
         yield labelled_histogram(
             f"{prefix}_admission_duration_seconds",
             "Admission webhook latency.",
-            (*_WHICH, "rejected"),
+            (*_LABELS, "rejected"),
             self._seconds.items(),
         )
-        for name, help_, labels, counts in (
-            ("request_total", "Calls.", (*_WHICH, "code", "rejected"), self._requests),
+        for name, help_, label_names, counts in (
+            ("request_total", "Calls.", (*_LABELS, "code", "rejected"), self._requests),
             (
                 "rejection_count",
                 "Requests rejected by a webhook, or because calling it failed.",
-                (*_WHICH, "error_type", "rejection_code"),
+                (*_LABELS, "error_type", "rejection_code"),
                 self._rejections,
             ),
             (
                 "fail_open_count",
                 "Webhook failures that were ignored (fail open).",
-                _WHICH[:2],
-                self._open,
+                _LABELS[:2],
+                self._failed_open,
             ),
         ):
-            yield labelled(f"{prefix}_{name}", help_, labels, counts.items())
+            yield labelled(f"{prefix}_{name}", help_, label_names, counts.items())
         yield labelled(
             "apiserver_admission_match_condition_exclusions_total",
             "Requests excluded from a webhook by its match conditions.",
-            (*_WHICH, "kind"),
-            [((*which, "webhook"), count) for which, count in self._excluded.items()],
+            (*_LABELS, "kind"),
+            [((*labels, "webhook"), count) for labels, count in self._excluded.items()],
         )

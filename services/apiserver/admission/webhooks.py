@@ -57,7 +57,7 @@ class _Webhooks:
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """Requests that match the rules of a webhook."""
-        return bool(self._concerned(RequestTarget(verb, resource, subresource)))
+        return bool(self._invocations(RequestTarget(verb, resource, subresource)))
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: a webhook's response may differ each time."""
@@ -68,7 +68,7 @@ class _Webhooks:
 
         return WebhookCalls(self._settings, self._stage)
 
-    def _concerned(self, place: RequestTarget) -> "Sequence[Invocation[Hook]]":
+    def _invocations(self, place: RequestTarget) -> "Sequence[Invocation[Hook]]":
         hooks = self._hooks.get()
         return () if hooks is None else hooks.invocations(place, self._calls.views.equivalents)
 
@@ -84,56 +84,58 @@ class MutatingWebhooks(_Webhooks):
     async def admit(self, attributes: Attributes) -> None:
         """Raise the ApiError of the first webhook that rejects the request or fails."""
         rounds = attributes.rounds
-        part = rounds.of(self.name)
-        part.begin(attributes.new, is_second=rounds.is_second)
-        for invocation in self._concerned(
+        state = rounds.of(self.name)
+        state.begin(attributes.new, is_second=rounds.is_second)
+        for invocation in self._invocations(
             RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
         ):
             hook = invocation.hook
-            if rounds.is_second and not part.is_due(hook.id):
+            if rounds.is_second and not state.is_due(hook.id):
                 continue
             if not await self._calls.is_meant(invocation, attributes):
                 continue
             with request_notes.waiting():
-                said = await self._calls.ask(invocation, attributes, hook.index)
-            has_changed = said is not None and await self._patched(invocation, attributes, said)
+                verdict = await self._calls.ask(invocation, attributes, hook.index)
+            has_changed = verdict is not None and await self._apply_patch(
+                invocation, attributes, verdict
+            )
             if has_changed:
-                rounds.is_wanted = True
-            part.asked(hook.id, is_reinvocable=hook.is_reinvocable, has_changed=has_changed)
-            note = {
+                rounds.needs_reinvocation = True
+            state.asked(hook.id, is_reinvocable=hook.is_reinvocable, has_changed=has_changed)
+            annotation = {
                 "configuration": hook.configuration,
                 "webhook": hook.name,
                 "mutated": has_changed,
             }
             key = f"{_ANNOTATION}round_{int(rounds.is_second)}_index_{hook.index}"
-            request_notes.annotate(key, orjson.dumps(note).decode())
-        part.end(attributes.new)
+            request_notes.annotate(key, orjson.dumps(annotation).decode())
+        state.end(attributes.new)
 
-    async def _patched(
-        self, invocation: "Invocation[Hook]", asked: Attributes, said: "Verdict"
+    async def _apply_patch(
+        self, invocation: "Invocation[Hook]", attributes: Attributes, verdict: "Verdict"
     ) -> bool:
         """Apply a webhook's patch in place and return whether the object changed."""
         from .webhook_calls import internal
 
-        if not said.patch:
+        if not verdict.patch:
             return False
-        name, wanted, new = invocation.hook.name, invocation.resource, asked.new
+        name, target, new = invocation.hook.name, invocation.resource, attributes.new
         if new is None:
             raise internal(
                 f'admission webhook "{name}" attempted to modify the object, '
                 "which is not supported for this operation"
             )
         calls = self._calls
-        before = await calls.shown(new, asked, asked.resource, wanted)
+        before = await calls.shown(new, attributes, attributes.resource, target)
         try:
-            patched = apply_json_patch(before, said.patch)
+            patched = apply_json_patch(before, verdict.patch)
             tree: Json = orjson.loads(orjson.dumps(patched))
             tree = normalised(
-                tree, calls.views.type_of(wanted, asked.subresource), FieldValidation.IGNORE
+                tree, calls.views.type_of(target, attributes.subresource), FieldValidation.IGNORE
             ).tree
         except ApiError as error:
             raise internal(error.message) from None
-        after = await calls.shown(tree, asked, wanted, asked.resource)
+        after = await calls.shown(tree, attributes, target, attributes.resource)
         assert after is not None
         if after == new:
             return False
@@ -153,24 +155,26 @@ class ValidatingWebhooks(_Webhooks):
     async def validate(self, attributes: Attributes) -> None:
         """Raise the ApiError of a webhook that rejects the request or fails."""
         place = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
-        meant = [
+        matching = [
             invocation
-            for invocation in self._concerned(place)
+            for invocation in self._invocations(place)
             if await self._calls.is_meant(invocation, attributes)
         ]
-        if not meant:
+        if not matching:
             return
         with request_notes.waiting():
             async with asyncio.TaskGroup() as tasks:
-                asking = [
-                    tasks.create_task(self._refusal(invocation, attributes, index), name="webhook")
-                    for index, invocation in enumerate(meant)
+                calls = [
+                    tasks.create_task(
+                        self._rejection(invocation, attributes, index), name="webhook"
+                    )
+                    for index, invocation in enumerate(matching)
                 ]
-        for task in asking:
+        for task in calls:
             if (refusal := task.result()) is not None:
                 raise refusal
 
-    async def _refusal(
+    async def _rejection(
         self, invocation: "Invocation[Hook]", attributes: Attributes, index: int
     ) -> ApiError | None:
         try:

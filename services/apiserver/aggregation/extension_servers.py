@@ -33,22 +33,22 @@ from .local_services import API_SERVICES
 if TYPE_CHECKING:
     from .aggregator import Aggregator
 
-ASK_S: Final = 5.0
-CHECK_S: Final = 30.0
+REQUEST_TIMEOUT_S: Final = 5.0
+CHECK_INTERVAL_S: Final = 30.0
 """Interval of checks when nothing has changed, since networks can fail silently."""
-SWAGGER_S: Final = 60.0
+SWAGGER_TTL_S: Final = 60.0
 """How long an OpenAPI v2 document is cached."""
-GATHER_S: Final = 0.02
+DEBOUNCE_S: Final = 0.02
 """Debounce interval for changes."""
 RETRY_INITIAL_S: Final = 0.2
-NAMES: Final = (
+IDENTITY_HEADERS: Final = (
     ("X-Remote-User", "system:kube-aggregator"),
     ("X-Remote-Group", "system:masters"),
 )
 
 log = get_logger("aggregation")
 
-Seen = tuple[object, ...]
+CheckInputs = tuple[object, ...]
 """The inputs of an availability check, compared to detect changes."""
 
 
@@ -56,7 +56,7 @@ Seen = tuple[object, ...]
 class _State:
     """The check state of one extension API server."""
 
-    seen: Seen
+    inputs: CheckInputs
     due_s: float
     """When the next check is due."""
     failures: int = 0
@@ -73,7 +73,7 @@ class ExtensionServers:
         self._rng = parts.rng
         self._tls = parts.tls
         self._outages = parts.outages
-        self._tell = parts.documents.describe
+        self._update_discovery = parts.documents.describe
         parts.documents.swaggers = self.swaggers
         place = (API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
         self._served = parts.resources.find(*place)
@@ -83,25 +83,27 @@ class ExtensionServers:
         """Each server's /openapi/v2 with its fetch time; fetched on demand, as few clients
         use it.
         """
-        self._woken = asyncio.Event()
-        self._woken.set()
-        caches.of(API_SERVICES).listen(self._woken.set)
+        self._wake = asyncio.Event()
+        self._wake.set()
+        caches.of(API_SERVICES).listen(self._wake.set)
         for each in (SERVICES, SLICES):
-            caches.of(each).listen(self._stir)
+            caches.of(each).listen(self._on_service_change)
 
     async def run(self) -> None:
         """Check the servers that are due, until cancelled."""
         while True:
             now_s = self._clock.monotonic_s()
-            wait_s = min((state.due_s - now_s for state in self._states.values()), default=CHECK_S)
+            wait_s = min(
+                (state.due_s - now_s for state in self._states.values()), default=CHECK_INTERVAL_S
+            )
             try:
-                async with asyncio.timeout(max(wait_s, GATHER_S)):
-                    await self._woken.wait()
+                async with asyncio.timeout(max(wait_s, DEBOUNCE_S)):
+                    await self._wake.wait()
             except TimeoutError:
                 pass
-            self._woken.clear()
-            await self._look()
-            await asyncio.sleep(GATHER_S)
+            self._wake.clear()
+            await self._check_due()
+            await asyncio.sleep(DEBOUNCE_S)
 
     async def swaggers(self) -> dict[str, Json]:
         """Return the OpenAPI v2 document of each available server, by its root path."""
@@ -111,8 +113,8 @@ class ExtensionServers:
             entry = self._caches.of(API_SERVICES).get(paths.key(API_SERVICES, "", name))
             if entry is None or not described.is_current:
                 continue
-            asked_s, document = self._swaggers.get(name, (-SWAGGER_S, {}))
-            if now_s - asked_s >= SWAGGER_S:
+            fetched_s, document = self._swaggers.get(name, (-SWAGGER_TTL_S, {}))
+            if now_s - fetched_s >= SWAGGER_TTL_S:
                 spec = trees.members(entry.tree(), "spec")
                 document = await self._get(spec, "/openapi/v2", JSON_TYPE, may_fail=True)
                 self._swaggers[name] = now_s, document
@@ -120,12 +122,12 @@ class ExtensionServers:
                 found[described.root] = document
         return found
 
-    def _stir(self) -> None:
+    def _on_service_change(self) -> None:
         """Wake the loop after a Service changed, since it may back an APIService."""
         if self._states:
-            self._woken.set()
+            self._wake.set()
 
-    async def _look(self) -> None:
+    async def _check_due(self) -> None:
         found = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
         remote = {
             entry.name: tree
@@ -136,17 +138,17 @@ class ExtensionServers:
             del self._states[name]
             self._described.pop(name, None)
             self._swaggers.pop(name, None)
-            self._tell(name, None)
+            self._update_discovery(name, None)
         now_s = self._clock.monotonic_s()
         async with asyncio.TaskGroup() as tasks:
             for name, tree in remote.items():
-                seen, state = self._seen(tree), self._states.get(name)
-                if state is None or state.seen != seen or state.due_s <= now_s:
-                    failures = state.failures if state is not None and state.seen == seen else 0
-                    self._states[name] = _State(seen, now_s + CHECK_S, failures)
+                inputs, state = self._inputs(tree), self._states.get(name)
+                if state is None or state.inputs != inputs or state.due_s <= now_s:
+                    failures = state.failures if state is not None and state.inputs == inputs else 0
+                    self._states[name] = _State(inputs, now_s + CHECK_INTERVAL_S, failures)
                     tasks.create_task(self._check(name, tree), name=f"check-{name}")
 
-    def _around(self, apiservice: Json) -> tuple[Json | None, list[Json]]:
+    def _service_and_slices(self, apiservice: Json) -> tuple[Json | None, list[Json]]:
         """Return the service and its EndpointSlices."""
         reference = trees.members(apiservice, "spec.service")
         namespace, name = reference["namespace"], reference["name"]
@@ -156,8 +158,8 @@ class ExtensionServers:
         slices = self._caches.of(SLICES).select(prefix, selection)
         return None if service is None else service.tree(), [each.tree() for each in slices]
 
-    def _seen(self, apiservice: Json) -> Seen:
-        service, slices = self._around(apiservice)
+    def _inputs(self, apiservice: Json) -> CheckInputs:
+        service, slices = self._service_and_slices(apiservice)
         versions = [trees.text(each, "metadata.resourceVersion") for each in slices]
         found = trees.text(service, "metadata.resourceVersion")
         return (orjson.dumps(trees.members(apiservice, "spec")), found, *versions)
@@ -165,7 +167,7 @@ class ExtensionServers:
     async def _check(self, name: str, apiservice: Json) -> None:
         """Check one server and record its availability."""
         spec = trees.members(apiservice, "spec")
-        condition = conditions.check_service(spec["service"], *self._around(apiservice))
+        condition = conditions.check_service(spec["service"], *self._service_and_slices(apiservice))
         before = self._described.get(name)
         described = GroupVersionDiscovery(
             group=spec.get("group") or "",
@@ -177,23 +179,25 @@ class ExtensionServers:
             described = replace(described, resources=before.resources, openapi=before.openapi)
         if condition is None:
             try:
-                described = await self._ask(spec, described)
+                described = await self._discover(spec, described)
                 condition = conditions.PASSED
             except ApiError as error:
                 condition = conditions.discovery_failed(error.message)
         if described != before:
             self._described[name] = described
-            self._tell(name, described)
+            self._update_discovery(name, described)
         state = self._states.get(name)
         if state is not None and condition.status != "True":
             state.failures += 1
             wait_s = delay_s(
-                state.failures, initial_s=RETRY_INITIAL_S, max_s=CHECK_S, rng=self._rng
+                state.failures, initial_s=RETRY_INITIAL_S, max_s=CHECK_INTERVAL_S, rng=self._rng
             )
             state.due_s = self._clock.monotonic_s() + wait_s
         await self._write(name, condition)
 
-    async def _ask(self, spec: Json, described: GroupVersionDiscovery) -> GroupVersionDiscovery:
+    async def _discover(
+        self, spec: Json, described: GroupVersionDiscovery
+    ) -> GroupVersionDiscovery:
         """Fetch a server's discovery information for one version. Raises ApiError."""
         resources = descriptions.of_list(await self._get(spec, f"/{described.root}", JSON_TYPE))
         document = await self._get(spec, "/apis", descriptions.ACCEPT, may_fail=True)
@@ -209,21 +213,21 @@ class ExtensionServers:
             cert=None if self._tls is None else self._tls.cert,
             key=None if self._tls is None else self._tls.key,
             trusts_anybody=bool(spec.get("insecureSkipTLSVerify")),
-            headers=NAMES,
+            headers=IDENTITY_HEADERS,
         )
         service = spec["service"]
         port = service.get("port") or conditions.HTTPS_PORT
         url = f"https://{service['name']}.{service['namespace']}.svc:{port}{path}"
         try:
-            answer = await self._webhooks.get(config, path, accept, ASK_S, identity)
-            if not 200 <= answer.status < 300:
-                raise Unavailable(f"bad status from {url}: {answer.status}")
+            response = await self._webhooks.get(config, path, accept, REQUEST_TIMEOUT_S, identity)
+            if not 200 <= response.status < 300:
+                raise Unavailable(f"bad status from {url}: {response.status}")
         except ApiError as error:
             if may_fail:
                 return {}
             raise Unavailable(f"failing or missing response from {url}: {error}") from None
         try:
-            found = orjson.loads(answer.body)
+            found = orjson.loads(response.body)
         except orjson.JSONDecodeError:
             return {}
         return found if isinstance(found, dict) else {}

@@ -24,7 +24,7 @@ from ..writing.transact import Transactor
 API_SERVICES = Resource(
     "apiregistration.k8s.io", "v1", "APIService", "apiservices", namespaced=False
 )
-TOGETHER = 60
+BATCH_SIZE = 60
 """APIServices created per transaction; etcd allows at most 128 operations."""
 
 
@@ -49,33 +49,33 @@ class LocalServices:
         self._served = resources.find(*_place(API_SERVICES))
         self.has_remote = asyncio.Event()
         """Set once an APIService points to an extension API server."""
-        self._woken = asyncio.Event()
-        self._woken.set()
-        caches.of(API_SERVICES).listen(self._woken.set)
-        resources.custom.listeners.append(lambda before, after: self._woken.set())
+        self._wake = asyncio.Event()
+        self._wake.set()
+        caches.of(API_SERVICES).listen(self._wake.set)
+        resources.custom.listeners.append(lambda before, after: self._wake.set())
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
-        await reconcile_on_wake("apiservices", self._woken, self.settle)
+        await reconcile_on_wake("apiservices", self._wake, self.settle)
 
     async def settle(self) -> None:
         """Create, mark as available and delete APIServices. Raises ApiError, e.g. Conflict."""
         found = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
-        there = {entry.name: entry.tree() for entry in found}
-        if any(trees.at(tree, "spec.service") is not None for tree in there.values()):
+        existing = {entry.name: entry.tree() for entry in found}
+        if any(trees.at(tree, "spec.service") is not None for tree in existing.values()):
             self.has_remote.set()
         built_in = self._resources.scheme.group_versions()
         custom = set(self._resources.group_versions()) - set(built_in)
-        wanted = registration.changes(built_in, sorted(custom), there, self._clock.now())
-        for first in range(0, len(wanted.missing), TOGETHER):
-            some = wanted.missing[first : first + TOGETHER]
-            await self._transactor.add([(API_SERVICES, self._new(each)) for each in some])
-        for tree in wanted.status_updates:
+        changes = registration.changes(built_in, sorted(custom), existing, self._clock.now())
+        for first in range(0, len(changes.missing), BATCH_SIZE):
+            batch = changes.missing[first : first + BATCH_SIZE]
+            await self._transactor.add([(API_SERVICES, self._new(each)) for each in batch])
+        for tree in changes.status_updates:
             name = trees.name_of(tree)
             await self._registry.update(
                 self._served, "", name, tree, Options(), subresource="status"
             )
-        for name in wanted.left:
+        for name in changes.left:
             await self._registry.delete_if_there(self._served, "", name, {})
 
     def _new(self, wanted: Json) -> Json:

@@ -25,8 +25,8 @@ from ..wire import protobuf
 from .current import CURRENT
 
 AUTHORIZATION = "authorization.k8s.io"
-NOBODY = User("", ())
-_WRITING = ("POST", "PUT", "PATCH", "DELETE")
+_EMPTY_USER = User("", ())
+_WRITE_METHODS = ("POST", "PUT", "PATCH", "DELETE")
 
 
 class Backend(Protocol):
@@ -47,13 +47,13 @@ class Auditor:
 
     def begin(self, request: Request, user: User, access: Access, version: str) -> None:
         """Start auditing an HTTP request, if the policy selects it."""
-        event = self.follow(_asked(request), user, access, version)
-        if event is not None and request.method in _WRITING:
-            request.read = _overheard(request, event)
+        event = self.follow(_request_info(request), user, access, version)
+        if event is not None and request.method in _WRITE_METHODS:
+            request.read = _recording_reader(request, event)
 
-    def follow(self, asked: RequestInfo, user: User, access: Access, version: str) -> Event | None:
+    def follow(self, info: RequestInfo, user: User, access: Access, version: str) -> Event | None:
         """Start and return a request's audit event; None if the policy does not select it."""
-        event = self._event(asked, user, access, version)
+        event = self._event(info, user, access, version)
         if event is not None:
             CURRENT.set(event)
             self._write(event, RECEIVED)
@@ -78,12 +78,12 @@ class Auditor:
         if event is not None and body and (not is_patch or event.level >= REQUEST):
             event.sent(value_of(body, ""))
 
-    def replied(self, code: int, body: bytes) -> None:
+    def record_rpc_response(self, code: int, body: bytes) -> None:
         """Record the response to a gRPC call."""
         event = CURRENT.get()
         if event is not None:
-            is_wanted = body and event.level >= RESPONSE
-            event.answered(code, value_of(body, "", is_response=True) if is_wanted else None)
+            records_body = body and event.level >= RESPONSE
+            event.answered(code, value_of(body, "", is_response=True) if records_body else None)
 
     def authorized(self, reason: str, *, is_allowed: bool) -> None:
         """Record the authorization decision and its reason."""
@@ -95,27 +95,27 @@ class Auditor:
 
     def refuse(self, request: Request, access: Access, version: str) -> None:
         """Record an HTTP request that failed authentication."""
-        self.unauthenticated(_asked(request), access, version, _tried(request))
+        self.unauthenticated(_request_info(request), access, version, _failure_message(request))
 
-    def unauthenticated(self, asked: RequestInfo, access: Access, version: str, why: str) -> None:
+    def unauthenticated(self, info: RequestInfo, access: Access, version: str, why: str) -> None:
         """Record a request that failed authentication."""
-        event = self._event(asked, None, access, version)
+        event = self._event(info, None, access, version)
         if event is not None:
             event.answered(401, why=why)
             self._write(event, STARTED)
 
-    def answered(self, answer: Answer, remarks: RequestNotes | None) -> None:
+    def answered(self, response: Answer, notes: RequestNotes | None) -> None:
         """Record the current request's response and audit annotations."""
         event = CURRENT.get()
         if event is None:
             return
-        if remarks is not None:
-            event.annotations.update(remarks.annotations)
-        if isinstance(answer, Response):
-            is_telling = event.level >= RESPONSE or answer.status >= 400
-            event.answered(answer.status, _tree(answer) if is_telling else None)
+        if notes is not None:
+            event.annotations.update(notes.annotations)
+        if isinstance(response, Response):
+            records_body = event.level >= RESPONSE or response.status >= 400
+            event.answered(response.status, _tree(response) if records_body else None)
             return
-        event.answered(101 if isinstance(answer, Upgrade) else 200)
+        event.answered(101 if isinstance(response, Upgrade) else 200)
         self.started()
 
     def end(self) -> None:
@@ -134,12 +134,12 @@ class Auditor:
             self._write(event, STARTED)
 
     def _event(
-        self, asked: RequestInfo, user: User | None, access: Access, version: str
+        self, info: RequestInfo, user: User | None, access: Access, version: str
     ) -> Event | None:
-        detail = self._policy.detail(user or NOBODY, access)
+        detail = self._policy.detail(user or _EMPTY_USER, access)
         if not detail.level:
             return None
-        return Event(detail, asked, user, access, version, self._clock.now())
+        return Event(detail, info, user, access, version, self._clock.now())
 
     def _write(self, event: Event, stage: str) -> None:
         written = event.at(stage, self._clock.now())
@@ -148,28 +148,28 @@ class Auditor:
                 backend.write([written])
 
 
-def _asked(request: Request) -> RequestInfo:
+def _request_info(request: Request) -> RequestInfo:
     agent = request.header("user-agent")
     return RequestInfo(request.target, request.audit_id, agent, _sources(request))
 
 
-def _overheard(request: Request, event: Event) -> Callable[[], Awaitable[bytes]]:
+def _recording_reader(request: Request, event: Event) -> Callable[[], Awaitable[bytes]]:
     """Wrap the request's body reader so that it records the body in the event."""
     read = request.read
 
-    async def overheard() -> bytes:
+    async def read_and_record() -> bytes:
         body = await read()
         if body and (request.method != "PATCH" or event.level >= REQUEST):
             event.sent(value_of(body, body_type(request.header("content-type"))))
         return body
 
-    return overheard
+    return read_and_record
 
 
-def _tree(answer: Response) -> Any:
-    body = answer.body
+def _tree(response: Response) -> Any:
+    body = response.body
     raw = body if isinstance(body, bytes) else body.whole()
-    return value_of(raw, answer.content_type.partition(";")[0], is_response=True)
+    return value_of(raw, response.content_type.partition(";")[0], is_response=True)
 
 
 def value_of(body: bytes, media_type: str, *, is_response: bool = False) -> Any:
@@ -186,20 +186,20 @@ def value_of(body: bytes, media_type: str, *, is_response: bool = False) -> Any:
 
 def _sources(request: Request) -> tuple[str, ...]:
     """Return the source IPs: those from proxy headers, then the peer's address."""
-    said = [each.strip() for each in request.header("x-forwarded-for").split(",")]
+    forwarded = [each.strip() for each in request.header("x-forwarded-for").split(",")]
     real = request.header("x-real-ip").strip()
-    if real and real not in said:
-        said.append(real)
+    if real and real not in forwarded:
+        forwarded.append(real)
     address = request.peer.address.rpartition(":")[0].strip("[]")
-    found = [each for each in said if each]
+    found = [each for each in forwarded if each]
     return (*found, address) if address and found[-1:] != [address] else tuple(found)
 
 
-def _tried(request: Request) -> str:
+def _failure_message(request: Request) -> str:
     kind, _, token = request.header("authorization").strip().partition(" ")
-    tried = [kind.lower()] if token and kind.lower() in ("basic", "bearer") else []
+    attempted = [kind.lower()] if token and kind.lower() in ("basic", "bearer") else []
     if request.peer.certificate or request.peer.refused:
-        tried.append("x509")
-    if not tried:
+        attempted.append("x509")
+    if not attempted:
         return "Authentication failed, no credentials provided"
-    return f"Authentication failed, attempted: {', '.join(tried)}"
+    return f"Authentication failed, attempted: {', '.join(attempted)}"

@@ -46,7 +46,7 @@ class LogFile:
         self._backups_max = backups_max
         self._compresses = compresses
         self._size = 0
-        self._file: IO[bytes] = sys.stdout.buffer if path == "-" else self._opened()
+        self._file: IO[bytes] = sys.stdout.buffer if path == "-" else self._open()
         self._rotates = path != "-" and bytes_max > 0
 
     def write(self, events: Sequence[Json]) -> None:
@@ -65,7 +65,7 @@ class LogFile:
         if self._path != Path("-"):
             self._file.close()
 
-    def _opened(self) -> IO[bytes]:
+    def _open(self) -> IO[bytes]:
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         file = os.open(self._path, os.O_CREAT | os.O_APPEND | os.O_WRONLY, 0o600)
         self._size = os.fstat(file).st_size
@@ -77,7 +77,7 @@ class LogFile:
         stamp = f"{now.strftime(STAMP)}.{now.microsecond // 1000:03}"
         old = self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
         self._path.rename(old)
-        self._file = self._opened()
+        self._file = self._open()
         if self._compresses:
             with old.open("rb") as plain, gzip.open(f"{old}.gz", "wb") as packed:
                 shutil.copyfileobj(plain, packed)
@@ -94,7 +94,7 @@ class LogFile:
             except ValueError:
                 continue  # not a rotated audit log
         found.sort(reverse=True)
-        for index, (made, _, file) in enumerate(found):
-            is_late = bool(self._age_max) and made < now - self._age_max
-            if is_late or (self._backups_max and index >= self._backups_max):
+        for index, (rotated_at, _, file) in enumerate(found):
+            is_expired = bool(self._age_max) and rotated_at < now - self._age_max
+            if is_expired or (self._backups_max and index >= self._backups_max):
                 file.unlink(missing_ok=True)

@@ -86,13 +86,13 @@ class Webhook:
             ],
         }
         wait_s = self._backoff_s
-        for left in reversed(range(TRIES)):
+        for retries_left in reversed(range(TRIES)):
             try:
                 await self._remote.tell(self._url, body)
                 return
             except RemoteError as error:
                 is_refused = 400 <= error.status < 500 and error.status != 429
-                if is_refused or not left:
+                if is_refused or not retries_left:
                     log.error("audit events lost", events=len(events), why=str(error))
                     return
             await asyncio.sleep(wait_s)

@@ -70,8 +70,8 @@ class StaticTokens:
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         user = self._users.get(token)
-        meant = tuple(each for each in audiences if each in self._audiences)
-        return Identified(user, meant) if user is not None and meant else None
+        matching = tuple(each for each in audiences if each in self._audiences)
+        return Identified(user, matching) if user is not None and matching else None
 
 
 class Authenticators:
@@ -84,9 +84,9 @@ class Authenticators:
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified:
         """Authenticate a token. Raises Unauthorized."""
-        wanted = audiences or self.audiences
-        for kind in self._tokens:
-            found = await kind.identify(token, wanted)
+        accepted = audiences or self.audiences
+        for authenticator in self._tokens:
+            found = await authenticator.identify(token, accepted)
             if found is not None:
                 return found
         raise Unauthorized("invalid bearer token")
@@ -116,17 +116,17 @@ def bearer(authorization: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Named:
+class CertificateIdentity:
     """The user and validity period of a client certificate."""
 
     user: User | None
     """None if the certificate has no common name."""
-    begins: datetime
+    not_before: datetime
     ends: datetime
 
 
 @lru_cache(maxsize=REMEMBERED_MAX)
-def named_by(certificate: bytes) -> Named:
+def named_by(certificate: bytes) -> CertificateIdentity:
     """Return the user and validity period of a DER certificate. Raises Unauthorized."""
     try:
         names, validity = names_of(certificate), validity_of(certificate)
@@ -135,11 +135,11 @@ def named_by(certificate: bytes) -> Named:
     if len(names.user_ids) > 1 or names.user_ids == ("",):
         raise Unauthorized(f"expected 1 UID, but found {list(names.user_ids)}")
     if not names.common_name:
-        return Named(None, *validity)
+        return CertificateIdentity(None, *validity)
     uid = names.user_ids[0] if names.user_ids else ""
-    facts = ((CREDENTIAL, (f"X509SHA256={sha256(certificate).hexdigest()}",)),)
-    user = User(names.common_name, names.organizations, uid, facts)
-    return Named(with_implied_group(user), *validity)
+    extra = ((CREDENTIAL, (f"X509SHA256={sha256(certificate).hexdigest()}",)),)
+    user = User(names.common_name, names.organizations, uid, extra)
+    return CertificateIdentity(with_implied_group(user), *validity)
 
 
 def load_tokens(path: Path | None) -> Mapping[str, User]:

@@ -19,7 +19,7 @@ from ..core.resource import Requester
 from .authz import Permissions
 from .webhook_reviews import ask
 
-REMEMBERED_MAX: Final = 8_192
+CACHE_SIZE_MAX: Final = 8_192
 CHARACTERS_MAX: Final = 10_000
 """Size limit on the client-controlled parts of a cache key; larger ones are not cached."""
 
@@ -31,7 +31,7 @@ _LABELS: Final = {
     "exists": "Exists",
     "!": "DoesNotExist",
 }
-_OTHERS: Final = Verdict(False)
+_NO_OPINION: Final = Verdict(False)
 
 log = get_logger("authorization")
 
@@ -42,21 +42,21 @@ class AuthorizationWebhook:
         self._url = url
         self._settings = settings
         self._clock = clock
-        self._known: OrderedDict[tuple[str, Access], tuple[Verdict, float]] = OrderedDict()
+        self._cache: OrderedDict[tuple[str, Access], tuple[Verdict, float]] = OrderedDict()
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
         """Return the webhook's decision. Requests that fail the matchConditions are not sent."""
         spec = spec_of(user, access)
         try:
-            if not self._is_concerned(spec):
-                return _OTHERS
+            if not self._matches(spec):
+                return _NO_OPINION
         except ValueError as error:
             log.warning("cannot evaluate a match condition", why=str(error))
             return self._failed()
-        key = (_shown(user), access)
-        known = self._known.get(key)
-        if known is not None and self._clock.monotonic_s() < known[1]:
-            return known[0]
+        key = (_user_key(user), access)
+        cached = self._cache.get(key)
+        if cached is not None and self._clock.monotonic_s() < cached[1]:
+            return cached[0]
         try:
             status = await self._review(spec)
         except RemoteError as error:
@@ -67,12 +67,12 @@ class AuthorizationWebhook:
             trees.text(status, "reason"),
             denied=status.get("denied") is True,
         )
-        kept_s = self._settings.allowed_s if verdict.allowed else self._settings.refused_s
-        if kept_s and len(key[0]) + len(access.path) + len(access.name) <= CHARACTERS_MAX:
-            self._known[key] = (verdict, self._clock.monotonic_s() + kept_s)
-            self._known.move_to_end(key)
-            if len(self._known) > REMEMBERED_MAX:
-                self._known.popitem(last=False)
+        ttl_s = self._settings.allowed_s if verdict.allowed else self._settings.refused_s
+        if ttl_s and len(key[0]) + len(access.path) + len(access.name) <= CHARACTERS_MAX:
+            self._cache[key] = (verdict, self._clock.monotonic_s() + ttl_s)
+            self._cache.move_to_end(key)
+            if len(self._cache) > CACHE_SIZE_MAX:
+                self._cache.popitem(last=False)
         return verdict
 
     def held(self, user: Requester, namespace: str) -> Permissions:
@@ -82,7 +82,7 @@ class AuthorizationWebhook:
     def _failed(self) -> Verdict:
         return Verdict(False, denied=self._settings.denies_on_failure)
 
-    def _is_concerned(self, spec: Json) -> bool:
+    def _matches(self, spec: Json) -> bool:
         """Return whether all matchConditions are true. A false one takes precedence over errors."""
         error: ValueError | None = None
         for condition in self._settings.conditions:
@@ -100,7 +100,7 @@ class AuthorizationWebhook:
             "kind": "SubjectAccessReview",
             "apiVersion": f"authorization.k8s.io/{self._settings.version}",
             "metadata": {"creationTimestamp": None},
-            "spec": _as(self._settings.version, spec),
+            "spec": _in_version(self._settings.version, spec),
             "status": {"allowed": False},
         }
         return await ask(self._remote, self._url, review)
@@ -109,10 +109,10 @@ class AuthorizationWebhook:
 def spec_of(user: Requester, access: Access) -> Json:
     """Build the spec of a SubjectAccessReview."""
     extra = {key: list(values) for key, values in user.extra}
-    asker = {"user": user.name, "groups": list(user.groups), "uid": user.uid, "extra": extra}
+    subject = {"user": user.name, "groups": list(user.groups), "uid": user.uid, "extra": extra}
     if access.path:
-        return {**asker, "nonResourceAttributes": {"path": access.path, "verb": access.verb}}
-    wanted: Json = {
+        return {**subject, "nonResourceAttributes": {"path": access.path, "verb": access.verb}}
+    attributes: Json = {
         "namespace": access.namespace,
         "verb": access.verb,
         "group": access.group,
@@ -123,8 +123,8 @@ def spec_of(user: Requester, access: Access) -> Json:
     }
     for key, found in (("fieldSelector", _fields(access)), ("labelSelector", _labels(access))):
         if requirements := list(found):
-            wanted[key] = {"requirements": requirements}
-    return {**asker, "resourceAttributes": wanted}
+            attributes[key] = {"requirements": requirements}
+    return {**subject, "resourceAttributes": attributes}
 
 
 def _fields(access: Access) -> Iterator[Json]:
@@ -139,12 +139,12 @@ def _labels(access: Access) -> Iterator[Json]:
             yield {"key": each.key, "operator": operator, "values": list(each.values)}
 
 
-def _as(version: str, spec: Json) -> Json:
+def _in_version(version: str, spec: Json) -> Json:
     """Convert a spec to an API version: v1beta1 names the `groups` field `group`."""
     if version != "v1beta1":
         return spec
     return {("group" if key == "groups" else key): value for key, value in spec.items()}
 
 
-def _shown(user: Requester) -> str:
+def _user_key(user: Requester) -> str:
     return repr((user.name, tuple(user.groups), user.uid, tuple(user.extra)))

@@ -111,6 +111,6 @@ class Callers:
             return None, error.message
         now = self._clock.now()
         self.expirations_s.observe((named.ends - now).total_seconds())
-        if named.begins <= now <= named.ends:
+        if named.not_before <= now <= named.ends:
             return named.user, ""
         return None, "certificate has expired"  # it was good when the connection began

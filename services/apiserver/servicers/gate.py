@@ -64,14 +64,14 @@ class Call:
         """Record the response, with the status code that REST would have."""
         self.recording.answered(code)
         if self._auditor is not None:
-            self._auditor.replied(code, body)
+            self._auditor.record_rpc_response(code, body)
 
     async def start_stream(self, code: int = 200) -> None:
         """Begin a long-running response: it holds no seat, and the client gets the headers now."""
         self.release()
         self.recording.streaming()
         if self._auditor is not None:
-            self._auditor.replied(code, b"")
+            self._auditor.record_rpc_response(code, b"")
             self._auditor.started()
         await self.send_headers(always=True)
 
