@@ -1,4 +1,4 @@
-"""Long lists come in chunks of one revision; what cannot be a table is not acceptable."""
+"""List pagination at a consistent resourceVersion, and Table content negotiation."""
 
 import json
 from contextlib import closing

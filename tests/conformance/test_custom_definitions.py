@@ -1,7 +1,7 @@
-"""Definitions of custom resources: strict requests, published schemas, what their status takes.
+"""CRDs: strict field validation, OpenAPI publishing and status updates.
 
 Source: Kubernetes' conformance suite, "FieldValidation", "CustomResourcePublishOpenAPI" and
-"CustomResourceDefinition resources"
+"CustomResourceDefinition resources".
 """
 
 import time

@@ -1,4 +1,4 @@
-"""What is served can be found out: versions, groups, resources, all at once or one by one."""
+"""Discovery of versions, groups and resources, aggregated and unaggregated."""
 
 from contextlib import closing
 

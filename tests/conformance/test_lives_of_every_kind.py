@@ -1,4 +1,4 @@
-"""Every kind lives through every verb, and its watchers see it."""
+"""Every kind supports every verb, and watches report the changes."""
 
 from pathlib import Path
 
@@ -18,7 +18,7 @@ every_kind = pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resour
 
 
 def release(api: ApiSession, kind: SampleKind, path: str) -> None:
-    """Take the finalizers away, as the controllers would do that put them there."""
+    """Remove the finalizers, as their controllers would."""
     api.ask("PATCH", path, {"metadata": {"finalizers": None}}, content_type=STRATEGIC)
 
 
@@ -57,14 +57,14 @@ def test_an_object_lives_through_every_verb_and_is_watched(
         assert found["kind"] == f"{made['kind']}List"
         assert names_of(found) == [metadata["name"]]
 
-    # Clients in Go send what is not set as null.
+    # Go clients send unset fields as null.
     patched = api.patch(
         path, {"metadata": {"creationTimestamp": None, "labels": {"patched": "true"}}}
     )
     assert patched["metadata"]["creationTimestamp"] == metadata["creationTimestamp"]
     assert patched["metadata"]["labels"]["patched"] == "true"
     assert patched["metadata"]["uid"] == metadata["uid"]
-    if kind.plural != "endpointslices":  # whose labels count as contents
+    if kind.plural != "endpointslices":  # label changes bump their generation
         assert patched["metadata"].get("generation") == metadata.get("generation")
     assert patched["metadata"]["resourceVersion"] != metadata["resourceVersion"]
     patched["metadata"]["annotations"] = {"updated": "true"}
@@ -84,7 +84,7 @@ def test_an_object_lives_through_every_verb_and_is_watched(
             if change == "DELETED":
                 break
     assert seen[:3] == ["ADDED", "MODIFIED", "MODIFIED"]
-    assert set(seen[3:-1]) <= {"MODIFIED"}  # marked as going, where there are finalizers
+    assert set(seen[3:-1]) <= {"MODIFIED"}  # deletionTimestamp updates, for kinds with finalizers
 
 
 @every_kind
@@ -146,7 +146,7 @@ def test_an_object_is_shown_as_a_table_and_as_metadata(
     [row] = table["rows"]
     assert len(row["cells"]) == len(table["columnDefinitions"])
     assert row["object"]["kind"] == "PartialObjectMetadata"
-    [alone] = api.get(path, TABLE)["rows"]  # a second later its age may differ
+    [alone] = api.get(path, TABLE)["rows"]  # the Age cell may differ a second later
     assert (alone["cells"][0], alone["object"]) == (row["cells"][0], row["object"])
     only = {"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1"}
     assert api.get(path, METADATA) == {**only, "metadata": made["metadata"]}

@@ -1,4 +1,4 @@
-"""What some kinds have of their own: endpoints, and fields that stay as they are."""
+"""Kind-specific behaviour: subresources, immutable fields and validation."""
 
 from typing import Any
 
@@ -79,7 +79,7 @@ def test_a_workload_is_scaled_at_its_scale(
     scale = api.get(f"{path}/scale")
     assert (scale["apiVersion"], scale["kind"]) == ("autoscaling/v1", "Scale")
     assert (scale["spec"]["replicas"], scale["status"]["selector"]) == (1, "app=web")
-    scale["metadata"]["resourceVersion"] = ""  # whatever it is now
+    scale["metadata"]["resourceVersion"] = ""  # unconditional update
     scale["spec"]["replicas"] = 2
     assert api.put(f"{path}/scale", scale)["spec"] == {"replicas": 2}
     from_go = {"metadata": {"creationTimestamp": None}, "status": {"replicas": 0}}

@@ -1,4 +1,4 @@
-"""Every kind takes every form of patch, which may say whose object it means."""
+"""Every kind accepts every patch type, and a patch's UID acts as a precondition."""
 
 from pathlib import Path
 from typing import Any

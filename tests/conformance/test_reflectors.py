@@ -1,4 +1,4 @@
-"""Lists and watches add up: who lists once and follows from there knows what there is."""
+"""List and watch are consistent: a reflector converges to the server's state."""
 
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
@@ -14,11 +14,11 @@ TEAMS = ("a", "b")
 LAST = "zz-last"
 
 Known = dict[str, int]
-"""The version of every object by its name."""
+"""The resourceVersion of each object, by name."""
 
 
 def write(kube: ApiServerProcess, maps: str, seed: int) -> None:
-    """Create, change, move between teams and delete, as it comes; others do the same."""
+    """Randomly create, relabel, patch and delete ConfigMaps, concurrently with other writers."""
     random, api = Random(seed), ApiSession(kube)
     for turn in range(WRITES):
         name = f"map-{random.randrange(NAMES):02}"
@@ -41,7 +41,7 @@ def versions(objects: list[Any]) -> Known:
 
 
 def listed(api: ApiSession, path: str, limit: int) -> tuple[Known, str]:
-    """Return what is there, page by page, and as of when."""
+    """List page by page; return the objects' versions and the list's resourceVersion."""
     page = api.get(f"{path}&limit={limit}")
     version, found = page["metadata"]["resourceVersion"], page["items"]
     while token := page["metadata"].get("continue"):
@@ -52,7 +52,7 @@ def listed(api: ApiSession, path: str, limit: int) -> tuple[Known, str]:
 
 
 def follow(kube: ApiServerProcess, path: str, known: Known, version: str) -> Known:
-    """Apply what happens after a version until the last object comes."""
+    """Apply watch events after `version` to the cache until the sentinel object appears."""
     with kube.watch(f"{path}&watch=1&resourceVersion={version}", 30) as events:
         for change, obj in events:
             [(name, at)] = versions([obj]).items()

@@ -1,4 +1,4 @@
-"""Decisions by columns come to what plugins say node by node, on clusters that change meanwhile."""
+"""Columnar scheduling agrees with the per-node plugins while the cluster changes."""
 
 import random
 from collections.abc import Iterator, Mapping
@@ -66,7 +66,7 @@ PREFERENCE = {
 
 
 class Own:
-    """A plugin that knows nothing of columns."""
+    """A plugin without a columnar implementation."""
 
     name = "Own"
     wakes_on = frozenset({Change.NODE_LABELS})
@@ -206,7 +206,7 @@ def a_pod(name: str, rng: random.Random) -> PodInfo:
 
 
 def add_volumes(cluster: Cluster) -> None:
-    """Claims: `p` is bound to a volume of zone a, `q` to one of some nodes, `r` waits."""
+    """Add bound PVCs: `p` to a PV in zones a and b, `q` to one with node affinity, `r` to any."""
     some = {"matchExpressions": [{"key": "rank", "operator": "In", "values": ["1", "2"]}]}
     for name, labels, affinity in (
         ("p", {ZONE: "a__b"}, None),
@@ -222,7 +222,7 @@ def add_volumes(cluster: Cluster) -> None:
 
 
 def add_devices(cluster: Cluster) -> None:
-    """One at each of a few nodes, and claims to one each."""
+    """Add one device on each of three nodes, and ResourceClaims for one device each."""
     cluster.devices.set_class(msgspec.convert({"metadata": {"name": "any"}}, DeviceClass))
     for name in ("n1", "n4", "n7"):
         pool = {"name": name, "generation": 1, "resourceSliceCount": 1}
@@ -238,7 +238,7 @@ def add_devices(cluster: Cluster) -> None:
 
 
 def happen(cluster: Cluster, rng: random.Random) -> Iterator[PodInfo]:
-    """Change the cluster between two decisions, for ever; yield who is to be decided on."""
+    """Yield pods to schedule, randomly changing the cluster between them."""
     for number in range(40):
         is_quiet = rng.random() < 0.3
         for _ in range(0 if is_quiet else rng.randrange(4)):
@@ -254,13 +254,13 @@ def happen(cluster: Cluster, rng: random.Random) -> Iterator[PodInfo]:
 
 
 def twin(of: PodInfo, name: str) -> PodInfo:
-    """Another pod of the same template."""
+    """Return another pod with the same template."""
     meta = msgspec.structs.replace(of.pod.metadata, name=name, uid=name)
     return PodInfo.of(msgspec.structs.replace(of.pod, metadata=meta))
 
 
 def scores_by_name(names: list[str], scores: list[list[int]]) -> dict[str, tuple[int, ...]]:
-    """What each plugin gives a node."""
+    """Return each node's per-plugin scores."""
     return dict(zip(names, zip(*scores, strict=True), strict=True)) if names else {}
 
 
@@ -278,7 +278,8 @@ def test_columns_and_plugins_say_the_same(seed: int) -> None:
     refused: list[PodInfo] = []
     promises = rng.choice([0.0, 0.3])
     for number, info in enumerate(happen(cluster, rng)):
-        if refused and rng.random() < 0.4:  # perhaps nothing has changed for it
+        # retry an identical pod, possibly on an unchanged cluster
+        if refused and rng.random() < 0.4:
             info = twin(rng.choice(refused[-2:]), f"twin-{number}")
         one = schedule(info, cluster.snapshot(), profile, random.Random(1), nominations.rejection)
         same = cluster.view(Columns).decide(info, profile, nominations, random.Random(1))
@@ -293,7 +294,8 @@ def test_columns_and_plugins_say_the_same(seed: int) -> None:
             assert isinstance(same, Unschedulable)
             refused.append(info)
             assert same.rejections.keys() == one.rejections.keys()
-            promised = nominations.ahead_of(info)  # refused with these pods there, or without them
+            # the reason may differ on nodes with nominated pods
+            promised = nominations.ahead_of(info)
             for name in one.rejections.keys() - promised:
                 assert same.rejections[name] == one.rejections[name]
             if not promised:

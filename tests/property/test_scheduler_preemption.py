@@ -1,4 +1,4 @@
-"""Preemption on generated clusters: arithmetic finds the victims that trying it out finds."""
+"""Preemption on random clusters: computed victims match those found by simulation."""
 
 from collections.abc import Sequence
 from random import Random
@@ -20,7 +20,7 @@ from tests.support import generated_clusters as generated
 
 
 class World:
-    """A cluster that is always too full."""
+    """An overcommitted cluster."""
 
     def __init__(self, rng: Random, nodes: int = 6) -> None:
         self.rng = rng
@@ -52,7 +52,7 @@ class World:
         return PodInfo.of(msgspec.convert(tree, Pod))
 
     def tried(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> set[str] | Rejection:
-        """Return who has to go by putting back one after the other."""
+        """Find the victims by simulation: remove all lower-priority pods, then reprieve each."""
         victims = set()
         with self.cluster.without_pods(lower, node.name):
             if why := self.nominations.rejection(pod, node, self.profile):
@@ -65,7 +65,7 @@ class World:
         return victims
 
     def agree(self, pod: PodInfo) -> None:
-        """Compare what arithmetic says of each node with what happens there."""
+        """Assert that the computed and the simulated victims agree on every node."""
         for node in self.cluster.snapshot():
             lower = [each for each in node.pods.values() if each.priority < pod.priority]
             expected = self.tried(pod, node, lower)
@@ -95,7 +95,7 @@ def test_arithmetic_finds_the_victims_that_trying_it_out_finds(seed: int) -> Non
         preemptions += 1
         chosen = best(able)
         assert chosen.violations == min(each.violations for each in able)
-        if world.rng.random() < 0.3:  # its victims take their time
+        if world.rng.random() < 0.3:  # the victims are still terminating
             world.nominations.set(pod, chosen.node)
             continue
         for victim in chosen.victims:

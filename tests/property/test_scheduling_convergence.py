@@ -1,7 +1,7 @@
-"""Whatever comes and goes: pods that fit somewhere are placed in the end, and no node is overfull.
+"""Under churn, every schedulable pod is eventually bound and no node exceeds its capacity.
 
-Refused pods are tried again only when something changed that a plugin has named; the test ends
-before they would be tried again by themselves. So a missing name shows.
+Unschedulable pods are requeued only on the events that a plugin registered. The test ends before
+the periodic retry, so a missing queueing hint makes it fail.
 """
 
 from random import Random
@@ -26,7 +26,7 @@ STEPS, STEP_S = 26, 1.0
 
 
 class World:
-    """What the API server has, and a scheduler that follows it."""
+    """API server state and a scheduler that watches it."""
 
     def __init__(self, seed: int) -> None:
         self.rng = Random(seed)
@@ -41,7 +41,7 @@ class World:
         self.nominations = Nominations(self.cluster)
 
     def step(self) -> None:
-        """Change something, and let the scheduler work until nothing is active."""
+        """Make a random change, then schedule until the active queue is empty."""
         choices = [self.add_node, self.add_pod, self.add_pod, self.add_pod, self.add_pod]
         if self.nodes:
             choices += [self.change_node, self.change_node, self.remove_node]
@@ -80,7 +80,7 @@ class World:
         self.wake(self.cluster.set_node(msgspec.convert(self.nodes[name], Node)))
 
     def change_node(self) -> None:
-        """Let a node have what another one would have had."""
+        """Replace part of a node with that of a freshly generated one."""
         name = self.rng.choice([*self.nodes])
         node = self.nodes[name]
         (other,) = generated.nodes(self.rng, 1)

@@ -1,4 +1,4 @@
-"""StatefulSets end the same whatever goes wrong, and an ordinal never runs twice on the way."""
+"""StatefulSets converge despite faults, and no ordinal ever has two pods."""
 
 from collections.abc import Iterator
 from itertools import pairwise
@@ -34,7 +34,7 @@ def keep(view: View, owner: StatefulSet) -> Iterator[Action]:
 
 def world_of(tree: dict[str, Any]) -> World:
     def collect(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
-        """As the garbage collector, which asks the server about owners that it does not know."""
+        """Act as the garbage collector, which looks up uncached owners on the API server."""
         uids = {owner.metadata.uid for kind in (StatefulSet, Pod) for owner in world.all(kind)}
         refs = claim.metadata.owner_references
         owners = tuple(Owner.SOLID if ref.uid in uids else Owner.ABSENT for ref in refs)
@@ -76,7 +76,7 @@ def image(name: str) -> dict[str, Any]:
 
 
 def end(world: World) -> Any:
-    """What must be the same however we got here."""
+    """Return the state that must be equal with and without faults."""
     owner = world.one(StatefulSet, "db")
     images = sorted((pod.metadata.name, pod.spec.containers[0].image) for pod in world.all(Pod))
     claims = sorted(claim.metadata.name for claim in world.all(PersistentVolumeClaim))

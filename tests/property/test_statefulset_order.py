@@ -1,6 +1,6 @@
-"""The order in which a StatefulSet's pods come, go and change, judged write by write.
+"""Check the order of a StatefulSet's pod creations, deletions and updates at every write.
 
-The rules are those of Kubernetes' documentation; the judge knows nothing of how we decide.
+The rules come from the Kubernetes documentation; the checker is independent of the controller.
 """
 
 from itertools import pairwise
@@ -24,11 +24,11 @@ Pods = dict[int, Pod]
 
 @dataclass(frozen=True, slots=True)
 class Judge:
-    """Knows what the set asks for, and says whether a change of its pods was allowed."""
+    """Checks pod creations and deletions against the StatefulSet's spec."""
 
     owner: StatefulSet
     current: str
-    """Image of the revision that was current before."""
+    """The image of the previous current revision."""
 
     @property
     def ordinals(self) -> range:
@@ -47,7 +47,7 @@ class Judge:
 
     @property
     def most(self) -> int:
-        """How many may be down for an update; 0: only who deletes a pod updates it."""
+        """The maxUnavailable of a rolling update; 0 for OnDelete."""
         rolling = self.owner.spec.update_strategy.rolling_update
         return int(rolling.max_unavailable or 1) if rolling else 0
 
@@ -64,7 +64,7 @@ class Judge:
         assert image_of(new) == (self.image if is_new else self.current)
 
     def went(self, ordinal: int, before: Pods, together: set[int]) -> None:
-        """`before` the pass, in which all the pods `together` went."""
+        """Check a deletion; `before` is the state before the reconcile that deleted `together`."""
         pod = before[ordinal]
         down = {each for each in self.ordinals if not is_up(before.get(each))}
         surplus = before.keys() - set(self.ordinals)
@@ -91,7 +91,7 @@ class Judge:
 
 
 def image_of(holder: Any) -> str:
-    """Return the image of a pod, or of what has a template."""
+    """Return the image of a pod or of an object with a pod template."""
     image: str = getattr(holder, "template", holder).spec.containers[0].image
     return image
 
@@ -109,7 +109,7 @@ def pods_at(world: World, revision: int) -> Pods:
 
 
 def judged_round(world: World) -> int:
-    """Let the loops look once, and judge every pod that came or went."""
+    """Run one reconcile round and check every pod creation and deletion."""
     first = world.revision
     before = world.one(StatefulSet, "db")
     current = world.get(ControllerRevision, before.status.current_revision)
@@ -150,9 +150,9 @@ EDITS = st.one_of(
     st.just({"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": None}}}),
 )
 MISHAPS = st.tuples(st.sampled_from(["delete", "evict", "unready"]), st.integers(0, 3))
-"""What happens to the pod of an ordinal."""
+"""A disruption and the ordinal of the affected pod."""
 NODES = st.none()
-"""The nodes get on with their pods."""
+"""A step in which the nodes start and stop their pods."""
 
 
 def befall(world: World, what: str, ordinal: int) -> None:

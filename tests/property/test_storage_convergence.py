@@ -1,4 +1,4 @@
-"""Claims and volumes end in pairs, and no data is lost, whatever fails on the way."""
+"""Despite faults, PVCs and PVs end up bound one to one and no data is lost."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -41,13 +41,14 @@ def attach(view: View, volume: PersistentVolume) -> Iterator[Action]:
 
 
 def world_of(*, reclaim: str = "Delete") -> World:
-    """A world with a class of directories, whose node agent removes what is deleted."""
+    """Return a cluster with a local StorageClass, whose node agents remove deleted volumes."""
 
     def bind(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
         everything = tuple(view.all(PersistentVolume))
         named = view.get(PersistentVolume, claim.spec.volume_name)
         if named is None and claim.spec.volume_name:
-            named = world.get(PersistentVolume, claim.spec.volume_name)  # as the loop asks
+            # live lookup, as in the controller
+            named = world.get(PersistentVolume, claim.spec.volume_name)
         seen = claims.Observed(
             claim,
             named,
@@ -104,7 +105,7 @@ def world_of(*, reclaim: str = "Delete") -> World:
 
 
 def remove_directories(world: World) -> int:
-    """Play the node agents."""
+    """Act as the node agents: remove the finalizer of deleted local volumes."""
     removed = 0
     for volume in world.all(PersistentVolume):
         meta = volume.metadata
@@ -134,7 +135,7 @@ def volume(name: str, size: int) -> dict[str, Any]:
 
 
 def pairs(world: World) -> dict[str, str]:
-    """Return the volume of each bound claim; both sides must say the same."""
+    """Return the PV of each bound PVC, asserting that both sides of the binding agree."""
     found = {}
     for each in world.all(PersistentVolumeClaim):
         if each.status.phase != "Bound":

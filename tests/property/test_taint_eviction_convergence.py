@@ -1,4 +1,4 @@
-"""Pods leave tainted nodes when their time is over, neither before nor not at all."""
+"""Pods are evicted from tainted nodes when their toleration expires, and never earlier."""
 
 from collections.abc import Iterator
 from datetime import datetime
@@ -21,7 +21,7 @@ TOLERATED = st.sampled_from([None, 0, 1, 5, 20, "for ever"])
 
 
 def world_of(tolerated: list[Any]) -> tuple[World, dict[str, datetime]]:
-    """Return a node's pods, each with what it tolerates, and when each will be deleted."""
+    """Return a node with one pod per toleration, and a dict that records deletion times."""
     since: dict[Mark, datetime] = {}
     deleted: dict[str, datetime] = {}
 

@@ -1,4 +1,4 @@
-"""Certificates, tokens and roles end up the same whatever went wrong on the way."""
+"""CSRs, tokens and aggregated ClusterRoles converge despite faults."""
 
 import base64
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Every pod ends with what is recommended, and enough of them run, whatever is cut off or late."""
+"""Despite faults, the VPA applies its recommendation to all pods and keeps enough ready."""
 
 from collections.abc import Iterator
 from datetime import timedelta
@@ -32,10 +32,10 @@ FAULTS = st.builds(
 
 
 class Admitting(World):
-    """New pods get what is recommended, as from the API server."""
+    """Applies the VPA recommendation to new pods, as admission does."""
 
     def create(self, kind: type[Any], tree: Json) -> None:
-        """Complete a pod, and store it."""
+        """Set a pod's recommended resources, then store the object."""
         vpa = self.objects.get((VerticalPodAutoscaler.resource.plural, "web"))
         if kind is Pod and vpa is not None:
             (container,) = tree["spec"]["containers"]
