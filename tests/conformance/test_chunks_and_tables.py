@@ -22,7 +22,9 @@ def templates(api: ApiSession, namespace: str) -> str:
     return path
 
 
-def test_chunks_count_what_remains_and_show_one_revision(api: ApiSession, templates: str) -> None:
+def test_pages_share_a_resource_version_and_report_remaining_items(
+    api: ApiSession, templates: str
+) -> None:
     page = api.get(f"{templates}?limit={LIMIT}")
     version, found = page["metadata"]["resourceVersion"], names_of(page)
     api.delete(f"{templates}/template-20")
@@ -35,13 +37,13 @@ def test_chunks_count_what_remains_and_show_one_revision(api: ApiSession, templa
         found += names_of(page)
     assert "remainingItemCount" not in page["metadata"]
     assert found == [f"template-{number:02}" for number in range(COUNT)]
-    whole = api.get(templates)
-    assert "continue" not in whole["metadata"]
-    assert "template-99" in names_of(whole)
-    assert "template-20" not in names_of(whole)
+    full_list = api.get(templates)
+    assert "continue" not in full_list["metadata"]
+    assert "template-99" in names_of(full_list)
+    assert "template-20" not in names_of(full_list)
 
 
-def test_chunks_of_a_selection_do_not_count_what_remains(api: ApiSession, templates: str) -> None:
+def test_pages_with_a_selector_omit_remaining_item_count(api: ApiSession, templates: str) -> None:
     selected = f"{templates}?labelSelector=half%3D1&limit=5"
     page = api.get(selected)
     found = names_of(page)
@@ -68,15 +70,15 @@ def test_chunks_of_a_selection_do_not_count_what_remains(api: ApiSession, templa
         ("resourceVersion=nonsense", 400),
     ],
 )
-def test_a_chunk_that_cannot_be_is_refused(
+def test_invalid_list_options_are_rejected(
     api: ApiSession, templates: str, query: str, status: int
 ) -> None:
     token = api.get(f"{templates}?limit=5")["metadata"]["continue"]
-    answer = api.ask("GET", f"{templates}?{query.format(token=token)}")
-    assert answer.status == status, answer.body
+    response = api.ask("GET", f"{templates}?{query.format(token=token)}")
+    assert response.status == status, response.body
 
 
-def test_a_table_in_chunks_has_its_columns_and_its_token(api: ApiSession, templates: str) -> None:
+def test_paginated_table_has_columns_and_a_continue_token(api: ApiSession, templates: str) -> None:
     page = api.get(f"{templates}?limit={LIMIT}", TABLE)
     columns = [each["name"] for each in page["columnDefinitions"]]
     assert columns == ["Name", "Containers", "Images", "Pod Labels"]
@@ -88,16 +90,16 @@ def test_a_table_in_chunks_has_its_columns_and_its_token(api: ApiSession, templa
 
 
 @pytest.mark.parametrize(("include", "kind"), [("None", None), ("Object", "PodTemplate")])
-def test_a_table_carries_the_objects_asked_for(
+def test_table_rows_honor_include_object(
     api: ApiSession, templates: str, include: str, kind: str | None
 ) -> None:
     page = api.get(f"{templates}?limit=1&includeObject={include}", TABLE)
     [row] = page["rows"]
-    carried = row.get("object")
-    assert (carried and carried["kind"]) == kind
+    embedded = row.get("object")
+    assert (embedded and embedded["kind"]) == kind
 
 
-def test_tables_and_metadata_lists_carry_all_metadata(api: ApiSession, templates: str) -> None:
+def test_tables_and_metadata_lists_include_all_metadata(api: ApiSession, templates: str) -> None:
     items = api.get(templates)["items"]
     metadata = [item["metadata"] for item in items]
     assert all(each["managedFields"] for each in metadata)
@@ -112,10 +114,10 @@ def test_tables_and_metadata_lists_carry_all_metadata(api: ApiSession, templates
     assert [item["metadata"] for item in listed] == metadata
 
 
-def test_a_table_cannot_carry_what_there_is_not(api: ApiSession, templates: str) -> None:
+def test_invalid_include_object_is_a_bad_request(api: ApiSession, templates: str) -> None:
     for query in ("includeObject=Everything", "watch=1&includeObject=Everything"):
-        answer = api.ask("GET", f"{templates}?{query}", accept=TABLE)
-        assert (answer.status, answer.body["reason"]) == (400, "BadRequest")
+        response = api.ask("GET", f"{templates}?{query}", accept=TABLE)
+        assert (response.status, response.body["reason"]) == (400, "BadRequest")
 
 
 @pytest.mark.parametrize(
@@ -126,22 +128,22 @@ def test_a_table_cannot_carry_what_there_is_not(api: ApiSession, templates: str)
         "text/css",
     ],
 )
-def test_an_unknown_form_of_a_list_is_not_acceptable(
+def test_unknown_list_media_type_is_not_acceptable(
     api: ApiSession, templates: str, accept: str
 ) -> None:
-    answer = api.ask("GET", templates, accept=accept)
-    assert (answer.status, answer.body["reason"]) == (406, "NotAcceptable")
+    response = api.ask("GET", templates, accept=accept)
+    assert (response.status, response.body["reason"]) == (406, "NotAcceptable")
 
 
-def test_a_review_cannot_be_a_table(api: ApiSession) -> None:
+def test_access_review_as_table_is_not_acceptable(api: ApiSession) -> None:
     path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
     body = {"spec": {"resourceAttributes": {"namespace": "", "verb": "list", "resource": "pods"}}}
-    refused = api.refused(406, "POST", path, body, accept=TABLE)
-    assert refused["reason"] == "NotAcceptable"
-    assert "only the following media types are accepted" in refused["message"]
+    status = api.refused(406, "POST", path, body, accept=TABLE)
+    assert status["reason"] == "NotAcceptable"
+    assert "only the following media types are accepted" in status["message"]
 
 
-def test_a_watch_list_of_tables_has_the_rows_of_gets_and_ends_with_a_bookmark(
+def test_table_watch_list_matches_get_and_ends_with_a_bookmark(
     api: ApiSession, namespace: str
 ) -> None:
     path = f"/api/v1/namespaces/{namespace}/podtemplates"

@@ -26,11 +26,11 @@ EMBEDDED = {
         "spec": {"type": "object"},
     },
 }
-KNOWN = {"foo": {"type": "string"}, "template": EMBEDDED}
-CLOSED = {"type": "object", "properties": {"spec": {"type": "object", "properties": KNOWN}}}
+PROPERTIES = {"foo": {"type": "string"}, "template": EMBEDDED}
+CLOSED = {"type": "object", "properties": {"spec": {"type": "object", "properties": PROPERTIES}}}
 OPEN = {
     "type": "object",
-    "properties": {"spec": {**ANYTHING, "properties": KNOWN}},
+    "properties": {"spec": {**ANYTHING, "properties": PROPERTIES}},
 }
 
 
@@ -57,55 +57,55 @@ OPEN = {
         ("lids", OPEN, "spec:\n  foo: a\n  foo: b", ['line 7: key "foo" already set in map']),
     ],
 )
-def test_a_strict_application_names_its_faults(
+def test_strict_apply_reports_unknown_and_duplicate_fields(
     api: ApiSession, name: str, schema: Any, text: str, faults: list[str]
 ) -> None:
     path = define(api.server, name, version(schema=schema))
     kind = name.title()[:-1]
     body = f"apiVersion: stable.example.com/v1\nkind: {kind}\nmetadata:\n  name: one\n{text}"
     options = "fieldManager=test&fieldValidation=Strict"
-    answer = api.ask("PATCH", f"{path}/one?{options}", body.encode(), content_type=APPLY)
-    said = answer.body.get("message", "")
-    assert [fault for fault in faults if fault not in said] == []
-    assert (answer.status == 201) == (not faults), said
+    response = api.ask("PATCH", f"{path}/one?{options}", body.encode(), content_type=APPLY)
+    message = response.body.get("message", "")
+    assert [fault for fault in faults if fault not in message] == []
+    assert (response.status == 201) == (not faults), message
 
 
-def test_schemas_are_published_as_long_as_their_version_is_served(api: ApiSession) -> None:
+def test_openapi_schema_is_published_only_for_served_versions(api: ApiSession) -> None:
     schema = {**CLOSED, "description": "What holds books."}
     define(api.server, "shelves", version(schema=schema), version("v2", schema=schema))
     path = f"{DEFINITIONS}/shelves.stable.example.com"
 
     def published() -> list[str]:
-        known = api.get("/openapi/v2")["definitions"]
-        names = [name.rsplit(".", 2)[-2:] for name in known if name.endswith(".Shelve")]
+        definitions = api.get("/openapi/v2")["definitions"]
+        names = [name.rsplit(".", 2)[-2:] for name in definitions if name.endswith(".Shelve")]
         return sorted(version for version, _ in names)
 
-    def becomes(wanted: list[str]) -> None:
+    def wait_for_versions(wanted: list[str]) -> None:
         deadline = time.monotonic() + WAIT_S
         while published() != wanted:
             assert time.monotonic() < deadline, published()
 
-    becomes(["v1", "v2"])
+    wait_for_versions(["v1", "v2"])
     found = api.get("/openapi/v2")["definitions"]["com.example.stable.v2.Shelve"]
     assert found["description"] == "What holds books."
     rename = [{"op": "replace", "path": "/spec/versions/1/name", "value": "v3"}]
     api.patch(path, rename, JSON_PATCH)
-    becomes(["v1", "v3"])
+    wait_for_versions(["v1", "v3"])
     assert "/openapi/v3/apis/stable.example.com/v3" in str(api.get("/openapi/v3"))
     api.patch(
         path, [{"op": "replace", "path": "/spec/versions/1/served", "value": False}], JSON_PATCH
     )
-    becomes(["v1"])
+    wait_for_versions(["v1"])
     api.delete(path)
-    becomes([])
+    wait_for_versions([])
 
 
-def test_the_status_of_a_definition_takes_any_condition(api: ApiSession) -> None:
+def test_crd_status_accepts_arbitrary_conditions(api: ApiSession) -> None:
     define(api.server, "desks")
     path = f"{DEFINITIONS}/desks.stable.example.com/status"
     found = api.get(path)
     found["status"]["conditions"].append({"message": "updated"})
     assert api.put(path, found)["status"]["conditions"][-1]["message"] == "updated"
-    said = {"op": "add", "path": "/status/conditions", "value": [{"message": "patched"}]}
-    patched = api.patch(path, [said], JSON_PATCH)
+    operation = {"op": "add", "path": "/status/conditions", "value": [{"message": "patched"}]}
+    patched = api.patch(path, [operation], JSON_PATCH)
     assert [each["message"] for each in patched["status"]["conditions"]] == ["patched"]

@@ -36,25 +36,25 @@ def root(group_version: str) -> str:
     return f"/{'apis' if '/' in group_version else 'api'}/{group_version}"
 
 
-def test_the_version_is_of_whole_numbers(api: ApiSession) -> None:
+def test_major_and_minor_version_are_integers(api: ApiSession) -> None:
     found = api.get("/version")
     assert (int(found["major"]), int(found["minor"])) == (1, 36)
     assert found["gitVersion"].startswith("v1.36.")
 
 
 @pytest.mark.parametrize("group_version", STABLE)
-def test_the_stable_resources_are_served(api: ApiSession, group_version: str) -> None:
+def test_stable_resources_are_served(api: ApiSession, group_version: str) -> None:
     found = api.get(root(group_version))
     assert (found["kind"], found["groupVersion"]) == ("APIResourceList", group_version)
     assert STABLE[group_version] <= {each["name"] for each in found["resources"]}
 
 
-def test_each_group_prefers_a_version_that_it_serves(api: ApiSession) -> None:
+def test_preferred_version_of_each_group_is_served(api: ApiSession) -> None:
     found = api.get("/apis")
     assert (found["kind"], found["apiVersion"]) == ("APIGroupList", "v1")
     for group in found["groups"]:
-        alone = api.get(f"/apis/{group['name']}")
-        assert alone == {"kind": "APIGroup", "apiVersion": "v1", **group}
+        single = api.get(f"/apis/{group['name']}")
+        assert single == {"kind": "APIGroup", "apiVersion": "v1", **group}
         assert group["preferredVersion"] in group["versions"]
         for version in group["versions"]:
             assert version["groupVersion"] == f"{group['name']}/{version['version']}"
@@ -63,7 +63,7 @@ def test_each_group_prefers_a_version_that_it_serves(api: ApiSession) -> None:
             assert listed["resources"]
 
 
-def test_the_core_group_names_its_version_and_its_server(api: ApiSession) -> None:
+def test_core_group_reports_its_version_and_server_address(api: ApiSession) -> None:
     found = api.get("/api")
     assert (found["kind"], found["versions"]) == ("APIVersions", ["v1"])
     [address] = found["serverAddressByClientCIDRs"]
@@ -72,14 +72,14 @@ def test_the_core_group_names_its_version_and_its_server(api: ApiSession) -> Non
 
 
 @pytest.mark.parametrize("path", ["/api", "/apis"])
-@pytest.mark.parametrize(("asked", "version"), [(V2, "v2"), (V2BETA1, "v2beta1")])
-def test_aggregated_discovery_comes_in_the_version_asked_for(
-    api: ApiSession, path: str, asked: str, version: str
+@pytest.mark.parametrize(("accept", "version"), [(V2, "v2"), (V2BETA1, "v2beta1")])
+def test_aggregated_discovery_uses_the_requested_version(
+    api: ApiSession, path: str, accept: str, version: str
 ) -> None:
-    answer = api.ask("GET", path, accept=asked)
-    assert (answer.status, answer.content_type) == (200, asked)
-    assert answer.body["kind"] == "APIGroupDiscoveryList"
-    assert answer.body["apiVersion"] == f"apidiscovery.k8s.io/{version}"
+    response = api.ask("GET", path, accept=accept)
+    assert (response.status, response.content_type) == (200, accept)
+    assert response.body["kind"] == "APIGroupDiscoveryList"
+    assert response.body["apiVersion"] == f"apidiscovery.k8s.io/{version}"
 
 
 @pytest.mark.parametrize("path", ["/api", "/apis"])
@@ -94,48 +94,48 @@ def test_aggregated_discovery_comes_in_the_version_asked_for(
         ("*/*", "application/json"),
     ],
 )
-def test_the_first_known_form_of_discovery_wins(
+def test_first_supported_discovery_media_type_is_chosen(
     api: ApiSession, path: str, accept: str, content_type: str
 ) -> None:
-    answer = api.ask("GET", path, accept=accept)
-    assert (answer.status, answer.content_type) == (200, content_type)
+    response = api.ask("GET", path, accept=accept)
+    assert (response.status, response.content_type) == (200, content_type)
 
 
-def test_a_form_of_discovery_that_nobody_knows_is_not_acceptable(api: ApiSession) -> None:
+def test_unknown_discovery_version_is_not_acceptable(api: ApiSession) -> None:
     for path in ("/api", "/apis"):
         assert api.ask("GET", path, accept=V1).status == 406
 
 
-def test_aggregated_discovery_says_what_each_version_says(api: ApiSession) -> None:
+def test_aggregated_discovery_matches_unaggregated_discovery(api: ApiSession) -> None:
     for path in ("/api", "/apis"):
         for group in api.get(path, V2)["items"]:
             for version in group["versions"]:
                 name = group["metadata"].get("name", "")
                 listed = api.get(f"{path}/{name}/{version['version']}".replace("//", "/"))
-                plain = {
+                unaggregated = {
                     each["name"]: (sorted(each["verbs"]), each["kind"], each["namespaced"])
                     for each in listed["resources"]
                 }
-                whole = {}
+                aggregated = {}
                 for each in version["resources"]:
                     namespaced = each["scope"] == "Namespaced"
                     kinds = [(each["resource"], each)] + [
                         (f"{each['resource']}/{sub['subresource']}", sub)
                         for sub in each.get("subresources", ())
                     ]
-                    for resource, said in kinds:
-                        kind = said["responseKind"]["kind"]
-                        whole[resource] = (sorted(said["verbs"]), kind, namespaced)
+                    for resource, entry in kinds:
+                        kind = entry["responseKind"]["kind"]
+                        aggregated[resource] = (sorted(entry["verbs"]), kind, namespaced)
                     assert version["freshness"] == "Current"
-                assert whole == plain
+                assert aggregated == unaggregated
 
 
-def test_discovery_is_not_sent_twice_to_who_has_it(api: ApiSession) -> None:
+def test_discovery_with_a_matching_etag_is_not_modified(api: ApiSession) -> None:
     first = api.server.connect()
     first.request("GET", "/apis", headers={"Accept": V2})
-    answer = first.getresponse()
-    tag = answer.getheader("ETag")
-    answer.read()
+    response = first.getresponse()
+    tag = response.getheader("ETag")
+    response.read()
     assert tag
     first.request("GET", "/apis", headers={"Accept": V2, "If-None-Match": tag})
     again = first.getresponse()
@@ -143,7 +143,7 @@ def test_discovery_is_not_sent_twice_to_who_has_it(api: ApiSession) -> None:
     first.close()
 
 
-def test_schemas_of_each_group_are_published(api: ApiSession) -> None:
+def test_openapi_schemas_of_each_group_are_published(api: ApiSession) -> None:
     paths = api.get("/openapi/v3")["paths"]
     assert {root(version).lstrip("/") for version in STABLE} <= set(paths)
     schemas = api.get(paths["apis/apps/v1"]["serverRelativeURL"])["components"]["schemas"]
@@ -155,22 +155,22 @@ def test_schemas_of_each_group_are_published(api: ApiSession) -> None:
 
 
 @pytest.mark.parametrize("path", ["/healthz", "/livez", "/readyz", "/livez/ping"])
-def test_the_server_says_that_it_is_well(api: ApiSession, path: str) -> None:
+def test_health_endpoints_return_ok(api: ApiSession, path: str) -> None:
     assert api.get(path) == "ok"
 
 
-def test_what_is_not_served_is_not_found(api: ApiSession) -> None:
+def test_unserved_paths_are_not_found(api: ApiSession) -> None:
     for path in ("/apis/nobody.example.com", "/apis/apps/v9", "/api/v1/nothings"):
         assert api.ask("GET", path).status == 404
 
 
-def test_health_checks_have_the_names_of_kube_apiservers(api: ApiSession) -> None:
+def test_health_check_names_match_kube_apiserver(api: ApiSession) -> None:
     for endpoint in ("healthz", "livez", "readyz"):
         assert "[+]poststarthook/crd-informer-synced ok" in api.get(f"/{endpoint}?verbose")
         assert api.get(f"/{endpoint}/poststarthook/rbac/bootstrap-roles") == "ok"
 
 
-def test_statusz_and_flagz_are_text_or_objects_for_those_who_may(api: ApiSession) -> None:
+def test_statusz_and_flagz_negotiate_format_and_require_authorization(api: ApiSession) -> None:
     structured = "application/json;v=v1beta1;g=config.k8s.io;as="
     status = api.get("/statusz", f"{structured}Statusz")
     assert (status["kind"], status["emulationVersion"]) == ("Statusz", "1.36")
@@ -180,6 +180,6 @@ def test_statusz_and_flagz_are_text_or_objects_for_those_who_may(api: ApiSession
     assert api.get("/flagz", f"{structured}Flagz")["flags"]["enable-bootstrap-token-auth"] == "true"
     assert "\nmax-requests-inflight: 400\n" in api.get("/flagz", "application/json, */*")
     api.refused(406, "GET", "/flagz")
-    with closing(ApiSession(api.server, headers={"Impersonate-User": "nobody"})) as nobody:
+    with closing(ApiSession(api.server, headers={"Impersonate-User": "nobody"})) as unauthorized:
         for path in ("/statusz", "/flagz"):
-            nobody.refused(403, "GET", path)
+            unauthorized.refused(403, "GET", path)

@@ -17,19 +17,19 @@ METADATA_LIST = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.i
 every_kind = pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)
 
 
-def release(api: ApiSession, kind: SampleKind, path: str) -> None:
+def remove_finalizers(api: ApiSession, kind: SampleKind, path: str) -> None:
     """Remove the finalizers, as their controllers would."""
     api.ask("PATCH", path, {"metadata": {"finalizers": None}}, content_type=STRATEGIC)
 
 
 def remove(api: ApiSession, kind: SampleKind, path: str) -> None:
     api.delete(path)
-    release(api, kind, path)
+    remove_finalizers(api, kind, path)
     assert api.refused(404, "GET", path)["reason"] == "NotFound"
 
 
 @every_kind
-def test_a_kind_is_discovered_with_all_verbs(api: ApiSession, kind: SampleKind) -> None:
+def test_kind_is_discovered_with_all_verbs(api: ApiSession, kind: SampleKind) -> None:
     if kind.root.startswith("/apis"):
         group = kind.group_version.partition("/")[0]
         assert group in {each["name"] for each in api.get("/apis")["groups"]}
@@ -41,20 +41,20 @@ def test_a_kind_is_discovered_with_all_verbs(api: ApiSession, kind: SampleKind) 
 
 
 @every_kind
-def test_an_object_lives_through_every_verb_and_is_watched(
+def test_object_supports_every_verb_and_emits_watch_events(
     api: ApiSession, kube: ApiServerProcess, kind: SampleKind, namespace: str
 ) -> None:
     collection, label = kind.collection(namespace), f"life={namespace}"
     version = api.get(collection)["metadata"]["resourceVersion"]
-    made = api.post(collection, kind.make(1, namespace, life=namespace))
-    metadata = made["metadata"]
+    created = api.post(collection, kind.make(1, namespace, life=namespace))
+    metadata = created["metadata"]
     assert metadata["uid"]
     assert metadata["creationTimestamp"]
     path = f"{collection}/{metadata['name']}"
-    assert api.get(path) == made
+    assert api.get(path) == created
     for listed in (collection, kind.everywhere):
         found = api.get(f"{listed}?labelSelector={label}")
-        assert found["kind"] == f"{made['kind']}List"
+        assert found["kind"] == f"{created['kind']}List"
         assert names_of(found) == [metadata["name"]]
 
     # Go clients send unset fields as null.
@@ -71,45 +71,49 @@ def test_an_object_lives_through_every_verb_and_is_watched(
     updated = api.put(path, patched)
     assert updated["metadata"]["annotations"]["updated"] == "true"
     assert api.refused(409, "PUT", path, patched)["reason"] == "Conflict"
-    twice = api.refused(409, "POST", collection, kind.make(1, namespace))
-    assert twice["reason"] == "AlreadyExists"
+    duplicate = api.refused(409, "POST", collection, kind.make(1, namespace))
+    assert duplicate["reason"] == "AlreadyExists"
 
     remove(api, kind, path)
     events = f"{collection}?watch=1&resourceVersion={version}&labelSelector={label}"
-    seen = []
+    event_types = []
     with kube.watch(events) as watched:
         for change, found in watched:
-            seen.append(change)
+            event_types.append(change)
             assert found["metadata"]["name"] == metadata["name"]
             if change == "DELETED":
                 break
-    assert seen[:3] == ["ADDED", "MODIFIED", "MODIFIED"]
-    assert set(seen[3:-1]) <= {"MODIFIED"}  # deletionTimestamp updates, for kinds with finalizers
+    assert event_types[:3] == ["ADDED", "MODIFIED", "MODIFIED"]
+    assert set(event_types[3:-1]) <= {
+        "MODIFIED"
+    }  # deletionTimestamp updates, for kinds with finalizers
 
 
 @every_kind
-def test_a_collection_is_deleted_by_label(
+def test_delete_collection_honors_the_label_selector(
     api: ApiSession, kind: SampleKind, namespace: str
 ) -> None:
     collection = kind.collection(namespace)
     for number, group in ((1, "goes"), (2, "goes"), (3, "stays")):
-        made = kind.make(number, namespace, group=f"{namespace}-{group}")
-        api.post(collection, made)
-        name = made["metadata"]["name"]
+        body = kind.make(number, namespace, group=f"{namespace}-{group}")
+        api.post(collection, body)
+        name = body["metadata"]["name"]
         labels = {"group": f"{namespace}-{group}", "more": "yes"}
         api.patch(f"{collection}/{name}", {"metadata": {"labels": labels}})
     selected = f"{collection}?labelSelector=more,group={namespace}"
-    gone = names_of(api.get(f"{selected}-goes"))
-    assert len(gone) == 2
+    deleted = names_of(api.get(f"{selected}-goes"))
+    assert len(deleted) == 2
     api.delete(f"{selected}-goes")
-    for name in gone:
-        release(api, kind, f"{collection}/{name}")
+    for name in deleted:
+        remove_finalizers(api, kind, f"{collection}/{name}")
     assert api.get(f"{selected}-goes")["items"] == []
-    [kept] = names_of(api.get(f"{selected}-stays"))
-    remove(api, kind, f"{collection}/{kept}")
+    [remaining] = names_of(api.get(f"{selected}-stays"))
+    remove(api, kind, f"{collection}/{remaining}")
 
 
-def test_a_collection_is_not_deleted_in_two_ways_at_once(api: ApiSession, namespace: str) -> None:
+def test_delete_collection_rejects_conflicting_propagation_options(
+    api: ApiSession, namespace: str
+) -> None:
     maps = f"/api/v1/namespaces/{namespace}/configmaps"
     api.post(maps, {"metadata": {"name": "kept"}})
     options = {"orphanDependents": False, "propagationPolicy": "Background"}
@@ -118,38 +122,38 @@ def test_a_collection_is_not_deleted_in_two_ways_at_once(api: ApiSession, namesp
 
 
 @every_kind
-def test_a_dry_run_stores_nothing(api: ApiSession, kind: SampleKind, namespace: str) -> None:
+def test_dry_run_stores_nothing(api: ApiSession, kind: SampleKind, namespace: str) -> None:
     collection = kind.collection(namespace)
     body = kind.make(4, namespace)
     path = f"{collection}/{body['metadata']['name']}"
     dry = api.post(f"{collection}?dryRun=All", body)
     assert dry["metadata"]["name"] == body["metadata"]["name"]
     api.refused(404, "GET", path)
-    made = api.post(collection, body)
+    created = api.post(collection, body)
     changed = api.patch(f"{path}?dryRun=All", {"metadata": {"labels": {"dry": "run"}}})
     assert changed["metadata"]["labels"]["dry"] == "run"
     api.delete(f"{path}?dryRun=All")
-    assert api.get(path) == made
+    assert api.get(path) == created
     remove(api, kind, path)
 
 
 @every_kind
-def test_an_object_is_shown_as_a_table_and_as_metadata(
+def test_object_is_served_as_table_and_partial_metadata(
     api: ApiSession, kind: SampleKind, namespace: str
 ) -> None:
     collection = kind.collection(namespace)
-    made = api.post(collection, kind.make(5, namespace, shown=namespace))
+    created = api.post(collection, kind.make(5, namespace, shown=namespace))
     selected = f"{collection}?labelSelector=shown={namespace}"
-    path = f"{collection}/{made['metadata']['name']}"
+    path = f"{collection}/{created['metadata']['name']}"
     table = api.get(selected, TABLE)
     assert (table["kind"], table["apiVersion"]) == ("Table", "meta.k8s.io/v1")
     [row] = table["rows"]
     assert len(row["cells"]) == len(table["columnDefinitions"])
     assert row["object"]["kind"] == "PartialObjectMetadata"
-    [alone] = api.get(path, TABLE)["rows"]  # the Age cell may differ a second later
-    assert (alone["cells"][0], alone["object"]) == (row["cells"][0], row["object"])
+    [single] = api.get(path, TABLE)["rows"]  # the Age cell may differ a second later
+    assert (single["cells"][0], single["object"]) == (row["cells"][0], row["object"])
     only = {"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1"}
-    assert api.get(path, METADATA) == {**only, "metadata": made["metadata"]}
+    assert api.get(path, METADATA) == {**only, "metadata": created["metadata"]}
     [item] = api.get(selected, METADATA_LIST)["items"]
-    assert item["metadata"] == made["metadata"]
+    assert item["metadata"] == created["metadata"]
     remove(api, kind, path)

@@ -16,13 +16,11 @@ def condition(kind: str) -> dict[str, str]:
     return {"type": kind, "status": "True", "reason": "Told", "message": "by a test"}
 
 
-def kinds_of(obj: Any) -> list[str]:
+def condition_types(obj: Any) -> list[str]:
     return [each["type"] for each in obj["status"].get("conditions", [])]
 
 
-def test_a_namespace_has_finalizers_and_a_status_of_its_own(
-    api: ApiSession, namespace: str
-) -> None:
+def test_namespace_has_finalize_and_status_subresources(api: ApiSession, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}"
     found = api.get(path)
     found["spec"]["finalizers"].append("example.com/test")
@@ -32,30 +30,33 @@ def test_a_namespace_has_finalizers_and_a_status_of_its_own(
     assert finalized["spec"]["finalizers"] == ["kubernetes", "example.com/test"]
     finalized["spec"]["finalizers"].pop()
     assert api.put(f"{path}/finalize", finalized)["spec"]["finalizers"] == ["kubernetes"]
-    told = {"metadata": {"labels": {"a": "b"}}, "status": {"conditions": [condition("First")]}}
-    patched = api.patch(f"{path}/status", told)
-    assert (patched["status"]["phase"], kinds_of(patched)) == ("Active", ["First"])
+    status_patch = {
+        "metadata": {"labels": {"a": "b"}},
+        "status": {"conditions": [condition("First")]},
+    }
+    patched = api.patch(f"{path}/status", status_patch)
+    assert (patched["status"]["phase"], condition_types(patched)) == ("Active", ["First"])
     patched["status"]["conditions"].append(condition("Second"))
-    assert kinds_of(api.put(f"{path}/status", patched)) == ["First", "Second"]
+    assert condition_types(api.put(f"{path}/status", patched)) == ["First", "Second"]
 
 
-def test_a_certificate_is_approved_in_one_place_and_issued_in_another(api: ApiSession) -> None:
+def test_csr_has_separate_approval_and_status_subresources(api: ApiSession) -> None:
     requests = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
     spec = {"request": certificate_request(), "signerName": "example.com/test"}
     body = {"metadata": {"generateName": "asked-"}, "spec": {**spec, "usages": ["server auth"]}}
     path = f"{requests}/{api.post(requests, body)['metadata']['name']}"
     patch = {"status": {"conditions": [condition("Looked")], "certificate": "QUJD"}}
-    looked = api.patch(f"{path}/approval", patch)
-    assert (kinds_of(looked), "certificate" in looked["status"]) == (["Looked"], False)
-    looked["status"]["conditions"].append(condition("Approved"))
-    approved = api.put(f"{path}/approval", looked)
-    assert kinds_of(approved) == ["Looked", "Approved"]
+    patched = api.patch(f"{path}/approval", patch)
+    assert (condition_types(patched), "certificate" in patched["status"]) == (["Looked"], False)
+    patched["status"]["conditions"].append(condition("Approved"))
+    approved = api.put(f"{path}/approval", patched)
+    assert condition_types(approved) == ["Looked", "Approved"]
     approved["status"]["conditions"].append(condition("Told"))
-    told = api.put(f"{path}/status", approved)
-    assert kinds_of(told) == ["Looked", "Approved", "Told"]
-    assert api.get(f"{path}/approval") == api.get(f"{path}/status") == told
-    told["status"]["conditions"] = []
-    refused = api.refused(422, "PUT", f"{path}/status", told)
+    updated = api.put(f"{path}/status", approved)
+    assert condition_types(updated) == ["Looked", "Approved", "Told"]
+    assert api.get(f"{path}/approval") == api.get(f"{path}/status") == updated
+    updated["status"]["conditions"] = []
+    refused = api.refused(422, "PUT", f"{path}/status", updated)
     assert (
         'may not remove a condition of type \\"Approved\\"'.replace("\\", "") in refused["message"]
     )
@@ -70,7 +71,7 @@ def test_a_certificate_is_approved_in_one_place_and_issued_in_another(api: ApiSe
         ("apis/apps/v1/{}/statefulsets", {**SET, "serviceName": "web"}),
     ],
 )
-def test_a_workload_is_scaled_at_its_scale(
+def test_workload_is_scaled_through_the_scale_subresource(
     api: ApiSession, namespace: str, resource: str, spec: dict[str, Any]
 ) -> None:
     collection = f"/{resource.format(f'namespaces/{namespace}')}"
@@ -94,7 +95,7 @@ CLASS = "apis/scheduling.k8s.io/v1/priorityclasses"
 
 
 @pytest.mark.parametrize(
-    ("collection", "made", "refused", "granted"),
+    ("collection", "initial", "forbidden", "allowed"),
     [
         (CONFIG, {"immutable": True, "data": {"a": "b"}}, {"data": {"a": "c"}}, {}),
         (CONFIG, {"immutable": True}, {"immutable": None}, {}),
@@ -118,20 +119,20 @@ CLASS = "apis/scheduling.k8s.io/v1/priorityclasses"
         ),
     ],
 )
-def test_what_is_immutable_stays_and_the_rest_changes(
-    api: ApiSession, namespace: str, collection: str, made: Any, refused: Any, granted: Any
+def test_immutable_fields_are_rejected_and_others_can_change(
+    api: ApiSession, namespace: str, collection: str, initial: Any, forbidden: Any, allowed: Any
 ) -> None:
     collection = f"/{collection.format(namespace)}"
     path = f"{collection}/{namespace}"
-    api.post(collection, {"metadata": {"name": namespace}, **made})
-    if refused is not None:
-        api.refused(422, "PATCH", path, refused, content_type=MERGE)
-    changed = api.patch(path, {"metadata": {"labels": {"changed": "true"}}, **granted})
+    api.post(collection, {"metadata": {"name": namespace}, **initial})
+    if forbidden is not None:
+        api.refused(422, "PATCH", path, forbidden, content_type=MERGE)
+    changed = api.patch(path, {"metadata": {"labels": {"changed": "true"}}, **allowed})
     assert changed["metadata"]["labels"]["changed"] == "true"
     api.delete(path)
 
 
-def test_a_pods_generation_counts_changes_of_its_spec(api: ApiSession, namespace: str) -> None:
+def test_pod_generation_increments_on_spec_changes(api: ApiSession, namespace: str) -> None:
     pods = f"/api/v1/namespaces/{namespace}/pods"
     api.post(pods, {"metadata": {"name": "web", "generation": 100}, "spec": POD})
     path = f"{pods}/web"
@@ -147,10 +148,10 @@ def test_a_pods_generation_counts_changes_of_its_spec(api: ApiSession, namespace
         patched = api.patch(f"{path}{subresource}", patch, STRATEGIC)
         assert patched["metadata"]["generation"] == generation, patch
     assert patched["spec"]["ephemeralContainers"][0]["name"] == "debugger"
-    assert kinds_of(patched) == ["Told"]
+    assert condition_types(patched) == ["Told"]
 
 
-def test_events_of_both_versions_are_selected_by_who_reports(
+def test_events_of_both_apis_are_selectable_by_reporting_controller(
     api: ApiSession, namespace: str
 ) -> None:
     new, old = (
@@ -179,7 +180,7 @@ def test_events_of_both_versions_are_selected_by_who_reports(
     api.refused(400, "GET", f"{new}?fieldSelector=involvedObject.name%3Dweb")
 
 
-def test_strict_validation_names_faults_in_their_order(api: ApiSession, namespace: str) -> None:
+def test_strict_validation_reports_errors_in_order(api: ApiSession, namespace: str) -> None:
     text = b"""{"metadata": {"name": "web"}, "spec": {"unknownField": "a", "replicas": 2,
         "replicas": 3, "selector": {"matchLabels": {"app": "web"}}}}"""
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
@@ -189,19 +190,20 @@ def test_strict_validation_names_faults_in_their_order(api: ApiSession, namespac
     )
 
 
-def test_labels_of_a_deployment_are_not_changed_with_its_status(
-    api: ApiSession, namespace: str
-) -> None:
+def test_deployment_status_update_ignores_label_changes(api: ApiSession, namespace: str) -> None:
     patch = {"metadata": {"labels": {"told": "true"}}, "status": {"replicas": 1}}
-    for resource, kept in (("replicasets", {"told": "true"}), ("deployments", {"was": "there"})):
+    for resource, expected in (
+        ("replicasets", {"told": "true"}),
+        ("deployments", {"was": "there"}),
+    ):
         path = f"/apis/apps/v1/namespaces/{namespace}/{resource}"
         api.post(path, {"metadata": {"name": "web", "labels": {"was": "there"}}, "spec": SET})
         patched = api.patch(f"{path}/web/status", patch, STRATEGIC)
-        assert patched["metadata"]["labels"] == {"was": "there"} | kept
+        assert patched["metadata"]["labels"] == {"was": "there"} | expected
         assert patched["status"]["replicas"] == 1
 
 
-def test_the_api_server_is_a_service_with_endpoints(api: ApiSession) -> None:
+def test_kubernetes_service_has_endpoints(api: ApiSession) -> None:
     services = api.get("/api/v1/services")["items"]
     assert ("default", "kubernetes") in {
         (each["metadata"]["namespace"], each["metadata"]["name"]) for each in services
@@ -216,28 +218,28 @@ def test_the_api_server_is_a_service_with_endpoints(api: ApiSession) -> None:
 
 
 @pytest.mark.parametrize("resource", ["configmaps", "secrets"])
-def test_a_key_has_a_name(api: ApiSession, namespace: str, resource: str) -> None:
+def test_empty_data_key_is_rejected(api: ApiSession, namespace: str, resource: str) -> None:
     body = {"metadata": {"name": "keyless"}, "data": {"": ""}}
     refused = api.refused(422, "POST", f"/api/v1/namespaces/{namespace}/{resource}", body)
     assert refused["details"]["causes"][0]["field"] == "data[]"
 
 
-def test_a_sysctl_must_have_the_form_of_one(api: ApiSession, namespace: str) -> None:
+def test_malformed_sysctl_names_are_rejected(api: ApiSession, namespace: str) -> None:
     names = ["foo-", "kernel.shmmax", "safe-and-unsafe", "bar.."]
     sysctls = [{"name": name, "value": "1"} for name in names]
     spec = {**POD, "securityContext": {"sysctls": sysctls}}
     body = {"metadata": {"name": "tuned"}, "spec": spec}
     refused = api.refused(422, "POST", f"/api/v1/namespaces/{namespace}/pods", body)
-    wrong = [each["field"] for each in refused["details"]["causes"]]
-    assert wrong == [f"spec.securityContext.sysctls[{place}].name" for place in (0, 3)]
+    invalid_fields = [each["field"] for each in refused["details"]["causes"]]
+    assert invalid_fields == [f"spec.securityContext.sysctls[{place}].name" for place in (0, 3)]
 
 
-def test_policies_judge_a_new_object_before_its_version_is_refused(
+def test_admission_policies_run_before_the_resource_version_check(
     api: ApiSession, namespace: str
 ) -> None:
     policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}
-    here = {"matchLabels": {"kubernetes.io/metadata.name": namespace}}
+    selector = {"matchLabels": {"kubernetes.io/metadata.name": namespace}}
     spec = {
         "matchConstraints": {"resourceRules": [{**rule, "operations": ["CREATE"]}]},
         "validations": [{"expression": "object.metadata.name != 'bad'", "message": "no"}],
@@ -248,16 +250,19 @@ def test_policies_judge_a_new_object_before_its_version_is_refused(
         policies.replace("policies", "policybindings"),
         {
             "metadata": {"name": namespace},
-            "spec": {**binding, "matchResources": {"namespaceSelector": here}},
+            "spec": {**binding, "matchResources": {"namespaceSelector": selector}},
         },
     )
     path = f"/api/v1/namespaces/{namespace}/configmaps"
-    for name, why in (("bad", "denied request: no"), ("good", "resourceVersion should not be set")):
-        answer = api.ask("POST", path, {"metadata": {"name": name, "resourceVersion": "1"}})
-        assert why in answer.body["message"]
+    for name, message in (
+        ("bad", "denied request: no"),
+        ("good", "resourceVersion should not be set"),
+    ):
+        response = api.ask("POST", path, {"metadata": {"name": name, "resourceVersion": "1"}})
+        assert message in response.body["message"]
 
 
-def test_a_refused_write_has_its_warnings_and_shows_what_may_not_change(
+def test_rejected_write_returns_warnings_and_the_immutable_field_diff(
     api: ApiSession, namespace: str
 ) -> None:
     pods = f"/api/v1/namespaces/{namespace}/pods"

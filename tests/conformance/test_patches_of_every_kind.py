@@ -19,22 +19,20 @@ STRICT = "fieldValidation=Strict"
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)
-def test_a_kind_takes_every_form_of_patch(
-    api: ApiSession, kind: SampleKind, namespace: str
-) -> None:
+def test_kind_accepts_every_patch_type(api: ApiSession, kind: SampleKind, namespace: str) -> None:
     collection = kind.collection(namespace)
-    made = api.post(f"{collection}?{STRICT}", kind.make(3, namespace, first="true"))
-    metadata = made["metadata"]
-    path, spec = f"{collection}/{metadata['name']}", made.get("spec")
+    created = api.post(f"{collection}?{STRICT}", kind.make(3, namespace, first="true"))
+    metadata = created["metadata"]
+    path, spec = f"{collection}/{metadata['name']}", created.get("spec")
     identity = {key: metadata[key] for key in ("name", "namespace", "uid") if key in metadata}
-    named: dict[str, Any] = {"apiVersion": made["apiVersion"], "kind": made["kind"]}
-    for number, form in enumerate((STRATEGIC, MERGE, APPLY), 1):
-        body = {**named, "metadata": {**identity, "labels": {f"form-{number}": "patched"}}}
-        options = f"{STRICT}&fieldManager=tester" + ("&force=true" if form == APPLY else "")
-        patched = api.patch(f"{path}?{options}", body, form)
+    type_meta: dict[str, Any] = {"apiVersion": created["apiVersion"], "kind": created["kind"]}
+    for number, patch_type in enumerate((STRATEGIC, MERGE, APPLY), 1):
+        body = {**type_meta, "metadata": {**identity, "labels": {f"form-{number}": "patched"}}}
+        options = f"{STRICT}&fieldManager=tester" + ("&force=true" if patch_type == APPLY else "")
+        patched = api.patch(f"{path}?{options}", body, patch_type)
         assert patched["metadata"]["labels"][f"form-{number}"] == "patched"
-        another = {**named, "metadata": {**identity, "uid": "another"}}
-        assert api.refused(422, "PATCH", f"{path}?{options}", another, content_type=form)
+        another = {**type_meta, "metadata": {**identity, "uid": "another"}}
+        assert api.refused(422, "PATCH", f"{path}?{options}", another, content_type=patch_type)
     steps = [
         {"op": "test", "path": "/metadata/uid", "value": metadata["uid"]},
         {"op": "add", "path": "/metadata/labels/form-4", "value": "patched"},

@@ -13,7 +13,7 @@ WRITERS, WRITES, NAMES = 3, 30, 8
 TEAMS = ("a", "b")
 LAST = "zz-last"
 
-Known = dict[str, int]
+Versions = dict[str, int]
 """The resourceVersion of each object, by name."""
 
 
@@ -36,11 +36,11 @@ def write(kube: ApiServerProcess, maps: str, seed: int) -> None:
     api.close()
 
 
-def versions(objects: list[Any]) -> Known:
+def versions(objects: list[Any]) -> Versions:
     return {obj["metadata"]["name"]: version_of(obj) for obj in objects}
 
 
-def listed(api: ApiSession, path: str, limit: int) -> tuple[Known, str]:
+def list_in_pages(api: ApiSession, path: str, limit: int) -> tuple[Versions, str]:
     """List page by page; return the objects' versions and the list's resourceVersion."""
     page = api.get(f"{path}&limit={limit}")
     version, found = page["metadata"]["resourceVersion"], page["items"]
@@ -51,25 +51,25 @@ def listed(api: ApiSession, path: str, limit: int) -> tuple[Known, str]:
     return versions(found), version
 
 
-def follow(kube: ApiServerProcess, path: str, known: Known, version: str) -> Known:
+def follow(kube: ApiServerProcess, path: str, cache: Versions, version: str) -> Versions:
     """Apply watch events after `version` to the cache until the sentinel object appears."""
     with kube.watch(f"{path}&watch=1&resourceVersion={version}", 30) as events:
         for change, obj in events:
-            [(name, at)] = versions([obj]).items()
-            assert at > int(version)
-            version = str(at)
-            assert (name in known) == (change != "ADDED")
+            [(name, object_version)] = versions([obj]).items()
+            assert object_version > int(version)
+            version = str(object_version)
+            assert (name in cache) == (change != "ADDED")
             if change == "DELETED":
-                del known[name]
+                del cache[name]
             else:
-                known[name] = at
+                cache[name] = object_version
             if name == LAST:
                 break
-    return known
+    return cache
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_a_reflector_knows_in_the_end_what_is_there(
+def test_reflector_converges_to_the_server_state(
     api: ApiSession, kube: ApiServerProcess, namespace: str, seed: int
 ) -> None:
     maps = f"/api/v1/namespaces/{namespace}/configmaps"
@@ -80,11 +80,11 @@ def test_a_reflector_knows_in_the_end_what_is_there(
         f"{maps}?fieldSelector=metadata.name%21%3Dmap-03",
     ]
 
-    def reflect(path: str, limit: int) -> Known:
-        mine = ApiSession(kube)
-        known, version = listed(mine, path, limit)
-        mine.close()
-        return follow(kube, path, known, version)
+    def reflect(path: str, limit: int) -> Versions:
+        session = ApiSession(kube)
+        cache, version = list_in_pages(session, path, limit)
+        session.close()
+        return follow(kube, path, cache, version)
 
     with ThreadPoolExecutor(WRITERS + 2 * len(selections)) as pool:
         writers = [pool.submit(write, kube, maps, seed * 10 + n) for n in range(WRITERS)]
@@ -95,7 +95,7 @@ def test_a_reflector_knows_in_the_end_what_is_there(
         api.post(maps, {"metadata": {"name": LAST, "labels": {"team": "a"}}})
         api.patch(f"{maps}/{LAST}", {"metadata": {"labels": {"team": "c"}}})
         for (path, _), reflector in zip(wanted, reflectors, strict=True):
-            known = reflector.result()
-            there = versions(api.get(path)["items"])
-            assert known.pop(LAST, 0) <= there.pop(LAST, 1 << 62)
-            assert known == there
+            cache = reflector.result()
+            actual = versions(api.get(path)["items"])
+            assert cache.pop(LAST, 0) <= actual.pop(LAST, 1 << 62)
+            assert cache == actual

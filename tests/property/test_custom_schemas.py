@@ -100,12 +100,12 @@ def rooted(schema: Json) -> Structural:
 @EXAMPLES
 @given(SCHEMAS, ANYTHING)
 def test_pruning_and_defaulting_are_idempotent(schema: Json, value: Any) -> None:
-    known, tree = rooted(schema), {"spec": value}
-    known.normalise(tree)
+    structural, tree = rooted(schema), {"spec": value}
+    structural.normalise(tree)
     before = copy.deepcopy(tree)
-    assert known.normalise(tree) == []
+    assert structural.normalise(tree) == []
     assert tree == before
-    known.restore(tree)
+    structural.restore(tree)
     assert tree == before
 
 

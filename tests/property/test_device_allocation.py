@@ -94,7 +94,7 @@ def fits(free: list[Gpu], claim_spec: Claim, memory: int) -> bool:
 
 @given(GPUS, CLAIMS)
 def test_allocator_is_complete_and_never_allocates_a_device_twice(
-    gpus: list[Gpu], asks: list[Claim]
+    gpus: list[Gpu], claim_specs: list[Claim]
 ) -> None:
     devices, node_info = Devices(), NodeInfo("n")
     node_info.set_node(node("n"))
@@ -102,7 +102,7 @@ def test_allocator_is_complete_and_never_allocates_a_device_twice(
     for tree in slices(gpus):
         devices.set_slice(msgspec.convert(tree, ResourceSlice))
     allocated: list[int] = []
-    for number, claim_spec in enumerate(asks):
+    for number, claim_spec in enumerate(claim_specs):
         name = f"{number}"
         devices.set_claim(claim(name, claim_spec))
         entry = {"name": "gpu", "resourceClaimName": name}

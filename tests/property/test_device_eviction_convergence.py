@@ -55,9 +55,9 @@ def world_of(toleration_seconds: list[int | None]) -> World:
 @settings(max_examples=100, deadline=None)
 @given(TOLERATION_SECONDS, st.booleans(), FAULTS)
 def test_pods_are_evicted_when_their_toleration_expires(
-    patience: list[int | None], is_repaired: bool, faults: Faults
+    toleration_seconds: list[int | None], is_repaired: bool, faults: Faults
 ) -> None:
-    world = world_of(patience)
+    world = world_of(toleration_seconds)
     world.settle()
     taint = {"key": "broken", "effect": "NoExecute", "timeAdded": timestamps.format(world.now)}
     devices = world.objects["resourceslices", "gpus"]["spec"]["devices"]
@@ -71,6 +71,8 @@ def test_pods_are_evicted_when_their_toleration_expires(
     world.settle(faults)
     world.settle()
     survivors = [
-        f"{n}" for n, limit in enumerate(patience) if limit is None or (limit and is_repaired)
+        f"{n}"
+        for n, limit in enumerate(toleration_seconds)
+        if limit is None or (limit and is_repaired)
     ]
     assert [pod.metadata.name for pod in world.all(Pod)] == survivors

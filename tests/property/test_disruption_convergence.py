@@ -98,9 +98,9 @@ def lags(rng: Random) -> list[int]:
 @settings(max_examples=150, deadline=None)
 @given(st.integers(1, 5), THRESHOLDS, FAULTS, STEPS)
 def test_evictions_never_violate_the_pdb(
-    replicas: int, share: dict[str, Any], faults: Faults, steps: list[tuple[bool, bool]]
+    replicas: int, threshold: dict[str, Any], faults: Faults, steps: list[tuple[bool, bool]]
 ) -> None:
-    world = world_of(replicas, share)
+    world = world_of(replicas, threshold)
     desired = world.one(PodDisruptionBudget, "guard").status.desired_healthy
     for is_lost, nodes_act in steps:
         for pod in filter(pods.is_active, world.all(Pod)):

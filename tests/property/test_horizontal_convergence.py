@@ -96,7 +96,9 @@ QPS = {
 
 @settings(max_examples=40, deadline=None)
 @given(st.lists(st.integers(0, 12_000), min_size=1, max_size=3), st.integers(1, 4), FAULTS)
-def test_replica_count_follows_the_load(loads: list[int], least: int, faults: Faults) -> None:
+def test_replica_count_follows_the_load(
+    loads: list[int], min_replicas: int, faults: Faults
+) -> None:
     autoscaling = Autoscaling(0)
     loops = (
         Loop(HorizontalPodAutoscaler, autoscaling),
@@ -106,7 +108,12 @@ def test_replica_count_follows_the_load(loads: list[int], least: int, faults: Fa
     world = autoscaling.truth = World(loops)
     world.create(Deployment, WEB)
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
-    spec = {"scaleTargetRef": target, "minReplicas": least, "maxReplicas": 8, "metrics": [QPS]}
+    spec = {
+        "scaleTargetRef": target,
+        "minReplicas": min_replicas,
+        "maxReplicas": 8,
+        "metrics": [QPS],
+    }
     world.create(HorizontalPodAutoscaler, {"metadata": {"name": "web"}, "spec": spec})
     for load in loads:
         autoscaling.load_milli = load
@@ -115,6 +122,6 @@ def test_replica_count_follows_the_load(loads: list[int], least: int, faults: Fa
         assert world.round() == 0
         replicas = world.one(Deployment, "web").spec.replicas
         assert len(world.all(Pod)) == replicas
-        wanted = min(8, max(least, math.ceil(load / TARGET_MILLI)))
+        wanted = min(8, max(min_replicas, math.ceil(load / TARGET_MILLI)))
         is_within_tolerance = 0.9 <= load / TARGET_MILLI / replicas <= 1.1
-        assert replicas == wanted or (is_within_tolerance and least <= replicas <= 8)
+        assert replicas == wanted or (is_within_tolerance and min_replicas <= replicas <= 8)

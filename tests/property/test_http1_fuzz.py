@@ -120,7 +120,7 @@ class Owner:
         return eager.run(self._tasks, coroutine, "fuzz")
 
     def closed(self, connection: Http1Connection) -> None:
-        """Nobody counts."""
+        """Do nothing: connections are not counted."""
 
 
 async def serve(data: bytes, rng: random.Random) -> tuple[ParsedRequests, bytes]:

@@ -171,7 +171,7 @@ def test_failed_job_status_accounts_for_every_pod(
 
 EDITS = st.lists(
     st.one_of(
-        st.booleans().map(lambda rests: {"suspend": rests}),
+        st.booleans().map(lambda suspend: {"suspend": suspend}),
         st.integers(0, 5).map(lambda most: {"parallelism": most}),
     ),
     max_size=4,

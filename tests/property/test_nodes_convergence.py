@@ -25,7 +25,7 @@ class Cluster:
     """One node with two pods; the test triggers its heartbeats."""
 
     def __init__(self) -> None:
-        self.world = World((Loop(Node, self.judge),))
+        self.world = World((Loop(Node, self.reconcile_node),))
         self.heartbeat_at = self.world.now
         taint = {"key": "mine", "effect": "NoSchedule"}
         self.world.create(Node, {"metadata": {"name": "n"}, "spec": {"taints": [taint]}})
@@ -34,7 +34,7 @@ class Cluster:
             self.world.create(Pod, {"metadata": {"name": name}, "spec": spec})
         self.heartbeat()
 
-    def judge(self, view: View, node: Node) -> Iterator[Action]:
+    def reconcile_node(self, view: View, node: Node) -> Iterator[Action]:
         node_pods = tuple(view.all(Pod)) if node_lifecycle.needs_pods(node) else ()
         observed = node_lifecycle.Observed(node, self.heartbeat_at, node_pods, GRACE_S, view.now)
         return node_lifecycle.reconcile(observed)
@@ -56,12 +56,12 @@ def stamp(moment: datetime) -> str:
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.tuples(st.booleans(), st.integers(1, 60)), max_size=8), st.booleans(), FAULTS)
 def test_node_is_tainted_until_its_heartbeat_resumes(
-    history: list[tuple[bool, int]], speaks: bool, faults: Faults
+    history: list[tuple[bool, int]], ends_healthy: bool, faults: Faults
 ) -> None:
     cluster = Cluster()
     world = cluster.world
     world.nodes = lambda _: 0
-    for has_heartbeat, pause_s in [*history, (speaks, 0 if speaks else GRACE_S + 1)]:
+    for has_heartbeat, pause_s in [*history, (ends_healthy, 0 if ends_healthy else GRACE_S + 1)]:
         if has_heartbeat:
             cluster.heartbeat()
         world.now += timedelta(seconds=pause_s)
@@ -70,5 +70,5 @@ def test_node_is_tainted_until_its_heartbeat_resumes(
     node = world.one(Node, "n")
     taints = {(taint.key, taint.effect) for taint in node.spec.taints}
     unreachable = {("node.kubernetes.io/unreachable", e) for e in ("NoSchedule", "NoExecute")}
-    assert taints == {("mine", "NoSchedule")} | (set() if speaks else unreachable)
-    assert all(pods.is_ready(pod) is speaks for pod in world.all(Pod))
+    assert taints == {("mine", "NoSchedule")} | (set() if ends_healthy else unreachable)
+    assert all(pods.is_ready(pod) is ends_healthy for pod in world.all(Pod))

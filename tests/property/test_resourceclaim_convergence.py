@@ -108,26 +108,26 @@ def world_of(*, remembers: bool) -> World:
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.sampled_from(OUTCOMES), max_size=3), st.booleans(), FAULTS)
 def test_claims_are_reserved_for_exactly_the_running_pods(
-    ends: list[str], remembers: bool, faults: Faults
+    outcomes: list[str], remembers: bool, faults: Faults
 ) -> None:
     world = world_of(remembers=remembers)
     spec = {"metadata": {}, "spec": {"devices": {}}}
     world.create(ResourceClaimTemplate, {"metadata": {"name": "one-gpu"}, "spec": spec})
     world.create(ResourceClaim, {"metadata": {"name": "shared"}, "spec": {"devices": {}}})
-    for number, outcome in enumerate(ends):
+    for number, outcome in enumerate(outcomes):
         labels = {"ends": ""} if outcome == "ends" else {}
         labels |= {"unplaced": ""} if outcome == "deleted before it is placed" else {}
         meta = {"name": f"{number}", "labels": labels}
         world.create(Pod, {"metadata": meta, "spec": {"resourceClaims": ENTRIES}})
     world.settle(faults)
-    for number, outcome in enumerate(ends):
+    for number, outcome in enumerate(outcomes):
         if outcome.startswith("deleted"):
             world.delete(Pod, f"{number}")
     world.settle(faults)
     world.settle()
     assert world.round() == 0
 
-    running = [f"{number}" for number, outcome in enumerate(ends) if outcome == "runs"]
+    running = [f"{number}" for number, outcome in enumerate(outcomes) if outcome == "runs"]
     shared = world.one(ResourceClaim, "shared")
     assert sorted(each.name for each in shared.status.reserved_for) == running
     assert (shared.status.allocation is not None) == bool(running)

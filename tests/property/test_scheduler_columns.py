@@ -65,7 +65,7 @@ PREFERENCE = {
 }
 
 
-class Own:
+class PerNodePlugin:
     """A plugin without a columnar implementation."""
 
     name = "Own"
@@ -81,7 +81,7 @@ class Own:
         return scaled(scores)
 
 
-def a_profile(cluster: Cluster, rng: random.Random) -> Profile:
+def random_profile(cluster: Cluster, rng: random.Random) -> Profile:
     added = msgspec.convert({PREFERRED: [PREFERENCE]}, NodeAffinity)
     three = (ResourceWeight("cpu"), ResourceWeight("memory"), ResourceWeight(GPU))
     args = {
@@ -100,17 +100,17 @@ def a_profile(cluster: Cluster, rng: random.Random) -> Profile:
     profile = profile_of(cluster, ProfileSettings(args=some))
     if rng.random() < 0.7:
         return profile
-    own, filters = Own(), list(profile.filters)
-    filters.insert(rng.randrange(len(filters)), own)
-    return replace(profile, filters=tuple(filters), scores=(*profile.scores, (own, 2)))
+    plugin, filters = PerNodePlugin(), list(profile.filters)
+    filters.insert(rng.randrange(len(filters)), plugin)
+    return replace(profile, filters=tuple(filters), scores=(*profile.scores, (plugin, 2)))
 
 
-def a_node(name: str, rng: random.Random) -> Any:
+def random_node(name: str, rng: random.Random) -> Any:
     labels = {HOST: name, "disk": rng.choice(["ssd", "hdd"]), "rank": str(rng.randrange(5))}
     if rng.random() < 0.9:
         labels[ZONE] = rng.choice("abc")
     more = {GPU: str(rng.randrange(4))} if rng.random() < 0.3 else {}
-    made = node(
+    obj = node(
         name,
         labels=labels,
         taints=rng.sample(
@@ -123,11 +123,11 @@ def a_node(name: str, rng: random.Random) -> Any:
         **more,
     )
     images = [{"names": ["app:latest"], "sizeBytes": rng.randrange(1 << 30)}] * rng.randrange(2)
-    status = msgspec.to_builtins(made.status) | {"images": images}
-    return msgspec.structs.replace(made, status=msgspec.convert(status, type(made.status)))
+    status = msgspec.to_builtins(obj.status) | {"images": images}
+    return msgspec.structs.replace(obj, status=msgspec.convert(status, type(obj.status)))
 
 
-def a_term(rng: random.Random) -> dict[str, Any]:
+def random_term(rng: random.Random) -> dict[str, Any]:
     selector = {"matchLabels": {"app": rng.choice("xyz")}}
     return {"labelSelector": selector, "topologyKey": rng.choice([HOST, ZONE, "disk"])}
 
@@ -141,22 +141,22 @@ def node_affinity(rng: random.Random) -> dict[str, Any]:
     ]
     name = {"key": "metadata.name", "operator": "In", "values": ["n1", "n2", "n3"]}
     terms = [{"matchExpressions": rng.sample(rules, 2)}, {"matchFields": [name]}]
-    wishes = [{"weight": rng.randint(1, 9), "preference": term} for term in [*terms, {}]]
+    preferences = [{"weight": rng.randint(1, 9), "preference": term} for term in [*terms, {}]]
     return {
         REQUIRED: {"nodeSelectorTerms": terms} if rng.random() < 0.5 else None,
-        PREFERRED: wishes[: rng.randrange(4)],
+        PREFERRED: preferences[: rng.randrange(4)],
     }
 
 
 def pod_affinity(rng: random.Random) -> dict[str, Any]:
-    wishes = [{"weight": rng.randint(1, 9), "podAffinityTerm": a_term(rng)}]
+    preferences = [{"weight": rng.randint(1, 9), "podAffinityTerm": random_term(rng)}]
     return {
-        REQUIRED: [a_term(rng) for _ in range(rng.choice([0, 0, 1, 2]))],
-        PREFERRED: wishes * rng.randrange(2),
+        REQUIRED: [random_term(rng) for _ in range(rng.choice([0, 0, 1, 2]))],
+        PREFERRED: preferences * rng.randrange(2),
     }
 
 
-def a_spread(rng: random.Random) -> dict[str, Any]:
+def random_spread(rng: random.Random) -> dict[str, Any]:
     return {
         "maxSkew": rng.randint(1, 2),
         "topologyKey": rng.choice([HOST, ZONE, "disk"]),
@@ -168,7 +168,7 @@ def a_spread(rng: random.Random) -> dict[str, Any]:
     }
 
 
-def a_pod(name: str, rng: random.Random) -> PodInfo:
+def random_pod(name: str, rng: random.Random) -> PodInfo:
     some = {
         "nodeSelector": {"disk": "ssd"},
         "tolerations": [{"key": "a", "operator": "Exists"}, {"key": "e", "operator": "Exists"}],
@@ -177,7 +177,7 @@ def a_pod(name: str, rng: random.Random) -> PodInfo:
             "podAffinity": pod_affinity(rng),
             "podAntiAffinity": pod_affinity(rng),
         },
-        "topologySpreadConstraints": [a_spread(rng) for _ in range(rng.randint(1, 2))],
+        "topologySpreadConstraints": [random_spread(rng) for _ in range(rng.randint(1, 2))],
         "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": rng.choice("pqr")}}],
     }
     spec = {key: some[key] for key in some if rng.random() < 0.25}
@@ -189,7 +189,7 @@ def a_pod(name: str, rng: random.Random) -> PodInfo:
         GPU: "1",
     }
     wanted = rng.sample(list(requests), rng.choice([0, 1, 1, 2, 2, 3]))
-    made = pod(
+    obj = pod(
         name,
         labels={"app": rng.choice("xyz")},
         requests={key: requests[key] for key in wanted},
@@ -198,11 +198,11 @@ def a_pod(name: str, rng: random.Random) -> PodInfo:
     )
     if rng.random() < 0.1:
         port = {"containerPort": 80, "hostPort": rng.choice([80, 81])}
-        container = msgspec.to_builtins(made.spec.containers[0]) | {"ports": [port]}
-        tree = msgspec.to_builtins(made)
+        container = msgspec.to_builtins(obj.spec.containers[0]) | {"ports": [port]}
+        tree = msgspec.to_builtins(obj)
         tree["spec"]["containers"] = [container]
-        made = msgspec.convert(tree, type(made))
-    return PodInfo.of(made)
+        obj = msgspec.convert(tree, type(obj))
+    return PodInfo.of(obj)
 
 
 def add_volumes(cluster: Cluster) -> None:
@@ -229,31 +229,31 @@ def add_devices(cluster: Cluster) -> None:
         spec = {"driver": "d", "pool": pool, "nodeName": name, "devices": [{"name": "one"}]}
         tree = {"metadata": {"name": name}, "spec": spec}
         cluster.devices.set_slice(msgspec.convert(tree, ResourceSlice))
-    one = {"deviceClassName": "any", "allocationMode": "ExactCount", "count": 1}
+    expected = {"deviceClassName": "any", "allocationMode": "ExactCount", "count": 1}
     for name in "pqrstu":
-        spec = {"devices": {"requests": [{"name": "r", "exactly": one}]}}
+        spec = {"devices": {"requests": [{"name": "r", "exactly": expected}]}}
         meta = {"name": name, "namespace": "default", "uid": name}
-        made = msgspec.convert({"metadata": meta, "spec": spec}, ResourceClaim)
-        cluster.devices.set_claim(made)
+        obj = msgspec.convert({"metadata": meta, "spec": spec}, ResourceClaim)
+        cluster.devices.set_claim(obj)
 
 
-def happen(cluster: Cluster, rng: random.Random) -> Iterator[PodInfo]:
+def pods_with_churn(cluster: Cluster, rng: random.Random) -> Iterator[PodInfo]:
     """Yield pods to schedule, randomly changing the cluster between them."""
     for number in range(40):
         is_quiet = rng.random() < 0.3
         for _ in range(0 if is_quiet else rng.randrange(4)):
-            place = f"n{rng.randrange(30)}"
+            node_name = f"n{rng.randrange(30)}"
             if rng.random() < 0.2:
-                cluster.remove_node(place)
+                cluster.remove_node(node_name)
             else:
-                cluster.set_node(a_node(place, rng))
+                cluster.set_node(random_node(node_name, rng))
         pods = [uid for each in cluster.snapshot() for uid in each.pods]
         for uid in rng.sample(pods, 0 if is_quiet else min(len(pods), rng.randrange(3))):
             cluster.remove_pod(uid)
-        yield a_pod(f"pod-{number}", rng)
+        yield random_pod(f"pod-{number}", rng)
 
 
-def twin(of: PodInfo, name: str) -> PodInfo:
+def clone_pod(of: PodInfo, name: str) -> PodInfo:
     """Return another pod with the same template."""
     meta = msgspec.structs.replace(of.pod.metadata, name=name, uid=name)
     return PodInfo.of(msgspec.structs.replace(of.pod, metadata=meta))
@@ -265,24 +265,26 @@ def scores_by_name(names: list[str], scores: list[list[int]]) -> dict[str, tuple
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_columns_and_plugins_say_the_same(seed: int) -> None:
+def test_columnar_scheduling_matches_per_node_plugins(seed: int) -> None:
     rng = random.Random(seed)
     cluster = Cluster()
     add_volumes(cluster)
     add_devices(cluster)
     for number in range(20):
-        cluster.set_node(a_node(f"n{number}", rng))
+        cluster.set_node(random_node(f"n{number}", rng))
     cluster.owners.set_service("default", "x", {"app": "x"})
-    profile = a_profile(cluster, rng)
+    profile = random_profile(cluster, rng)
     nominations = Nominations(cluster)
-    refused: list[PodInfo] = []
-    promises = rng.choice([0.0, 0.3])
-    for number, info in enumerate(happen(cluster, rng)):
+    unschedulable: list[PodInfo] = []
+    nomination_rate = rng.choice([0.0, 0.3])
+    for number, info in enumerate(pods_with_churn(cluster, rng)):
         # retry an identical pod, possibly on an unchanged cluster
-        if refused and rng.random() < 0.4:
-            info = twin(rng.choice(refused[-2:]), f"twin-{number}")
-        one = schedule(info, cluster.snapshot(), profile, random.Random(1), nominations.rejection)
-        same = cluster.view(Columns).decide(info, profile, nominations, random.Random(1))
+        if unschedulable and rng.random() < 0.4:
+            info = clone_pod(rng.choice(unschedulable[-2:]), f"twin-{number}")
+        expected = schedule(
+            info, cluster.snapshot(), profile, random.Random(1), nominations.rejection
+        )
+        actual = cluster.view(Columns).decide(info, profile, nominations, random.Random(1))
         if not any(each.prefilter(info) for each in profile.prefilters):
             explained = [
                 judge(info, profile, cluster.snapshot(), nominations),
@@ -290,20 +292,20 @@ def test_columns_and_plugins_say_the_same(seed: int) -> None:
             ]
             assert explained[0][0].keys() == explained[1][0].keys()
             assert scores_by_name(*explained[0][1:]) == scores_by_name(*explained[1][1:])
-        if isinstance(one, Unschedulable):
-            assert isinstance(same, Unschedulable)
-            refused.append(info)
-            assert same.rejections.keys() == one.rejections.keys()
+        if isinstance(expected, Unschedulable):
+            assert isinstance(actual, Unschedulable)
+            unschedulable.append(info)
+            assert actual.rejections.keys() == expected.rejections.keys()
             # the reason may differ on nodes with nominated pods
-            promised = nominations.ahead_of(info)
-            for name in one.rejections.keys() - promised:
-                assert same.rejections[name] == one.rejections[name]
-            if not promised:
-                assert (same.message, same.plugins) == (one.message, one.plugins)
-            if rng.random() < promises and len(cluster.snapshot()):
+            nominated = nominations.ahead_of(info)
+            for name in expected.rejections.keys() - nominated:
+                assert actual.rejections[name] == expected.rejections[name]
+            if not nominated:
+                assert (actual.message, actual.plugins) == (expected.message, expected.plugins)
+            if rng.random() < nomination_rate and len(cluster.snapshot()):
                 nominations.set(info, rng.choice(cluster.snapshot()).name)
             continue
-        assert isinstance(same, Assigned)
-        assert dict(same.totals) == dict(one.totals)
-        assert same.totals[same.node] == max(one.totals.values())
-        cluster.assume(info, same.node)
+        assert isinstance(actual, Assigned)
+        assert dict(actual.totals) == dict(expected.totals)
+        assert actual.totals[actual.node] == max(expected.totals.values())
+        cluster.assume(info, actual.node)

@@ -51,12 +51,14 @@ class World:
         requests["cpu"] = f"{self.rng.randrange(1, 25) * 100}m"
         return PodInfo.of(msgspec.convert(tree, Pod))
 
-    def tried(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> set[str] | Rejection:
+    def simulate_victims(
+        self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]
+    ) -> set[str] | Rejection:
         """Find the victims by simulation: remove all lower-priority pods, then reprieve each."""
         victims = set()
         with self.cluster.without_pods(lower, node.name):
-            if why := self.nominations.rejection(pod, node, self.profile):
-                return why
+            if rejection := self.nominations.rejection(pod, node, self.profile):
+                return rejection
             for each in lower:
                 self.cluster.put(each, node.name)
                 if self.nominations.rejection(pod, node, self.profile):
@@ -64,11 +66,11 @@ class World:
                     victims.add(each.uid)
         return victims
 
-    def agree(self, pod: PodInfo) -> None:
+    def assert_victims_agree(self, pod: PodInfo) -> None:
         """Assert that the computed and the simulated victims agree on every node."""
         for node in self.cluster.snapshot():
             lower = [each for each in node.pods.values() if each.priority < pod.priority]
-            expected = self.tried(pod, node, lower)
+            expected = self.simulate_victims(pod, node, lower)
             victims = Victims(pod, self.profile, self.cluster, self.nominations)
             found = victims.refusal(node, lower)
             if isinstance(found, Rejection):
@@ -79,7 +81,7 @@ class World:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_arithmetic_finds_the_victims_that_trying_it_out_finds(seed: int) -> None:
+def test_computed_victims_match_simulated_victims(seed: int) -> None:
     world, preemptions = World(Random(seed)), 0
     for number in range(50):
         pod = world.pod(f"pod-{number}")
@@ -88,13 +90,13 @@ def test_arithmetic_finds_the_victims_that_trying_it_out_finds(seed: int) -> Non
         if isinstance(found, Assigned):
             world.cluster.assume(pod, found.node)
             continue
-        world.agree(pod)
-        able = world.preempting.candidates(pod, found, world.profile)
-        if isinstance(able, Declined):
+        world.assert_victims_agree(pod)
+        candidates = world.preempting.candidates(pod, found, world.profile)
+        if isinstance(candidates, Declined):
             continue
         preemptions += 1
-        chosen = best(able)
-        assert chosen.violations == min(each.violations for each in able)
+        chosen = best(candidates)
+        assert chosen.violations == min(each.violations for each in candidates)
         if world.rng.random() < 0.3:  # the victims are still terminating
             world.nominations.set(pod, chosen.node)
             continue
@@ -107,7 +109,7 @@ def test_arithmetic_finds_the_victims_that_trying_it_out_finds(seed: int) -> Non
     assert preemptions > 3
 
 
-def test_a_large_cluster_is_searched_where_it_is_worth_it() -> None:
+def test_preemption_in_a_large_cluster_finds_a_node_if_one_exists() -> None:
     world = World(Random(1), nodes=COLUMNS_MIN)
     world.preempting.budgets.clear()
     declined = preemptions = 0
@@ -124,22 +126,22 @@ def test_a_large_cluster_is_searched_where_it_is_worth_it() -> None:
             continue
         chosen = world.preempting.choose(pod, found, world.profile)
         victims = Victims(pod, world.profile, world.cluster, world.nominations)
-        able = set()
+        candidates = set()
         for each in world.cluster.snapshot():
             lower = [other for other in each.pods.values() if other.priority < pod.priority]
             if lower and not isinstance(victims.refusal(each, lower), Rejection):
-                able.add(each.name)
+                candidates.add(each.name)
         if isinstance(chosen, Declined):
             declined += 1
-            assert not able
+            assert not candidates
             assert chosen.message.startswith(f"0/{COLUMNS_MIN} nodes are available: ")
             continue
         preemptions += 1
-        assert chosen.node in able
+        assert chosen.node in candidates
         node = world.cluster.node(chosen.node)
         assert node is not None
-        gone = [each for each in node.pods.values() if world.preempting.is_leaving(each)]
-        with world.cluster.without_pods([*chosen.victims, *gone], node.name):
+        terminating = [each for each in node.pods.values() if world.preempting.is_leaving(each)]
+        with world.cluster.without_pods([*chosen.victims, *terminating], node.name):
             assert world.nominations.rejection(pod, node, world.profile) is None
         world.nominations.set(pod, chosen.node)
         world.preempting.evicted.update(each.uid for each in chosen.victims)

@@ -74,9 +74,9 @@ class World:
         (self.nodes[name],) = generated.nodes(self.rng, 1)
         self.nodes[name]["metadata"] |= {"name": name, "uid": name}
         self.nodes[name]["metadata"]["labels"][generated.HOST] = name
-        self.tell_node(name)
+        self.publish_node(name)
 
-    def tell_node(self, name: str) -> None:
+    def publish_node(self, name: str) -> None:
         self.wake(self.cluster.set_node(msgspec.convert(self.nodes[name], Node)))
 
     def change_node(self) -> None:
@@ -96,7 +96,7 @@ class World:
                 }
             case 3:
                 node["status"]["images"] = other["status"]["images"]
-        self.tell_node(name)
+        self.publish_node(name)
 
     def remove_node(self) -> None:
         name = self.rng.choice([*self.nodes])
@@ -119,9 +119,9 @@ class World:
     def forget(self, uid: str) -> None:
         del self.pods[uid]
         self.queue.remove(uid)
-        place = self.cluster.place_of(uid) or ""
+        node_name = self.cluster.place_of(uid) or ""
         changes = self.cluster.remove_pod(uid)
-        self.queue.wake(changes, self.now_s, has_room=self.cluster.room_at(place))
+        self.queue.wake(changes, self.now_s, has_room=self.cluster.room_at(node_name))
 
     def relabel_pod(self) -> None:
         uid = self.rng.choice([*self.pods])
@@ -135,7 +135,7 @@ class World:
 
 
 @pytest.mark.parametrize("seed", range(25))
-def test_no_pod_waits_that_a_node_could_run(seed: int) -> None:
+def test_no_schedulable_pod_stays_pending(seed: int) -> None:
     world = World(seed)
     for _ in range(STEPS):
         world.step()

@@ -18,7 +18,7 @@ from pybernetes.services.controller.core.workloads import history, statefulset
 from tests.support.controller_world import Faults, Loop, View, World
 
 
-def keep(view: View, owner: StatefulSet) -> Iterator[Action]:
+def reconcile_statefulset(view: View, owner: StatefulSet) -> Iterator[Action]:
     claims = {claim.metadata.name: claim for claim in view.all(PersistentVolumeClaim)}
     return statefulset.reconcile(
         statefulset.Observed(
@@ -40,12 +40,12 @@ def world_of(tree: dict[str, Any]) -> World:
         owners = tuple(Owner.SOLID if ref.uid in uids else Owner.ABSENT for ref in refs)
         return garbage.reconcile(garbage.Observed(claim, owners, ()))
 
-    world = World((Loop(StatefulSet, keep), Loop(PersistentVolumeClaim, collect)))
+    world = World((Loop(StatefulSet, reconcile_statefulset), Loop(PersistentVolumeClaim, collect)))
     world.create(StatefulSet, tree)
     return world
 
 
-def db(policy: str, retention: str, most: int | str = 1) -> dict[str, Any]:
+def db(policy: str, retention: str, max_unavailable: int | str = 1) -> dict[str, Any]:
     return {
         "metadata": {"name": "db"},
         "spec": {
@@ -55,7 +55,7 @@ def db(policy: str, retention: str, most: int | str = 1) -> dict[str, Any]:
             "selector": {"matchLabels": {"app": "db"}},
             "updateStrategy": {
                 "type": "RollingUpdate",
-                "rollingUpdate": {"partition": 0, "maxUnavailable": most},
+                "rollingUpdate": {"partition": 0, "maxUnavailable": max_unavailable},
             },
             "revisionHistoryLimit": 1,
             "persistentVolumeClaimRetentionPolicy": {
@@ -75,7 +75,7 @@ def image(name: str) -> dict[str, Any]:
     return {"spec": {"template": {"spec": {"containers": [{"name": "c", "image": name}]}}}}
 
 
-def end(world: World) -> Any:
+def final_state(world: World) -> Any:
     """Return the state that must be equal with and without faults."""
     owner = world.one(StatefulSet, "db")
     images = sorted((pod.metadata.name, pod.spec.containers[0].image) for pod in world.all(Pod))
@@ -110,22 +110,22 @@ FAULTS = st.builds(
     st.lists(EDITS, max_size=3),
     FAULTS,
 )
-def test_a_set_ends_the_same_whatever_went_wrong(
+def test_statefulset_converges_despite_faults(
     policy: str, retention: str, edits: list[dict[str, Any]], faults: Faults
 ) -> None:
-    calm, stormy = world_of(db(policy, retention)), world_of(db(policy, retention))
-    for world in (calm, stormy):
+    baseline, faulty = world_of(db(policy, retention)), world_of(db(policy, retention))
+    for world in (baseline, faulty):
         for edit in [{}, *edits]:
             world.edit(StatefulSet, "db", edit)
-            world.settle(faults if world is stormy else None)
+            world.settle(faults if world is faulty else None)
         world.settle()
         assert world.round() == 0
-    assert end(calm) == end(stormy)
+    assert final_state(baseline) == final_state(faulty)
 
 
 @settings(max_examples=60, deadline=None)
 @given(st.lists(EDITS_IN_PLACE, max_size=4), FAULTS)
-def test_one_pod_comes_or_goes_at_a_time_however_late_caches_are(
+def test_ordered_ready_changes_one_pod_at_a_time_with_stale_caches(
     edits: list[dict[str, Any]], faults: Faults
 ) -> None:
     world = world_of(db("OrderedReady", "Delete"))
@@ -133,11 +133,11 @@ def test_one_pod_comes_or_goes_at_a_time_however_late_caches_are(
         world.edit(StatefulSet, "db", edit)
         world.settle(faults)
     for before, after in pairwise(map(pods_in, world.past)):
-        assert sum(map(is_going, after.values())) <= 1
+        assert sum(map(is_terminating, after.values())) <= 1
         for name in after.keys() - before.keys():
             earlier = [f"db-{ordinal}" for ordinal in range(int(name.removeprefix("db-")))]
             assert all(each in before and pods.is_ready(before[each]) for each in earlier)
-            assert not any(map(is_going, before.values()))
+            assert not any(map(is_terminating, before.values()))
 
 
 def pods_in(objects: dict[Any, Any]) -> dict[str, Pod]:
@@ -148,5 +148,5 @@ def pods_in(objects: dict[Any, Any]) -> dict[str, Pod]:
     }
 
 
-def is_going(pod: Pod) -> bool:
+def is_terminating(pod: Pod) -> bool:
     return pod.metadata.deletion_timestamp is not None

@@ -14,7 +14,7 @@ from pybernetes.api.apps_v1 import ControllerRevision, StatefulSet
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.services.controller.core import pods
-from pybernetes.services.controller.core.workloads import history
+from pybernetes.services.controller.core.workloads import hievents
 from tests.support.controller_world import ROUNDS_MAX, World
 
 from .test_statefulset_convergence import db, image, world_of
@@ -23,7 +23,7 @@ Pods = dict[int, Pod]
 
 
 @dataclass(frozen=True, slots=True)
-class Judge:
+class OrderChecker:
     """Checks pod creations and deletions against the StatefulSet's spec."""
 
     owner: StatefulSet
@@ -46,7 +46,7 @@ class Judge:
         return self.ordinals[rolling.partition or 0 :] if rolling else range(0)
 
     @property
-    def most(self) -> int:
+    def max_unavailable(self) -> int:
         """The maxUnavailable of a rolling update; 0 for OnDelete."""
         rolling = self.owner.spec.update_strategy.rolling_update
         return int(rolling.max_unavailable or 1) if rolling else 0
@@ -55,15 +55,15 @@ class Judge:
     def image(self) -> str:
         return image_of(self.owner.spec)
 
-    def came(self, ordinal: int, before: Pods, new: Pod) -> None:
+    def check_creation(self, ordinal: int, before: Pods, new: Pod) -> None:
         assert ordinal not in before, "its former pod is not gone"
         assert ordinal in self.ordinals
         if self.in_order:
             assert all(map(is_up, (before.get(each) for each in range(self.ordinals[0], ordinal))))
-        is_new = ordinal in self.updated or self.most == 0
+        is_new = ordinal in self.updated or self.max_unavailable == 0
         assert image_of(new) == (self.image if is_new else self.current)
 
-    def went(self, ordinal: int, before: Pods, together: set[int]) -> None:
+    def check_deletion(self, ordinal: int, before: Pods, together: set[int]) -> None:
         """Check a deletion; `before` is the state before the reconcile that deleted `together`."""
         pod = before[ordinal]
         down = {each for each in self.ordinals if not is_up(before.get(each))}
@@ -81,9 +81,9 @@ class Judge:
         fresh = {
             each for each in down if each not in before or image_of(before[each]) == self.image
         }
-        assert len(fresh | together) <= self.most, "too many start at once"
+        assert len(fresh | together) <= self.max_unavailable, "too many start at once"
         if is_up(pod):
-            assert len(down | together) <= self.most, "too many are down"
+            assert len(down | together) <= self.max_unavailable, "too many are down"
         if self.in_order:
             assert not down | surplus
             higher = {each for each in self.updated if each > ordinal} - together
@@ -108,37 +108,38 @@ def pods_at(world: World, revision: int) -> Pods:
     return found
 
 
-def judged_round(world: World) -> int:
+def checked_round(world: World) -> int:
     """Run one reconcile round and check every pod creation and deletion."""
     first = world.revision
     before = world.one(StatefulSet, "db")
     current = world.get(ControllerRevision, before.status.current_revision)
     found = world.round()
     owner = world.one(StatefulSet, "db")
-    judge = Judge(
-        owner, image_of(history.template_of(current)) if current else image_of(owner.spec)
+    checker = OrderChecker(
+        owner, image_of(hievents.template_of(current)) if current else image_of(owner.spec)
     )
     steps = [pods_at(world, revision) for revision in range(first, world.revision + 1)]
     gone = {
         ordinal
         for ordinal, pod in steps[0].items()
-        if not is_going(pod) and (ordinal not in steps[-1] or is_going(steps[-1][ordinal]))
+        if not is_terminating(pod)
+        and (ordinal not in steps[-1] or is_terminating(steps[-1][ordinal]))
     }
     for earlier, later in pairwise(steps):
         for ordinal in later.keys() - earlier.keys():
-            judge.came(ordinal, earlier, later[ordinal])
-    updated = {each for each in gone & set(judge.ordinals) if pods.is_active(steps[0][each])}
+            checker.check_creation(ordinal, earlier, later[ordinal])
+    updated = {each for each in gone & set(checker.ordinals) if pods.is_active(steps[0][each])}
     for ordinal in gone:
-        judge.went(ordinal, steps[0], updated)
+        checker.check_deletion(ordinal, steps[0], updated)
     return found
 
 
-def is_going(pod: Pod) -> bool:
+def is_terminating(pod: Pod) -> bool:
     return pod.metadata.deletion_timestamp is not None
 
 
-def rolling(partition: int, most: int) -> dict[str, Any]:
-    strategy = {"rollingUpdate": {"partition": partition, "maxUnavailable": most}}
+def rolling(partition: int, max_unavailable: int) -> dict[str, Any]:
+    strategy = {"rollingUpdate": {"partition": partition, "maxUnavailable": max_unavailable}}
     return {"spec": {"updateStrategy": {"type": "RollingUpdate", **strategy}}}
 
 
@@ -149,17 +150,17 @@ EDITS = st.one_of(
     st.builds(rolling, st.integers(0, 4), st.integers(1, 3)),
     st.just({"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": None}}}),
 )
-MISHAPS = st.tuples(st.sampled_from(["delete", "evict", "unready"]), st.integers(0, 3))
+DISRUPTIONS = st.tuples(st.sampled_from(["delete", "evict", "unready"]), st.integers(0, 3))
 """A disruption and the ordinal of the affected pod."""
 NODES = st.none()
 """A step in which the nodes start and stop their pods."""
 
 
-def befall(world: World, what: str, ordinal: int) -> None:
+def disrupt(world: World, disruption: str, ordinal: int) -> None:
     pod = world.get(Pod, f"db-{ordinal}")
-    if pod is None or is_going(pod):
+    if pod is None or is_terminating(pod):
         return
-    match what:
+    match disruption:
         case "delete":
             world.delete(Pod, pod.metadata.name)
         case "evict":
@@ -171,26 +172,26 @@ def befall(world: World, what: str, ordinal: int) -> None:
 @settings(max_examples=120, deadline=None)
 @given(
     st.sampled_from(["OrderedReady", "Parallel"]),
-    st.lists(st.one_of(EDITS, MISHAPS, NODES), max_size=12),
+    st.lists(st.one_of(EDITS, DISRUPTIONS, NODES), max_size=12),
 )
-def test_every_step_is_one_that_the_documentation_allows(
-    policy: str, story: list[dict[str, Any] | tuple[str, int] | None]
+def test_every_step_follows_the_documented_ordering(
+    policy: str, events: list[dict[str, Any] | tuple[str, int] | None]
 ) -> None:
     world = world_of(db(policy, "Retain"))
     world.settle()
-    for event in story:
+    for event in events:
         match event:
             case None:
                 world.nodes(world)
             case dict():
                 world.edit(StatefulSet, "db", event)
-            case (what, ordinal):
-                befall(world, what, ordinal)
-        judged_round(world)
+            case (disruption, ordinal):
+                disrupt(world, disruption, ordinal)
+        checked_round(world)
     for _ in range(ROUNDS_MAX):
-        if judged_round(world) + world.nodes(world) == 0:
+        if checked_round(world) + world.nodes(world) == 0:
             break
-    judge = Judge(world.one(StatefulSet, "db"), "")
-    there = pods_at(world, world.revision)
-    assert set(there) == set(judge.ordinals)
-    assert {image_of(there[each]) for each in judge.updated} <= {judge.image}
+    checker = OrderChecker(world.one(StatefulSet, "db"), "")
+    final_pods = pods_at(world, world.revision)
+    assert set(final_pods) == set(checker.ordinals)
+    assert {image_of(final_pods[each]) for each in checker.updated} <= {checker.image}

@@ -23,44 +23,44 @@ from tests.support.controller_world import Faults, Loop, View, World
 FINALIZERS = {"finalizers": [protection.OF_VOLUMES]}
 
 
-def grow(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
-    has = view.get(PersistentVolume, claim.spec.volume_name)
-    return iter(()) if has is None else expansion.reconcile(expansion.Observed(claim, has))
+def expand(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
+    pv = view.get(PersistentVolume, claim.spec.volume_name)
+    return iter(()) if pv is None else expansion.reconcile(expansion.Observed(claim, pv))
 
 
-def provide(view: View, pod: Pod) -> Iterator[Action]:
-    known = {each.metadata.name: each for each in view.all(PersistentVolumeClaim)}
-    return ephemeral.reconcile(ephemeral.Observed(pod, known))
+def create_ephemeral_pvcs(view: View, pod: Pod) -> Iterator[Action]:
+    pvcs = {each.metadata.name: each for each in view.all(PersistentVolumeClaim)}
+    return ephemeral.reconcile(ephemeral.Observed(pod, pvcs))
 
 
 def attach(view: View, volume: PersistentVolume) -> Iterator[Action]:
     users = {each.spec.node_name: each for each in view.all(Pod)}
-    there = tuple(view.all(VolumeAttachment))
-    seen = attachment.Observed(volume, tuple(sorted(users.items())), there)
-    return attachment.reconcile(seen)
+    attachments = tuple(view.all(VolumeAttachment))
+    observed = attachment.Observed(volume, tuple(sorted(users.items())), attachments)
+    return attachment.reconcile(observed)
 
 
 def world_of(*, reclaim: str = "Delete") -> World:
     """Return a cluster with a local StorageClass, whose node agents remove deleted volumes."""
 
     def bind(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
-        everything = tuple(view.all(PersistentVolume))
+        all_pvs = tuple(view.all(PersistentVolume))
         named = view.get(PersistentVolume, claim.spec.volume_name)
         if named is None and claim.spec.volume_name:
             # live lookup, as in the controller
             named = world.get(PersistentVolume, claim.spec.volume_name)
-        seen = claims.Observed(
+        observed = claims.Observed(
             claim,
             named,
             candidates=tuple(
                 each
-                for each in everything
+                for each in all_pvs
                 if each.spec.claim_ref is None or each.spec.claim_ref.name == claim.metadata.name
             ),
             storage_class=view.get(StorageClass, volumes.class_of(claim)),
             nodes=tuple(view.all(Node)),
         )
-        return claims.reconcile(seen)
+        return claims.reconcile(observed)
 
     def reclaim_(view: View, volume: PersistentVolume) -> Iterator[Action]:
         ref = volume.spec.claim_ref
@@ -70,13 +70,13 @@ def world_of(*, reclaim: str = "Delete") -> World:
         return reclaiming.reconcile(reclaiming.Observed(volume, claim))
 
     def protect_claim(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
-        seen = protection.Observed(claim, protection.OF_CLAIMS, is_used=False)
-        return protection.reconcile(seen)
+        observed = protection.Observed(claim, protection.OF_CLAIMS, is_used=False)
+        return protection.reconcile(observed)
 
     def protect_volume(view: View, volume: PersistentVolume) -> Iterator[Action]:
         is_bound = volume.status.phase == "Bound"
-        seen = protection.Observed(volume, protection.OF_VOLUMES, is_bound)
-        return protection.reconcile(seen)
+        observed = protection.Observed(volume, protection.OF_VOLUMES, is_bound)
+        return protection.reconcile(observed)
 
     world = World(
         (
@@ -84,8 +84,8 @@ def world_of(*, reclaim: str = "Delete") -> World:
             Loop(PersistentVolume, reclaim_),
             Loop(PersistentVolumeClaim, protect_claim),
             Loop(PersistentVolume, protect_volume),
-            Loop(PersistentVolumeClaim, grow),
-            Loop(Pod, provide),
+            Loop(PersistentVolumeClaim, expand),
+            Loop(Pod, create_ephemeral_pvcs),
         ),
         nodes=remove_directories,
     )
@@ -115,11 +115,11 @@ def remove_directories(world: World) -> int:
     return removed
 
 
-def claim(name: str, size: int, of: str = "") -> dict[str, Any]:
+def claim(name: str, size: int, storage_class: str = "") -> dict[str, Any]:
     spec = {
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": f"{size}Gi"}},
-        "storageClassName": of,
+        "storageClassName": storage_class,
     }
     return {"metadata": {"name": name}, "spec": spec}
 
@@ -134,18 +134,18 @@ def volume(name: str, size: int) -> dict[str, Any]:
     return {"metadata": {"name": name, **FINALIZERS}, "spec": spec}
 
 
-def pairs(world: World) -> dict[str, str]:
+def bindings(world: World) -> dict[str, str]:
     """Return the PV of each bound PVC, asserting that both sides of the binding agree."""
     found = {}
     for each in world.all(PersistentVolumeClaim):
         if each.status.phase != "Bound":
             assert not each.spec.volume_name
             continue
-        has = world.one(PersistentVolume, each.spec.volume_name)
-        assert has.spec.claim_ref.uid == each.metadata.uid
-        assert has.status.phase == "Bound"
-        assert volumes.capacity(has) >= volumes.requested(each)
-        found[each.metadata.name] = has.metadata.name
+        pv = world.one(PersistentVolume, each.spec.volume_name)
+        assert pv.spec.claim_ref.uid == each.metadata.uid
+        assert pv.status.phase == "Bound"
+        assert volumes.capacity(pv) >= volumes.requested(each)
+        found[each.metadata.name] = pv.metadata.name
     assert len(set(found.values())) == len(found)
     return found
 
@@ -160,20 +160,20 @@ FAULTS = st.builds(
 
 @settings(max_examples=100, deadline=None)
 @given(SIZES, SIZES, FAULTS)
-def test_every_claim_that_a_volume_fits_gets_one_and_no_volume_goes_twice(
-    wanted: list[int], there: list[int], faults: Faults
+def test_every_satisfiable_pvc_binds_and_no_pv_binds_twice(
+    wanted: list[int], pv_sizes: list[int], faults: Faults
 ) -> None:
     world = world_of()
     for number, size in enumerate(wanted):
         world.create(PersistentVolumeClaim, claim(f"claim-{number}", size))
-    for number, size in enumerate(there):
+    for number, size in enumerate(pv_sizes):
         world.create(PersistentVolume, volume(f"volume-{number}", size))
     world.settle(faults)
     world.settle()
     assert world.round() == 0
-    bound = pairs(world)
+    bound = bindings(world)
     free = [v for v in world.all(PersistentVolume) if v.status.phase == "Available"]
-    assert len(bound) + len(free) == len(there)
+    assert len(bound) + len(free) == len(pv_sizes)
     for each in world.all(PersistentVolumeClaim):
         if each.metadata.name not in bound:
             assert volumes.best(each, free) is None
@@ -181,7 +181,7 @@ def test_every_claim_that_a_volume_fits_gets_one_and_no_volume_goes_twice(
 
 @settings(max_examples=100, deadline=None)
 @given(st.integers(1, 3), st.sampled_from(["Delete", "Retain"]), FAULTS)
-def test_directories_are_made_once_each_and_live_as_long_as_their_class_says(
+def test_local_volumes_are_provisioned_once_and_follow_the_reclaim_policy(
     count: int, reclaim: str, faults: Faults
 ) -> None:
     world = world_of(reclaim=reclaim)
@@ -189,14 +189,14 @@ def test_directories_are_made_once_each_and_live_as_long_as_their_class_says(
         world.create(PersistentVolumeClaim, claim(f"claim-{number}", 1, "standard"))
     world.settle(faults)
     world.settle()
-    before = pairs(world)
+    before = bindings(world)
     assert len(before) == count == len(world.all(PersistentVolume))
     world.delete(PersistentVolumeClaim, "claim-0")
     world.settle(faults)
     world.settle()
     assert world.round() == 0
     gone = before.pop("claim-0")
-    assert pairs(world) == before
+    assert bindings(world) == before
     released = world.get(PersistentVolume, gone)
     if reclaim == "Delete":
         assert released is None
@@ -206,7 +206,7 @@ def test_directories_are_made_once_each_and_live_as_long_as_their_class_says(
 
 @settings(max_examples=60, deadline=None)
 @given(st.integers(1, 3), FAULTS)
-def test_each_pod_gets_one_volume_of_its_own_which_grows(count: int, faults: Faults) -> None:
+def test_each_pod_gets_one_expandable_ephemeral_volume(count: int, faults: Faults) -> None:
     world = world_of()
     template = {"spec": claim("", 1, "standard")["spec"]}
     volumes_ = [{"name": "own", "ephemeral": {"volumeClaimTemplate": template}}]
@@ -215,27 +215,27 @@ def test_each_pod_gets_one_volume_of_its_own_which_grows(count: int, faults: Fau
         world.create(Pod, {"metadata": {"name": f"pod-{number}"}, "spec": spec})
     world.settle(faults)
     world.settle()
-    assert sorted(pairs(world)) == [f"pod-{number}-own" for number in range(count)]
+    assert sorted(bindings(world)) == [f"pod-{number}-own" for number in range(count)]
     more = {"spec": {"resources": {"requests": {"storage": "2Gi"}}}}
     world.edit(PersistentVolumeClaim, "pod-0-own", more)
     world.settle(faults)
     world.settle()
     assert world.round() == 0
-    has = world.one(PersistentVolume, pairs(world)["pod-0-own"])
+    pv = world.one(PersistentVolume, bindings(world)["pod-0-own"])
     grown = world.one(PersistentVolumeClaim, "pod-0-own").status.capacity
-    assert has.spec.capacity == grown == {"storage": "2Gi"}
+    assert pv.spec.capacity == grown == {"storage": "2Gi"}
     assert len(world.all(PersistentVolume)) == count
 
 
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.sets(st.sampled_from("abc")), min_size=1, max_size=4), FAULTS)
-def test_a_volume_is_attached_to_the_nodes_of_its_pods_in_the_end(
-    stories: list[set[str]], faults: Faults
+def test_volume_attachments_converge_to_the_nodes_of_its_pods(
+    placements: list[set[str]], faults: Faults
 ) -> None:
     world = World((Loop(PersistentVolume, attach),), nodes=lambda _: 0)
     disk = {"csi": {"driver": "d", "volumeHandle": "h"}, "accessModes": ["ReadWriteMany"]}
     world.create(PersistentVolume, {"metadata": {"name": "disk"}, "spec": disk})
-    for nodes in stories:
+    for nodes in placements:
         for pod in world.all(Pod):
             world.delete(Pod, pod.metadata.name)
         for name in sorted(nodes):
@@ -243,4 +243,4 @@ def test_a_volume_is_attached_to_the_nodes_of_its_pods_in_the_end(
         world.settle(faults)
     world.settle()
     assert world.round() == 0
-    assert {each.spec.node_name for each in world.all(VolumeAttachment)} == stories[-1]
+    assert {each.spec.node_name for each in world.all(VolumeAttachment)} == placements[-1]

@@ -28,8 +28,8 @@ def world_of(tolerated: list[Any]) -> tuple[World, dict[str, datetime]]:
     def evict(view: View, node: Node) -> Iterator[Action]:
         for taint in expelling(node):
             since.setdefault(mark(taint), view.now)
-        seen = taint_eviction.Observed(node, tuple(view.all(Pod)), since, frozenset(), view.now)
-        for action in taint_eviction.reconcile(seen):
+        observed = taint_eviction.Observed(node, tuple(view.all(Pod)), since, frozenset(), view.now)
+        for action in taint_eviction.reconcile(observed):
             yield action
             if isinstance(action, Delete):
                 deleted.setdefault(action.obj.metadata.name, view.now)
@@ -52,16 +52,18 @@ def world_of(tolerated: list[Any]) -> tuple[World, dict[str, datetime]]:
 
 @settings(max_examples=80, deadline=None)
 @given(st.lists(TOLERATED, min_size=1, max_size=5), FAULTS)
-def test_each_pod_stays_for_as_long_as_it_tolerates(tolerated: list[Any], faults: Faults) -> None:
+def test_pod_is_evicted_only_after_its_toleration_seconds(
+    tolerated: list[Any], faults: Faults
+) -> None:
     world, deleted = world_of(tolerated)
     tainted_at = world.now
     taint = {"key": "ill", "effect": "NoExecute"}
     world.edit(Node, "n", {"spec": {"taints": [taint]}})
     for _ in range(40):
         world.settle(faults)
-    left = {pod.metadata.name for pod in world.all(Pod)}
+    remaining = {pod.metadata.name for pod in world.all(Pod)}
     for number, seconds in enumerate(tolerated):
         name = f"p{number}"
-        assert (name in left) is (seconds == "for ever")
-        if name not in left:
+        assert (name in remaining) is (seconds == "for ever")
+        if name not in remaining:
             assert (deleted[name] - tainted_at).total_seconds() >= (seconds or 0)

@@ -32,32 +32,32 @@ from tests.support.controller_world import Faults, Loop, View, World
 
 
 @cache
-def authority() -> signing.Authority:
+def signing_ca() -> signing.Authority:
     with TemporaryDirectory() as directory:
         make_ca(Path(directory), FakeClock())
         cert, key = (Path(directory) / name for name in ("ca.crt", "ca.key"))
         return signing.Authority(cert.read_bytes(), key.read_bytes())
 
 
-def approve(view: View, asked: CertificateSigningRequest) -> Iterator[Action]:
-    if approval.is_open(asked) and approval.rights(asked):
-        yield from approval.reconcile(approval.Observed(asked, "nodeclient", view.now))
+def approve(view: View, csr: CertificateSigningRequest) -> Iterator[Action]:
+    if approval.is_open(csr) and approval.rights(csr):
+        yield from approval.reconcile(approval.Observed(csr, "nodeclient", view.now))
 
 
-def sign(view: View, asked: CertificateSigningRequest) -> Iterator[Action]:
-    return signing.reconcile(signing.Observed(asked, authority(), 1, view.now))
+def sign(view: View, csr: CertificateSigningRequest) -> Iterator[Action]:
+    return signing.reconcile(signing.Observed(csr, signing_ca(), 1, view.now))
 
 
-def clean(view: View, asked: CertificateSigningRequest) -> Iterator[Action]:
-    return cleaning.reconcile(cleaning.Observed(asked, None, view.now))
+def clean(view: View, csr: CertificateSigningRequest) -> Iterator[Action]:
+    return cleaning.reconcile(cleaning.Observed(csr, None, view.now))
 
 
-def vouch(view: View, info: ConfigMap) -> Iterator[Action]:
+def sign_cluster_info(view: View, info: ConfigMap) -> Iterator[Action]:
     tokens = tuple(found for found in view.all(Secret) if found.type == bootstrap.TYPE)
     return bootstrap.sign(bootstrap.Signatures(info, tokens, view.now))
 
 
-def keep_token(view: View, found: Secret) -> Iterator[Action]:
+def reconcile_token(view: View, found: Secret) -> Iterator[Action]:
     if found.type == bootstrap.TYPE:
         yield from bootstrap.clean(bootstrap.Token(found, view.now))
         return
@@ -72,11 +72,11 @@ def aggregate(view: View, role: ClusterRole) -> Iterator[Action]:
 
 LOOPS = (
     *(Loop(CertificateSigningRequest, each) for each in (approve, sign, clean)),
-    Loop(ConfigMap, vouch),
-    Loop(Secret, keep_token),
+    Loop(ConfigMap, sign_cluster_info),
+    Loop(Secret, reconcile_token),
     Loop(ClusterRole, aggregate),
 )
-ENDS_S = 100
+TOKEN_TTL_S = 100
 
 
 def world_of(edits: list[int]) -> World:
@@ -87,9 +87,9 @@ def world_of(edits: list[int]) -> World:
     world.create(CertificateSigningRequest, node)
     world.create(ServiceAccount, {"metadata": {"name": "bot"}})
     world.create(Secret, {"metadata": {"name": "held"}, "type": account_tokens.TYPE})
-    ends = timestamps.format(world.now + timedelta(seconds=ENDS_S))
+    expiration = timestamps.format(world.now + timedelta(seconds=TOKEN_TTL_S))
     data = {"token-id": "aaaaaa", "token-secret": "s", "usage-bootstrap-signing": "true"}
-    data["expiration"] = ends
+    data["expiration"] = expiration
     encoded = {key: _base64(text) for key, text in data.items()}
     metadata = {"name": "bootstrap-token-aaaaaa"}
     world.create(Secret, {"metadata": metadata, "type": bootstrap.TYPE, "data": encoded})
@@ -109,7 +109,7 @@ def _base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def end(world: World) -> Any:
+def final_state(world: World) -> Any:
     node = world.get(CertificateSigningRequest, "n")
     return (
         node and ([found.type for found in node.status.conditions], bool(node.status.certificate)),
@@ -125,17 +125,17 @@ def end(world: World) -> Any:
     st.integers(0, 10_000),
     st.lists(st.integers(0, 2), max_size=20),
 )
-def test_trust_ends_the_same_whatever_went_wrong(
+def test_csrs_tokens_and_cluster_roles_converge_despite_faults(
     parts: list[int], seed: int, crashes: list[int]
 ) -> None:
-    calm, stormy = world_of(parts), world_of(parts)
+    baseline, faulty = world_of(parts), world_of(parts)
     faults = Faults(crashes, Random(seed).choices((0, 1, 4), (2, 1, 1), k=100))
-    for span in (0, ENDS_S, 24 * 3600):
-        for world in (calm, stormy):
+    for span in (0, TOKEN_TTL_S, 24 * 3600):
+        for world in (baseline, faulty):
             world.now += timedelta(seconds=span)
-            world.settle(faults if world is stormy else None)
+            world.settle(faults if world is faulty else None)
             world.settle()
             assert world.round() == 0
-        assert end(calm) == end(stormy)
-    assert calm.get(CertificateSigningRequest, "n") is None
-    assert "bootstrap-token-aaaaaa" not in [found.metadata.name for found in calm.all(Secret)]
+        assert final_state(baseline) == final_state(faulty)
+    assert baseline.get(CertificateSigningRequest, "n") is None
+    assert "bootstrap-token-aaaaaa" not in [found.metadata.name for found in baseline.all(Secret)]

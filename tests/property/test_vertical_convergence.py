@@ -23,7 +23,7 @@ from pybernetes.services.controller.core.autoscaling.recommender import Usage
 from pybernetes.services.controller.core.workloads import replicaset
 from tests.support.controller_world import ROUNDS_MAX, Faults, Loop, View, World
 
-BEST = {"cpu": "25m", "memory": "262144k"}
+RECOMMENDED = {"cpu": "25m", "memory": "262144k"}
 FAULTS = st.builds(
     Faults,
     st.lists(st.integers(0, 4), max_size=30),
@@ -31,7 +31,7 @@ FAULTS = st.builds(
 )
 
 
-class Admitting(World):
+class WorldWithAdmission(World):
     """Applies the VPA recommendation to new pods, as admission does."""
 
     def create(self, kind: type[Any], tree: Json) -> None:
@@ -45,12 +45,14 @@ class Admitting(World):
         super().create(kind, tree)
 
 
-def scale(view: View, vpa: VerticalPodAutoscaler) -> Iterator[Action]:
+def reconcile_vpa(view: View, vpa: VerticalPodAutoscaler) -> Iterator[Action]:
     idle = Usage()
     for day in range(30):  # a long history: the bounds are narrow
         idle = idle.with_cpu(0.0, view.now + timedelta(days=day))
     found = [pod for pod in view.all(Pod) if pods.is_active(pod)]
-    kept = {each.spec.container_name: each for each in view.all(VerticalPodAutoscalerCheckpoint)}
+    checkpoints = {
+        each.spec.container_name: each for each in view.all(VerticalPodAutoscalerCheckpoint)
+    }
     return vertical.reconcile(
         vertical.Observed(
             vpa=vpa,
@@ -58,7 +60,7 @@ def scale(view: View, vpa: VerticalPodAutoscaler) -> Iterator[Action]:
             pods=found,
             replicas=view.one(ReplicaSet, "web").spec.replicas,
             usage={"c": Usage(idle.cpu, idle.memory, idle.first, idle.last, 30 * 24 * 60)},
-            checkpoints=StoredCheckpoints(kept, timedelta(days=1)),
+            checkpoints=StoredCheckpoints(checkpoints, timedelta(days=1)),
             ranges=(),
             period_s=60,
             now=view.now,
@@ -66,12 +68,14 @@ def scale(view: View, vpa: VerticalPodAutoscaler) -> Iterator[Action]:
     )
 
 
-def replicate(view: View, rs: ReplicaSet) -> Iterator[Action]:
+def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
     return replicaset.reconcile(replicaset.Observed(rs, tuple(view.all(Pod)), (), view.now))
 
 
-def world_of(replicas: int, mode: str) -> Admitting:
-    world = Admitting((Loop(VerticalPodAutoscaler, scale), Loop(ReplicaSet, replicate)))
+def world_of(replicas: int, mode: str) -> WorldWithAdmission:
+    world = WorldWithAdmission(
+        (Loop(VerticalPodAutoscaler, reconcile_vpa), Loop(ReplicaSet, reconcile_replicaset))
+    )
     container = {"name": "c", "image": "v1", "resources": {"requests": {"cpu": "1"}}}
     template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}}
     selector = {"matchLabels": {"app": "web"}}
@@ -89,7 +93,7 @@ def world_of(replicas: int, mode: str) -> Admitting:
 
 @settings(max_examples=40, deadline=None)
 @given(st.integers(2, 6), st.sampled_from(["Recreate", "InPlaceOrRecreate"]), FAULTS)
-def test_pods_get_what_is_best_and_enough_of_them_run(
+def test_vpa_applies_its_recommendation_and_keeps_enough_pods_ready(
     replicas: int, mode: str, faults: Faults
 ) -> None:
     world = world_of(replicas, mode)
@@ -105,6 +109,6 @@ def test_pods_get_what_is_best_and_enough_of_them_run(
     world.settle()
     assert world.round() == 0
     found = world.all(Pod)
-    assert [pod.spec.containers[0].resources.requests for pod in found] == [BEST] * replicas
+    assert [pod.spec.containers[0].resources.requests for pod in found] == [RECOMMENDED] * replicas
     is_in_place = mode == "InPlaceOrRecreate"
     assert ({pod.metadata.uid for pod in found} == before) == is_in_place
