@@ -48,24 +48,27 @@ RECEIVED, STARTED, COMPLETE, PANIC = STAGES = (
 
 @dataclass(frozen=True, slots=True)
 class Detail:
-    """How much is written down of a request."""
+    """The audit level and omissions that apply to a request."""
 
     level: int
-    """A place in LEVELS."""
+    """Index into LEVELS."""
     omitted_stages: frozenset[str]
     omits_managed_fields: bool
 
 
 @dataclass(frozen=True, slots=True)
 class GroupResources:
-    """Resources of a group: `pods`, `pods/log`, `pods/*`, `*/scale`, `*`; all without any."""
+    """Resource patterns in a group: `pods`, `pods/log`, `pods/*`, `*/scale`, `*`.
+
+    Empty means all.
+    """
 
     group: str
     resources: Sequence[str]
     names: Sequence[str]
 
     def cover(self, access: Access) -> bool:
-        """Return whether an access is to one of them."""
+        """Return whether the access matches one of these resources."""
         if self.group not in (access.group, "*"):
             return False
         if not self.resources:
@@ -80,7 +83,7 @@ class GroupResources:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """What requests it is about, and what is written down of them. An empty list is no limit."""
+    """An audit policy rule: the requests it matches and their level. An empty list matches all."""
 
     detail: Detail
     users: Sequence[str]
@@ -91,7 +94,7 @@ class Rule:
     paths: Sequence[str]
 
     def covers(self, user: Requester, access: Access) -> bool:
-        """Return whether a request is one of those."""
+        """Return whether the rule matches a request."""
         if self.users and user.name not in self.users:
             return False
         if self.groups and not any(group in self.groups for group in user.groups):
@@ -109,10 +112,10 @@ class Rule:
 
 
 class Policy:
-    """The rules, in order."""
+    """The ordered rules of an audit policy."""
 
     def __init__(self, tree: Json) -> None:
-        """Take a Policy that has been validated."""
+        """`tree` must be a validated Policy."""
         omitted = trees.items(tree, "omitStages")
         omits_managed_fields = tree.get("omitManagedFields") is True
         self._default = Detail(0, frozenset(omitted), omits_managed_fields)
@@ -121,7 +124,7 @@ class Policy:
         ]
 
     def detail(self, user: Requester, access: Access) -> Detail:
-        """Return how much is to be written down of a request."""
+        """Return the audit level and omissions for a request."""
         for rule in self._rules:
             if rule.covers(user, access):
                 return rule.detail
@@ -129,7 +132,7 @@ class Policy:
 
 
 def check(tree: Json) -> Iterator[Cause]:
-    """Yield what is wrong with a Policy."""
+    """Validate an audit Policy."""
     yield from _stage_causes(tree, "omitStages")
     if not trees.items(tree, "rules"):
         yield checks.required("rules", "loaded illegal policy with 0 rules")

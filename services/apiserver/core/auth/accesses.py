@@ -15,7 +15,7 @@ from .. import trees
 from .grants import Access
 
 SELECTING = frozenset({"list", "watch", "deletecollection"})
-"""Verbs whose selectors count."""
+"""Verbs whose selectors are part of the authorization attributes."""
 _NAME = "metadata.name"
 _IGNORED = "spec.resourceAttributes.{} ignored due to parse error"
 
@@ -29,7 +29,7 @@ def access_to(
     name: str = "",
     subresource: str = "",
 ) -> Access:
-    """Return what a request is about; a namespace is in itself."""
+    """Build the attributes of a resource request. A Namespace counts as being in itself."""
     if resource == "namespaces" and not group:
         namespace = name
     return Access(
@@ -44,7 +44,7 @@ def access_to(
 
 
 def reviewed(wanted: Json) -> tuple[Access, list[str]]:
-    """Return what the resourceAttributes of a review ask for, and what of them is no use."""
+    """Parse an access review's resourceAttributes. Also return errors for ignored selectors."""
     faults: list[str] = []
     access = Access(
         verb=trees.text(wanted, "verb"),
@@ -83,12 +83,12 @@ def _term(requirement: Json) -> Term:
 
 @lru_cache(maxsize=1_000)
 def selecting(access: Access, label_selector: str, field_selector: str) -> Access:
-    """Return an access to what is selected; what cannot be read selects everything."""
+    """Add a request's selectors to an access. An unparsable selector selects everything."""
     by_labels, by_fields = access.labels, access.fields
     try:
         by_labels = labels.parse(label_selector)
         by_fields = fields.parse(field_selector)
-    except BadRequest:  # the operation itself says so
+    except BadRequest:  # the request handler reports the error
         pass
     name = access.name or by_fields.required(_NAME) or ""
     return replace(access, labels=by_labels, fields=by_fields, name=name)

@@ -13,7 +13,7 @@ from .. import trees
 PREFIX = "kube-api-access-"
 MOUNT_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 TOKEN_LIFETIME_S = 3607
-"""Not quite an hour: Kubernetes knows by it who did not choose a lifetime."""
+"""Just over an hour: Kubernetes uses this value to recognize a defaulted lifetime."""
 MODE = 0o644
 _LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 _SUFFIX_LENGTH = 5
@@ -21,7 +21,7 @@ _SUFFIXES_MAX = 256
 
 
 def complete(pod: Json, account: Json) -> None:
-    """Give a new pod, in place, what comes with its service account."""
+    """Add the ServiceAccount's token volume and imagePullSecrets to a new pod, in place."""
     spec = trees.ensure(pod, "spec")
     if _mounts_token(spec, account):
         _mount_token(spec, trees.text(account, "metadata.uid"))
@@ -56,9 +56,9 @@ def _mount_token(spec: Json, uid: str) -> None:
 
 @lru_cache(maxsize=_SUFFIXES_MAX)
 def _suffix(uid: str) -> str:
-    """Return the volume's suffix: the same for every pod of an account.
+    """Return the volume name suffix, which is the same for every pod of a ServiceAccount.
 
-    Equal pods then stay equal, so that what is known to be valid need not be judged again.
+    Identical pods thus stay identical, so cached validation results can be reused.
     """
     digest = hashlib.sha256(uid.encode()).digest()[:_SUFFIX_LENGTH]
     return "".join(_LETTERS[byte % len(_LETTERS)] for byte in digest)

@@ -48,29 +48,29 @@ class Condition(Protocol):
     """A compiled expression over a SubjectAccessReviewSpec."""
 
     def value(self, variable: Json) -> Any:
-        """Return what it comes to. Raises ValueError."""
+        """Evaluate the expression. Raises ValueError."""
         ...
 
 
 Compile = Callable[[str], Condition]
-"""Raises ValueError."""
+"""Compiles a match condition. Raises ValueError."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Webhook:
-    """How one webhook is asked."""
+    """The settings of one authorization webhook."""
 
     file: Path
-    """Where it is, and who we are to it, in the form of a kubeconfig."""
+    """The kubeconfig with the webhook's address and our client credentials."""
     version: str
-    """Of the SubjectAccessReview that it is sent."""
+    """The SubjectAccessReview version to send."""
     allowed_s: float
-    """How long what it allows is remembered; 0: not at all."""
+    """How long allow decisions are cached; 0 disables caching."""
     refused_s: float
     timeout_s: float = _TIMEOUT_MAX_S
     denies_on_failure: bool = False
     conditions: tuple[Condition, ...] = ()
-    """Only what meets all of them is its concern."""
+    """Only requests that meet all match conditions are sent to the webhook."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +83,7 @@ class Mode:
 
 
 def read(tree: Json, compile_: Compile) -> tuple[list[Mode], list[Cause]]:
-    """Return the authorizers of a configuration, and what is wrong with it."""
+    """Parse a configuration into its authorizers and validation errors."""
     modes: list[Mode] = []
     causes: list[Cause] = []
     if not trees.items(tree, "authorizers"):
@@ -168,7 +168,7 @@ def _duration_s(path: str, given: str, causes: list[Cause]) -> float:
 def _kept_s(
     path: str, given: Json, field: str, default: str, switch: str, causes: list[Cause]
 ) -> float:
-    """Return how long answers of a kind are remembered."""
+    """Parse a cache TTL; 0 if caching is switched off."""
     kept_s = _duration_s(f"{path}.{field}", trees.text(given, field) or default, causes)
     if kept_s < 0:
         causes.append(checks.invalid(f"{path}.{field}", given[field], "must be > 0s"))
@@ -188,7 +188,7 @@ def _file(path: str, connection: Json, causes: list[Cause]) -> str:
     kind, file = trees.text(connection, "type"), trees.text(connection, "kubeConfigFile")
     if not kind:
         causes.append(checks.required(f"{path}.type"))
-    elif kind != _FILE:  # this server is never one of the cluster's pods
+    elif kind != _FILE:  # InClusterConfig is unsupported: this server never runs as a pod
         causes.append(checks.not_supported(f"{path}.type", kind, (_FILE,)))
     elif not file:
         causes.append(checks.required(f"{path}.kubeConfigFile"))

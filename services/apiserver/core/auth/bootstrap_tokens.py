@@ -29,20 +29,20 @@ _EXTRA_GROUP: Final = re.compile(r"system:bootstrappers:[a-z0-9:-]{0,255}[a-z0-9
 
 @dataclass(frozen=True, slots=True)
 class Bootstrapper:
-    """Whom such a token names."""
+    """The user that a bootstrap token authenticates as."""
 
     name: str
     groups: tuple[str, ...]
 
 
 def secret_of(token: str) -> str:
-    """Return the name of the Secret that a token refers to; "" if it is no such token."""
+    """Return the name of a bootstrap token's Secret, or "" if the token is malformed."""
     found = _TOKEN.fullmatch(token)
     return NAME_PREFIX + found[1] if found else ""
 
 
 def judge(token: str, secret: Json, now: datetime) -> Bootstrapper | str:
-    """Return whose token this is by its Secret, or why the Secret does not vouch for it."""
+    """Verify a token against its Secret. Return the user, or the reason for rejection."""
     id_, _, private = token.partition(".")
     data = trees.members(secret, "data")
     if trees.text(secret, "metadata.deletionTimestamp"):

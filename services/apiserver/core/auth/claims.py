@@ -16,7 +16,7 @@ _FACTS = "authentication.kubernetes.io/"
 
 @dataclass(frozen=True, slots=True)
 class Ref:
-    """An object by its name, and which of that name."""
+    """The name and UID of an object."""
 
     name: str
     uid: str
@@ -37,16 +37,16 @@ class Claims:
     node: Ref | None = None
     secret: Ref | None = None
     warn_after_s: int = 0
-    """When its owner should have read a newer one; 0: never, it just ends."""
+    """When the client should have reloaded the token; 0 if the token simply expires."""
 
     @property
     def subject(self) -> str:
-        """The account's name as a user."""
+        """The ServiceAccount's username."""
         return service_accounts.user_of(self.namespace, self.account.name)
 
     @property
     def extra(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
-        """Further facts about the user that the token names."""
+        """The user's `extra` attributes: credential ID, node and pod."""
         facts = [("credential-id", f"JTI={self.id}")] if self.id else []
         for kind, ref in (("node", self.node), ("pod", self.pod)):
             if ref is not None:
@@ -55,7 +55,7 @@ class Claims:
 
 
 def written(claims: Claims) -> Json:
-    """Return claims as a token carries them."""
+    """Serialize claims to a JWT payload."""
     private: Json = {"namespace": claims.namespace}
     refs = {
         "node": claims.node,
@@ -79,7 +79,7 @@ def written(claims: Claims) -> Json:
 
 
 def read(payload: Mapping[str, Any]) -> Claims:
-    """Return the claims of a token of ours. Raises ValueError for what we would never write."""
+    """Parse a ServiceAccount token's payload. Raises ValueError if it is malformed."""
     try:
         private = payload[PRIVATE]
         claims = Claims(

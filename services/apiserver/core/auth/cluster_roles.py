@@ -1,8 +1,7 @@
 """The default ClusterRoles, except the controllers', in the format of `default_roles.py`.
 
-Differs: what is built in here and an extension there, metrics and vertical autoscalers, is in them;
-the controllers' program calls in the name of its loops' service accounts.
-
+Differs: the roles include metrics and VPAs, which are built in here and add-ons upstream; the
+controller manager impersonates its controllers' ServiceAccounts.
 Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy/policy.go.
 """
 

@@ -1,10 +1,10 @@
 """The default RBAC roles and bindings (bootstrap policy), and their reconciliation at startup.
 
-Roles are written as a line with the name, then one for each rule: verbs, API groups (`core` has no
-name), resources and, if only some are meant, their names; or verbs and URLs. `read` is get, list
-and watch; `write` is all that changes something. A line that begins further to the right continues
-the one before. Behind the name of a role, `> x` makes it a part of the aggregated role x, and `< x`
-makes it the role that such parts are gathered in.
+A role is written as a line with its name, then one line per rule: verbs, API groups (`core` is the
+empty group), resources and optional resourceNames; or verbs and URLs. `read` stands for get, list
+and watch; `write` for all mutating verbs. A more deeply indented line continues the previous one.
+After a role's name, `> x` aggregates the role into role x, and `< x` makes it the role that
+collects such rules.
 
 Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy and
 staging/src/k8s.io/component-helpers/auth/rbac/reconciliation.
@@ -27,13 +27,13 @@ _PART_OF: Final = f"{GROUP}/aggregate-to-"
 _READ: Final = ("get", "list", "watch")
 _WRITE: Final = ("create", "delete", "deletecollection", "patch", "update")
 _AGGREGATED: Final = ("view", "edit", "admin")
-"""Each is part of the next."""
+"""Each role aggregates into the next."""
 _SYSTEM: Final = "kube-system"
 _LOOP: Final = "system:controller:"
 
 _TO_USERS: Final = {
     "system:pybernetes-gateway": ("system:kube-proxy",),  # not the proxies of joined machines
-    "system:auth-delegator": ("system:kube-proxy",),  # Differs: its metrics are not for everybody
+    "system:auth-delegator": ("system:kube-proxy",),  # Differs: its metrics need authorization
     "system:kube-controller-manager": ("system:kube-controller-manager",),
     "system:kube-scheduler": ("system:kube-scheduler",),
     "system:node-proxier": ("system:kube-proxy",),
@@ -49,14 +49,14 @@ _TO_GROUPS: Final = {
 }
 _TO_ACCOUNTS: Final = {"system:kube-dns": ("kube-dns",)}
 _UNUSED: Final = "system:node"
-"""Bound to nobody: what nodes may do depends on their pods."""
+"""Bound without subjects: the Node authorizer grants access based on a node's pods."""
 _READER: Final = "extension-apiserver-authentication-reader"
 _LOCKING: Final = "system::leader-locking-"
 
 
 @dataclass(frozen=True, slots=True)
 class DefaultObject:
-    """An object that every cluster has."""
+    """A default RBAC role or binding."""
 
     plural: str
     tree: Json
@@ -94,7 +94,7 @@ def wanted() -> Iterator[DefaultObject]:
 
 
 def node_rules() -> list[Json]:
-    """Return the rules of the role that says what all nodes may do alike."""
+    """Return the rules of the system:node role, which apply to all nodes."""
     from .cluster_roles import CLUSTER_ROLES
 
     rules: list[Json] = next(
@@ -104,7 +104,7 @@ def node_rules() -> list[Json]:
 
 
 def roles_of(text: str) -> Iterator[Json]:
-    """Yield the roles that a text describes."""
+    """Parse roles from the text format described above."""
     role: Json = {}
     for line in text.replace("\n      ", "").splitlines():
         if line.startswith("  "):
@@ -117,9 +117,9 @@ def roles_of(text: str) -> Iterator[Json]:
 
 
 def mended(found: Json, wanted: Json) -> Json | None:
-    """Return a default object as it should be, with what was added to it; None if it is.
+    """Reconcile a default object, keeping user additions. Return None if it is up to date.
 
-    An annotation of it can say that it is to be left alone. One without a uid replaces it.
+    The autoupdate annotation can opt it out. A result without a uid must replace the stored object.
     """
     metadata, expected = found["metadata"], wanted["metadata"]
     if (metadata.get("annotations") or {}).get(AUTOUPDATE) == "false":
@@ -141,14 +141,14 @@ def mended(found: Json, wanted: Json) -> Json | None:
 
 
 def _let_patch(role: Json) -> None:
-    """Differs: our loops patch what Kubernetes' replace."""
+    """Differs: add `patch` to `update` rules, as our controllers patch where upstream's update."""
     for rule in role["rules"]:
         if "update" in rule["verbs"] and "patch" not in rule["verbs"]:
             rule["verbs"] = sorted([*rule["verbs"], "patch"])
 
 
 def _aggregate(roles: list[Json]) -> None:
-    """Give aggregated roles their rules at once, as the control loop would."""
+    """Fill in the rules of aggregated roles up front, as the aggregation controller would."""
     by_name = {trees.name_of(role): role for role in roles}
     for name in _AGGREGATED:
         role = by_name[name]
@@ -211,7 +211,7 @@ def _rule(words: list[str]) -> Json:
 
 
 def _local_binding(role: str, namespace: str) -> Json:
-    """Return the binding of a role in a namespace."""
+    """Return the RoleBinding for a namespaced default Role."""
     name, subjects = role, [_account(role.removeprefix(_LOOP))]
     if role == _READER:
         name = f"system::{role}"

@@ -12,7 +12,7 @@ from .grants import ALL, Grant, PathGrant, ResourceGrant, path_covers
 
 
 def uncovered(have: Iterable[Grant], wanted: Iterable[Grant]) -> Iterator[Grant]:
-    """Yield what is wanted and not held, each grant of one verb on one thing."""
+    """Yield the wanted permissions that are not held, each as one verb on one resource or path."""
     have = list(have)
     for grant in wanted:
         for part in _parts(grant):
@@ -21,7 +21,7 @@ def uncovered(have: Iterable[Grant], wanted: Iterable[Grant]) -> Iterator[Grant]
 
 
 def refusal(name: str, groups: Sequence[str], missing: Iterable[Grant]) -> str:
-    """Return what Kubernetes says to a user who gives away what they do not have."""
+    """Return Kubernetes' error message for an RBAC escalation attempt."""
     texts = "\n".join(sorted({_text(grant) for grant in _joined(missing)}))
     return (
         f"user {_quoted(name)} (groups={_listed(groups)}) is attempting to grant RBAC permissions "
@@ -42,7 +42,7 @@ def _parts(grant: Grant) -> Iterator[Grant]:
 
 
 def _covers(held: Grant, part: Grant) -> bool:
-    """Return whether a grant covers one of one verb on one thing."""
+    """Return whether a held grant covers a single-verb, single-target grant."""
     if part.verbs[0] not in held.verbs and ALL not in held.verbs:
         return False
     if isinstance(part, PathGrant):
@@ -63,7 +63,7 @@ def _covers(held: Grant, part: Grant) -> bool:
 
 
 def _joined(parts: Iterable[Grant]) -> Iterator[Grant]:
-    """Yield the same with the verbs on each thing together."""
+    """Merge the verbs of grants on the same resource."""
     verbs: dict[tuple[Sequence[str], ...], list[str]] = {}
     for part in parts:
         if isinstance(part, PathGrant):

@@ -16,7 +16,7 @@ ALL = "*"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Access:
-    """What somebody wants to do: to a resource, or (with a path) to something else."""
+    """Authorization attributes: a verb on a resource, or on a non-resource URL if `path` is set."""
 
     verb: str
     group: str = ""
@@ -28,22 +28,22 @@ class Access:
     version: str = ""
     labels: Selector = labels.EVERYTHING
     fields: FieldSelector = fields.EVERYTHING
-    """What the objects of a list, a watch or a deletion have in common."""
+    """The selectors of a list, watch or deletecollection request."""
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """An opinion, and why."""
+    """An authorization decision and its reason."""
 
     allowed: bool
     reason: str = ""
     denied: bool = False
-    """Nobody else is asked. Neither allowed nor denied: others should say."""
+    """An explicit deny, which ends the chain. Neither allowed nor denied means no opinion."""
 
 
 @dataclass(frozen=True, slots=True)
 class ResourceGrant:
-    """Verbs on resources of groups; of some names only, if there are any."""
+    """Verbs on resources of API groups, limited to `names` if it is not empty."""
 
     verbs: Sequence[str]
     groups: Sequence[str]
@@ -51,7 +51,6 @@ class ResourceGrant:
     names: Sequence[str] = ()
 
     def covers(self, access: Access) -> bool:
-        """Return whether an access is among what is granted."""
         if access.path or not _holds(self.verbs, access.verb):
             return False
         if not _holds(self.groups, access.group):
@@ -68,13 +67,12 @@ class ResourceGrant:
 
 @dataclass(frozen=True, slots=True)
 class PathGrant:
-    """Verbs on paths; a `*` at the end of a path stands for anything."""
+    """Verbs on non-resource URLs; a trailing `*` is a wildcard."""
 
     verbs: Sequence[str]
     paths: Sequence[str]
 
     def covers(self, access: Access) -> bool:
-        """Return whether an access is among what is granted."""
         if not access.path or not _holds(self.verbs, access.verb):
             return False
         return any(path_covers(path, access.path) for path in self.paths)
@@ -94,7 +92,7 @@ def path_covers(granted: str, wanted: str) -> bool:
 
 
 def of_rules(rules: Iterable[Json]) -> Iterator[Grant]:
-    """Yield what the rules of a role grant."""
+    """Convert RBAC PolicyRules to grants."""
     for rule in rules:
         verbs = tuple(rule.get("verbs") or ())
         if resources := rule.get("resources"):
@@ -105,7 +103,7 @@ def of_rules(rules: Iterable[Json]) -> Iterator[Grant]:
 
 
 def rule(grant: Grant) -> Json:
-    """Return a grant as a rule of a role."""
+    """Convert a grant to an RBAC PolicyRule."""
     if isinstance(grant, PathGrant):
         return {"verbs": list(grant.verbs), "nonResourceURLs": list(grant.paths)}
     return {

@@ -1,8 +1,7 @@
 """The permissions that impersonation requires: several modes, of which one must pass. Pure.
 
-A right of the newer kinds counts for some requests only, such as `impersonate-on:user-info:list`;
-the oldest, `impersonate`, counts for all.
-
+Constrained impersonation permissions, such as `impersonate-on:user-info:list`, apply only to some
+requests; the legacy `impersonate` verb applies to all.
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation/mode.go.
 """
 
@@ -21,16 +20,16 @@ AUTHENTICATION: Final = "authentication.k8s.io"
 NODE_PREFIX: Final = "system:node:"
 NODES, MASTERS = "system:nodes", "system:masters"
 NODE_NAME: Final = "authentication.kubernetes.io/node-name"
-"""What the token of a pod says of its node."""
+"""The user extra key with the node name of a pod-bound token."""
 MANY: Final = 4
-"""From so many names on a right to all of them is looked for first."""
+"""With this many names or more, a wildcard permission is checked first."""
 
 Extra = Sequence[tuple[str, Sequence[str]]]
 
 
 @dataclass(frozen=True, slots=True)
 class ImpersonatedUser:
-    """Who somebody wants to be."""
+    """The identity that a client requests to impersonate."""
 
     name: str
     uid: str = ""
@@ -39,35 +38,35 @@ class ImpersonatedUser:
 
     @property
     def is_name_only(self) -> bool:
-        """Whether everything else follows from the name."""
+        """Whether only the username is set, without UID, groups or extra."""
         return not (self.uid or self.groups or self.extra)
 
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """Rights that are needed together, unless there is one for all of them."""
+    """Permissions that are all required, unless the wildcard permission `instead` is held."""
 
     accesses: Sequence[Access]
     instead: Access | None = None
     refusal: str = ""
-    """Why no right suffices; the first access is what it is about."""
+    """If set, the request is always denied with this reason, reported for the first access."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mode:
-    """One way to be somebody else."""
+    """One impersonation mode and the permissions that it requires."""
 
     constraint: str
-    """What the audit log calls it; empty for the oldest."""
+    """The impersonationConstraint in the audit log; empty for legacy impersonation."""
     needs: Sequence[Need]
     groups: Sequence[str]
-    """Those that the name brings, if none are named."""
+    """The requested groups, or else those implied by the username."""
 
 
 def modes(
     asker: str, asker_extra: Extra, wanted: ImpersonatedUser, access: Access
 ) -> Iterator[Mode]:
-    """Yield the ways in which a user may become another for a request, in order."""
+    """Yield the impersonation modes that could allow a request, in the order to try them."""
     node, account = node_of(wanted.name), account_of(wanted.name)
     if wanted.is_name_only and node:
         if account_of(asker) and dict(asker_extra).get(NODE_NAME) in ((node,), [node]):
@@ -81,7 +80,7 @@ def modes(
 
 
 def node_of(user: str) -> str:
-    """Return the node whose agent a user is; "" for others."""
+    """Return the node name of a `system:node:` user, or "" for other users."""
     name = user.removeprefix(NODE_PREFIX)
     is_node = name != user and not list(names.dns1123_subdomain(name))
     return name if is_node else ""
@@ -103,7 +102,10 @@ def _implied(wanted: ImpersonatedUser, *, is_constrained: bool) -> Sequence[str]
 
 
 def _needs(verb: str, group: str, wanted: ImpersonatedUser, node: str = "") -> Iterator[Need]:
-    """Yield what is needed for each thing about somebody. `group` is that of users and groups."""
+    """Yield the permissions required per user attribute.
+
+    `group` is the API group of the `users` and `groups` resources.
+    """
     account = account_of(wanted.name)
     if node:
         yield Need([Access(verb=verb, group=group, resource="nodes", name=node)])

@@ -55,24 +55,24 @@ class Expression(Protocol):
     """A compiled CEL expression."""
 
     def mentions(self, variable: str, field: str) -> bool:
-        """Return whether it selects a field of a variable."""
+        """Return whether the expression selects a field of a variable."""
         ...
 
     def value(self, variable: Json) -> Any:
-        """Return what it comes to, as JSON. Raises ValueError."""
+        """Evaluate the expression to a JSON value. Raises ValueError."""
         ...
 
 
 Compile = Callable[[str, str, bool], Expression]
-"""Compiles an expression over a variable, `claims` or `user`, that has to be a condition or not.
+"""Compiles an expression, given its variable (`claims` or `user`) and whether it must be boolean.
 
-Raises ValueError, saying what is wrong.
+Raises ValueError with the compile error.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Mapping:
-    """Where a fact about a user is found: in a claim, or by an expression."""
+    """Maps a claim, or the result of an expression, to a user attribute."""
 
     claim: str = ""
     prefix: str = ""
@@ -81,7 +81,7 @@ class Mapping:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A condition that tokens or users must fulfil."""
+    """A claim or user validation rule."""
 
     text: str
     expression: Expression
@@ -90,7 +90,7 @@ class Rule:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Issuer:
-    """Who issues tokens, and how users are read from them."""
+    """A JWT issuer, with its claim mappings and validation rules."""
 
     url: str
     audiences: tuple[str, ...]
@@ -104,19 +104,19 @@ class Issuer:
     user_rules: Sequence[Rule] = ()
     discovery_url: str = ""
     authority: str = ""
-    """Of the issuer's server, PEM; empty: those that the machine trusts."""
+    """The PEM CA bundle for the issuer's server; if empty, the system trust store is used."""
     algorithms: tuple[str, ...] = ("RS256",)
 
 
 class _Reading:
-    """Reads one issuer, and collects what is wrong."""
+    """Parses an issuer's settings and collects validation errors."""
 
     def __init__(self, compile_: Compile) -> None:
         self._compile = compile_
         self.causes: list[Cause] = []
 
     def expression(self, path: str, text: str, variable: str, *, decides: bool) -> Any:
-        """Return a compiled expression, None if it is wrong."""
+        """Compile an expression, or record the error and return None."""
         try:
             return self._compile(text, variable, decides)
         except ValueError as error:
@@ -202,9 +202,9 @@ class _Reading:
 def read(
     tree: Json, compile_: Compile, own_issuers: Sequence[str]
 ) -> tuple[list[Issuer], list[Cause]]:
-    """Return the issuers of an AuthenticationConfiguration, and all that is wrong with it.
+    """Parse an AuthenticationConfiguration into its issuers and validation errors.
 
-    `own_issuers` are names under which nobody else may issue tokens.
+    `own_issuers` are our ServiceAccount issuer URLs, which JWT authenticators must not use.
     """
     reading = _Reading(compile_)
     issuers: list[Issuer] = []
@@ -265,7 +265,7 @@ def _issuer(tree: Json, path: str, reading: _Reading, own_issuers: Sequence[str]
 def _check_email(
     username: Mapping, maps: Json, others: Sequence[Expression | None], at: str, reading: _Reading
 ) -> None:
-    """Whoever names users by e-mail must look whether the address is theirs."""
+    """Require `claims.email_verified` to be checked if the username uses `claims.email`."""
     named = username.expression
     if named is None or not named.mentions("claims", "email"):
         return

@@ -16,7 +16,7 @@ CREDENTIAL: Final = "authentication.kubernetes.io/credential-id"
 
 @dataclass(frozen=True, slots=True)
 class JwtUser:
-    """Whom a token names."""
+    """The user that a JWT authenticates as."""
 
     name: str
     uid: str
@@ -25,7 +25,7 @@ class JwtUser:
 
 
 def user_of(issuer: Issuer, claims: Json) -> JwtUser:
-    """Return whom a token names. Raises ValueError, saying why it is not good enough."""
+    """Map claims to a user. Raises ValueError if a mapping or validation rule fails."""
     user = JwtUser(
         _username(issuer, claims),
         _uid(issuer, claims),
@@ -148,7 +148,7 @@ def _text(claims: Json, claim: str, what: str) -> str:
 
 
 def _texts(found: Any, what: str) -> tuple[str, ...]:
-    """Return the strings that are not empty: one, or those of a list."""
+    """Convert a string or list of strings to a tuple, dropping empty strings."""
     listed = [found] if isinstance(found, str) else found
     if not isinstance(listed, list) or not all(isinstance(each, str) for each in listed):
         raise ValueError(

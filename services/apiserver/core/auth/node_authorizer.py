@@ -1,7 +1,7 @@
 """Node authorizer rules: a node's access to its own objects and to those its pods reference.
 
-Source: Kubernetes plugin/pkg/auth/authorizer/node/node_authorizer.go. Differs: a node may follow
-the volumes whose directories it has, and give up their finalizer.
+Source: Kubernetes plugin/pkg/auth/authorizer/node/node_authorizer.go. Differs: a node may watch the
+local PVs whose directories it hosts, and remove their finalizer.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -20,7 +20,7 @@ _OWN = ("get", "create", "update", "patch", "delete")
 
 
 def judge(node: str, access: Access, graph: NodeGraph, rules: Sequence[Grant]) -> Verdict:
-    """Return whether a node may do something; `rules` are for what is the same for every node."""
+    """Authorize a node's request; `rules` are the static rules that apply to every node."""
     rule = _RULES.get((access.group, access.resource)) if not access.path else None
     if rule is not None:
         refusal = rule(node, access, graph)
@@ -161,4 +161,4 @@ _RULES: Mapping[tuple[str, str], Callable[[str, Access, NodeGraph], str | None]]
     ("storage.k8s.io", "csinodes"): _csi_node,
     ("coordination.k8s.io", "leases"): _lease,
 }
-"""Each returns why not, or None."""
+"""Each rule returns the reason for denial, or None to allow."""
