@@ -54,7 +54,7 @@ class DefaultRoles:
         self._ownership = Ownership(clock)
         self._entries: dict[tuple[str, ...], list[Json]] = {}
         """The managedFields of objects with the same fields."""
-        self._wanted = tuple(default_roles.wanted())
+        self._wanted = tuple(default_roles.default_objects())
 
     async def make(self) -> None:
         """Make those that are missing; return once they are in force."""
@@ -75,7 +75,7 @@ class DefaultRoles:
             found = self._found(each)
             if found is None:
                 continue
-            mended = default_roles.mended(found.tree(), each.tree)
+            mended = default_roles.reconciled(found.tree(), each.tree)
             if mended is None:
                 continue
             served, namespace, name = self._place(each)

@@ -153,7 +153,7 @@ class PodSecurity:
         )
         existing, checked = judge.ExistingPodsCheck(namespace, policy.enforce), 0
         for pod in pods[:CHECKED_MAX]:
-            existing.see(pod)
+            existing.check(pod)
             checked += 1
             if checked % CHECK_BATCH_SIZE == 0:
                 await asyncio.sleep(0)

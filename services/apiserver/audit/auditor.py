@@ -76,14 +76,16 @@ class Auditor:
         """Record the body of an authorized gRPC call."""
         event = CURRENT.get()
         if event is not None and body and (not is_patch or event.level >= REQUEST):
-            event.sent(value_of(body, ""))
+            event.record_request(value_of(body, ""))
 
     def record_rpc_response(self, code: int, body: bytes) -> None:
         """Record the response to a gRPC call."""
         event = CURRENT.get()
         if event is not None:
             records_body = body and event.level >= RESPONSE
-            event.answered(code, value_of(body, "", is_response=True) if records_body else None)
+            event.record_response(
+                code, value_of(body, "", is_response=True) if records_body else None
+            )
 
     def authorized(self, reason: str, *, is_allowed: bool) -> None:
         """Record the authorization decision and its reason."""
@@ -101,7 +103,7 @@ class Auditor:
         """Record a request that failed authentication."""
         event = self._event(info, None, access, version)
         if event is not None:
-            event.answered(401, why=why)
+            event.record_response(401, message=why)
             self._write(event, STARTED)
 
     def answered(self, response: Answer, notes: RequestNotes | None) -> None:
@@ -113,17 +115,17 @@ class Auditor:
             event.annotations.update(notes.annotations)
         if isinstance(response, Response):
             records_body = event.level >= RESPONSE or response.status >= 400
-            event.answered(response.status, _tree(response) if records_body else None)
+            event.record_response(response.status, _tree(response) if records_body else None)
             return
-        event.answered(101 if isinstance(response, Upgrade) else 200)
+        event.record_response(101 if isinstance(response, Upgrade) else 200)
         self.started()
 
     def end(self) -> None:
         """Write the ResponseComplete event."""
         event = CURRENT.get()
         if event is not None:
-            if not event.is_answered:
-                event.answered(200, why="Connection closed early")
+            if not event.has_response:
+                event.record_response(200, message="Connection closed early")
             self._write(event, COMPLETE)
             CURRENT.set(None)
 
@@ -160,7 +162,7 @@ def _recording_reader(request: Request, event: Event) -> Callable[[], Awaitable[
     async def read_and_record() -> bytes:
         body = await read()
         if body and (request.method != "PATCH" or event.level >= REQUEST):
-            event.sent(value_of(body, body_type(request.header("content-type"))))
+            event.record_request(value_of(body, body_type(request.header("content-type"))))
         return body
 
     return read_and_record

@@ -31,7 +31,7 @@ class BootstrapTokens:
             found = await self._objects.find("secrets", bootstrap_tokens.NAMESPACE, name)
         except NotFound:
             return None
-        judged = bootstrap_tokens.judge(token, found.tree(), self._clock.now())
+        judged = bootstrap_tokens.verify(token, found.tree(), self._clock.now())
         if isinstance(judged, str):
             log.info("bootstrap token refused", secret=name, why=judged)
             return None

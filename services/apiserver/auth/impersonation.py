@@ -14,7 +14,7 @@ from pybernetes.machinery.service_accounts import account_of
 from pybernetes.transport.http.request import Headers
 
 from ..core.auth.grants import Access
-from ..core.auth.impersonation import ImpersonatedUser, Mode, Need, modes
+from ..core.auth.impersonation import ImpersonatedUser, Mode, Requirement, modes
 from .authn import ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED, User, service_account_groups
 from .authz import Authorizers, denied
 
@@ -94,7 +94,7 @@ async def _refused(user: User, mode: Mode, authorizers: Authorizers) -> Forbidde
     return None
 
 
-async def _unmet(user: User, need: Need, authorizers: Authorizers) -> Forbidden | None:
+async def _unmet(user: User, need: Requirement, authorizers: Authorizers) -> Forbidden | None:
     if need.refusal:
         return denied(user, need.accesses[0], need.refusal)
     if need.instead is not None and (await authorizers.judge(user, need.instead)).allowed:

@@ -60,9 +60,9 @@ class Nodes:
             return _NONE
         if not node:
             return Verdict(False, f'unknown node for user "{user.name}"')
-        verdict = node_authorizer.judge(node, access, self._current(), self._rules)
+        verdict = node_authorizer.authorize(node, access, self._current(), self._rules)
         if not verdict.allowed and await refreshed(self._caches):
-            verdict = node_authorizer.judge(node, access, self._current(), self._rules)
+            verdict = node_authorizer.authorize(node, access, self._current(), self._rules)
         return verdict
 
     def held(self, user: Requester, namespace: str) -> Permissions:

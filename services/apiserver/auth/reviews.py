@@ -13,7 +13,7 @@ from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
 from ..core.auth import review_rules
-from ..core.auth.accesses import reviewed
+from ..core.auth.accesses import from_resource_attributes
 from ..core.auth.grants import Access, Grant, PathGrant, ResourceGrant
 from ..core.writing import meta
 from .authn import Authenticators, User
@@ -147,7 +147,7 @@ def _access(review: Json) -> tuple[Access, list[str]]:
     if path is not None:
         # Without a path nothing is asked for that anybody could be granted.
         return Access(verb=trees.text(path, "verb"), path=trees.text(path, "path") or " "), []
-    return reviewed(trees.members(review, "spec.resourceAttributes"))
+    return from_resource_attributes(trees.members(review, "spec.resourceAttributes"))
 
 
 def _check(resource: Resource, causes: Iterable[Cause]) -> None:

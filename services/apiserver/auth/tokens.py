@@ -110,7 +110,7 @@ class TokenRequests:
             **bound,
         )
         status = {
-            "token": self._signer.sign(tokens.written(claims)),
+            "token": self._signer.sign(tokens.to_payload(claims)),
             "expirationTimestamp": _time(ends_s),
         }
         metadata = {

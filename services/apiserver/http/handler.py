@@ -29,7 +29,7 @@ from ..auth.authn import User
 from ..auth.authz import Authorizers
 from ..auth.callers import Callers
 from ..auth.filters import Filters
-from ..core.auth.accesses import SELECTING, access_to, selecting
+from ..core.auth.accesses import SELECTOR_VERBS, access_to, with_selectors
 from ..core.auth.grants import Access
 from ..core.custom.kind import CustomResource
 from ..core.tables.table import check_include
@@ -176,10 +176,10 @@ class Handler:
         if verb != "watch" and path.subresource not in STREAMED:
             _check_timeout(request.query)
         access = route.access
-        if verb in SELECTING:
+        if verb in SELECTOR_VERBS:
             wanted = request_options.selectors(request.query)
             if wanted.labels or wanted.fields:
-                access = selecting(access, wanted.labels, wanted.fields)
+                access = with_selectors(access, wanted.labels, wanted.fields)
         await self._filters.authorize(user, access)
         if path.group in REPLACED:
             with suppress(Unavailable):  # until theirs is, ours answers

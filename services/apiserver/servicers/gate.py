@@ -24,7 +24,7 @@ from ..auth.authz import Authorizers
 from ..auth.callers import Callers
 from ..auth.filters import Filters
 from ..core.audit.event import Event, RequestInfo
-from ..core.auth.accesses import selecting
+from ..core.auth.accesses import with_selectors
 from ..core.auth.grants import Access
 from ..flow_control.admission import FlowControl
 from ..http.messages import limited_warnings
@@ -155,7 +155,7 @@ class Gate:
             if access.subresource not in STREAMED:
                 call.release_seats = await self._take_seats(user, access)
             if selection is not None:
-                access = selecting(access, selection.label_selector, selection.field_selector)
+                access = with_selectors(access, selection.label_selector, selection.field_selector)
             if not is_open_to_all:
                 await self._filters.authorize(user, access)
             yield call
@@ -163,7 +163,7 @@ class Gate:
         except ApiError as error:
             recording.answered(error.http_code)
             if call.event is not None:
-                call.event.answered(error.http_code, error.to_status())
+                call.event.record_response(error.http_code, error.to_status())
             await call.send_headers()
             raise
         except Exception:

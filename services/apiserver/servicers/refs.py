@@ -15,7 +15,7 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.transport.http.limits import HttpLimits
 from pybernetes.transport.http.query import Query
 
-from ..core.auth.accesses import SELECTING, access_to
+from ..core.auth.accesses import SELECTOR_VERBS, access_to
 from ..core.auth.grants import Access
 from ..http.paths import REMEMBERED_CHARS_MAX, parse, verb_of
 from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT
@@ -65,7 +65,7 @@ def check_scope(ref: pb.ResourceRef, verb: str, served: ResourceType) -> None:
     is_namespaced = served.resource.namespaced
     if ref.namespace and not is_namespaced:
         raise NotFound(NOT_FOUND_TEXT)
-    if verb in SELECTING:  # here a name is a selector
+    if verb in SELECTOR_VERBS:  # here a name is a selector
         return
     if ref.name and is_namespaced and not ref.namespace:
         raise NotFound(NOT_FOUND_TEXT)

@@ -182,7 +182,7 @@ class Compiler:
         text: str,
         wanted: Sequence[CelType] = (),
         *,
-        asks: bool = True,
+        has_authorizer: bool = True,
         patches: bool = False,
     ) -> Expression:
         """Compile an expression, which must evaluate to one of the `wanted` types.
@@ -194,7 +194,7 @@ class Compiler:
             self._patching
             if patches
             else self._with_authorizer
-            if asks
+            if has_authorizer
             else self._without_authorizer
         )
         try:

@@ -44,28 +44,24 @@ def classes(found: Iterable[Json]) -> PriorityClasses:
     return PriorityClasses(by_name, min(defaults, key=lambda each: each.value, default=None))
 
 
-def set_priority(spec: Json, priority_class: PriorityClass) -> str:
+def set_priority(spec: Json, resolved: PriorityClass) -> str:
     """Set a pod's priority from its class. Return the reason for rejection, or ""."""
-    pod_priority = spec.get("priority")
-    if pod_priority is not None and pod_priority != priority_class.value:
+    current = spec.get("priority")
+    if current is not None and current != resolved.value:
         return (
-            f"the integer value of priority ({pod_priority}) must not be provided in pod spec; priority "
-            f"admission controller computed {priority_class.value} from the given PriorityClass name"
+            f"the integer value of priority ({current}) must not be provided in pod spec; priority "
+            f"admission controller computed {resolved.value} from the given PriorityClass name"
         )
     policy = spec.get("preemptionPolicy")
-    if (
-        priority_class.preemption_policy
-        and policy is not None
-        and policy != priority_class.preemption_policy
-    ):
+    if resolved.preemption_policy and policy is not None and policy != resolved.preemption_policy:
         return (
             f"the string value of PreemptionPolicy ({policy}) must not be provided in pod spec; "
-            f"priority admission controller computed {priority_class.preemption_policy} from the given "
+            f"priority admission controller computed {resolved.preemption_policy} from the given "
             "PriorityClass name"
         )
-    if priority_class.name:
-        spec["priorityClassName"] = priority_class.name
-    spec["priority"] = priority_class.value
-    if priority_class.preemption_policy:
-        spec["preemptionPolicy"] = priority_class.preemption_policy
+    if resolved.name:
+        spec["priorityClassName"] = resolved.name
+    spec["priority"] = resolved.value
+    if resolved.preemption_policy:
+        spec["preemptionPolicy"] = resolved.preemption_policy
     return ""

@@ -59,7 +59,7 @@ class Changes:
     """The changes needed to bring the local APIServices up to date."""
 
     missing: tuple[Json, ...]
-    left: tuple[str, ...]
+    obsolete: tuple[str, ...]
     """Names of APIServices whose group version is no longer served."""
     status_updates: tuple[Json, ...]
     """Local APIServices that lacked the Available condition, with the condition set."""

@@ -93,7 +93,7 @@ class Event:
         if constraint:
             self._impersonated["authenticationMetadata"] = {"impersonationConstraint": constraint}
 
-    def sent(self, body: Any) -> None:
+    def record_request(self, body: Any) -> None:
         """Record the request body; its metadata completes the objectRef."""
         if isinstance(body, dict) and self._object:
             for key in ("namespace", "name", "uid", "resourceVersion"):
@@ -103,7 +103,7 @@ class Event:
         if self.level >= REQUEST:
             self._bodies["requestObject"] = self._logged_body(body)
 
-    def answered(self, code: int, body: Any = None, why: str = "") -> None:
+    def record_response(self, code: int, body: Any = None, message: str = "") -> None:
         """Record the response; `message` is used if the body is not a Status."""
         self._status = {"metadata": {}, "code": code}
         if isinstance(body, dict) and body.get("kind") == "Status":
@@ -113,11 +113,11 @@ class Event:
                 if body.get(key)
             }
             self._status = {"metadata": {}, **found, "code": code}
-        elif why:
+        elif message:
             self._status = {
                 "metadata": {},
                 "status": "Success" if code < 400 else "Failure",
-                "message": why,
+                "message": message,
                 "code": code,
             }
         if self.level >= RESPONSE and body is not None:
@@ -129,7 +129,7 @@ class Event:
         return int(self._status.get("code", 0))
 
     @property
-    def is_answered(self) -> bool:
+    def has_response(self) -> bool:
         """Whether a response has been recorded."""
         return bool(self._status)
 

@@ -76,9 +76,9 @@ class GroupResources:
         if self.names and access.name not in self.names:
             return False
         sub = access.subresource
-        whole = f"{access.resource}/{sub}" if sub else access.resource
-        fitting = {whole, "*", f"{access.resource}/*", *([f"*/{sub}"] if sub else [])}
-        return any(each in fitting for each in self.resources)
+        full_name = f"{access.resource}/{sub}" if sub else access.resource
+        patterns = {full_name, "*", f"{access.resource}/*", *([f"*/{sub}"] if sub else [])}
+        return any(each in patterns for each in self.resources)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +103,7 @@ class Rule:
             return False
         if self.namespaces or self.resources:
             return self._covers_resource(access)
-        return not self.paths or any(_fits(access.path, path) for path in self.paths)
+        return not self.paths or any(_path_matches(access.path, path) for path in self.paths)
 
     def _covers_resource(self, access: Access) -> bool:
         if access.path or (self.namespaces and access.namespace not in self.namespaces):
@@ -148,11 +148,11 @@ def check(tree: Json) -> Iterator[Cause]:
 
 
 def _rule(tree: Json, omitted: Sequence[str], omits_managed_fields: bool) -> Rule:
-    own = tree.get("omitManagedFields")
+    override = tree.get("omitManagedFields")
     detail = Detail(
         LEVELS.index(tree["level"]),
         frozenset((*omitted, *trees.items(tree, "omitStages"))),
-        omits_managed_fields if own is None else own,
+        omits_managed_fields if override is None else override,
     )
     resources = [
         GroupResources(
@@ -173,10 +173,10 @@ def _rule(tree: Json, omitted: Sequence[str], omits_managed_fields: bool) -> Rul
     )
 
 
-def _fits(path: str, wanted: str) -> bool:
+def _path_matches(path: str, pattern: str) -> bool:
     if not path:
         return False
-    return path.startswith(wanted.rstrip("*")) if wanted.endswith("*") else path == wanted
+    return path.startswith(pattern.rstrip("*")) if pattern.endswith("*") else path == pattern
 
 
 def _path_causes(rule: Json, path: str) -> Iterator[Cause]:
@@ -197,8 +197,8 @@ def _path_causes(rule: Json, path: str) -> Iterator[Cause]:
 def _resource_causes(rule: Json, path: str) -> Iterator[Cause]:
     for each in trees.items(rule, "resources"):
         group = trees.text(each, "group")
-        if group not in ("", "*") and (wrong := list(names.dns1123_subdomain(group))):
-            yield checks.invalid(f"{path}.resources.group", group, ",".join(wrong))
+        if group not in ("", "*") and (errors := list(names.dns1123_subdomain(group))):
+            yield checks.invalid(f"{path}.resources.group", group, ",".join(errors))
         if (listed := each.get("resourceNames")) and not each.get("resources"):
             detail = "using resourceNames requires at least one resource"
             yield checks.invalid(f"{path}.resources.resourceNames", listed, detail)

@@ -14,7 +14,7 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 from .grants import Access
 
-SELECTING = frozenset({"list", "watch", "deletecollection"})
+SELECTOR_VERBS = frozenset({"list", "watch", "deletecollection"})
 """Verbs whose selectors are part of the authorization attributes."""
 _NAME = "metadata.name"
 _IGNORED = "spec.resourceAttributes.{} ignored due to parse error"
@@ -43,27 +43,27 @@ def access_to(
     )
 
 
-def reviewed(wanted: Json) -> tuple[Access, list[str]]:
+def from_resource_attributes(attributes: Json) -> tuple[Access, list[str]]:
     """Parse an access review's resourceAttributes. Also return errors for ignored selectors."""
     faults: list[str] = []
     access = Access(
-        verb=trees.text(wanted, "verb"),
-        group=trees.text(wanted, "group"),
-        version=trees.text(wanted, "version"),
-        resource=trees.text(wanted, "resource"),
-        subresource=trees.text(wanted, "subresource"),
-        namespace=trees.text(wanted, "namespace"),
-        name=trees.text(wanted, "name"),
+        verb=trees.text(attributes, "verb"),
+        group=trees.text(attributes, "group"),
+        version=trees.text(attributes, "version"),
+        resource=trees.text(attributes, "resource"),
+        subresource=trees.text(attributes, "subresource"),
+        namespace=trees.text(attributes, "namespace"),
+        name=trees.text(attributes, "name"),
     )
     by_fields, by_labels = access.fields, access.labels
-    if selector := trees.at(wanted, "fieldSelector"):
+    if selector := trees.at(attributes, "fieldSelector"):
         try:
             raw = trees.text(selector, "rawSelector")
             terms = tuple(map(_term, trees.items(selector, "requirements")))
             by_fields = fields.parse(raw) if raw else FieldSelector(terms)
         except (BadRequest, ValueError):
             faults.append(_IGNORED.format("fieldSelector"))
-    if selector := trees.at(wanted, "labelSelector"):
+    if selector := trees.at(attributes, "labelSelector"):
         try:
             raw = trees.text(selector, "rawSelector")
             listed = {"matchExpressions": trees.items(selector, "requirements")}
@@ -82,7 +82,7 @@ def _term(requirement: Json) -> Term:
 
 
 @lru_cache(maxsize=1_000)
-def selecting(access: Access, label_selector: str, field_selector: str) -> Access:
+def with_selectors(access: Access, label_selector: str, field_selector: str) -> Access:
     """Add a request's selectors to an access. An unparsable selector selects everything."""
     by_labels, by_fields = access.labels, access.fields
     try:

@@ -30,16 +30,16 @@ def complete(pod: Json, account: Json) -> None:
 
 
 def _mounts_token(spec: Json, account: Json) -> bool:
-    for wish in (spec, account):
-        if wish.get("automountServiceAccountToken") is not None:
-            return bool(wish["automountServiceAccountToken"])
+    for source in (spec, account):
+        if source.get("automountServiceAccountToken") is not None:
+            return bool(source["automountServiceAccountToken"])
     return True
 
 
 def _mount_token(spec: Json, uid: str) -> None:
     volumes = spec.get("volumes") or []
-    known = [str(each.get("name")) for each in volumes if isinstance(each, dict)]
-    name = next((each for each in known if each.startswith(PREFIX)), "")
+    volume_names = [str(each.get("name")) for each in volumes if isinstance(each, dict)]
+    name = next((each for each in volume_names if each.startswith(PREFIX)), "")
     is_new = not name
     name = name or PREFIX + _suffix(uid)
     is_needed = False

@@ -91,7 +91,7 @@ def read(tree: Json, compile_: Compile) -> tuple[list[Mode], list[Cause]]:
             checks.required("authorizers", "at least one authorization mode must be defined")
         )
     types: set[str] = set()
-    called: set[str] = set()
+    seen_names: set[str] = set()
     for path, each in trees.indexed(tree, "authorizers"):
         kind, name = trees.text(each, "type"), trees.text(each, "name")
         if not kind:
@@ -102,17 +102,17 @@ def read(tree: Json, compile_: Compile) -> tuple[list[Mode], list[Cause]]:
             causes.append(checks.duplicate(f"{path}.type", kind))
         else:
             types.add(kind)
-            causes += _name_faults(f"{path}.name", name, called)
-            called.add(name)
+            causes += _name_faults(f"{path}.name", name, seen_names)
+            seen_names.add(name)
             webhook = _webhook(path, each, kind, compile_, causes)
             modes.append(Mode(kind, name, webhook))
     return modes, causes
 
 
-def _name_faults(path: str, name: str, called: set[str]) -> Iterator[Cause]:
+def _name_faults(path: str, name: str, seen_names: set[str]) -> Iterator[Cause]:
     if not name:
         yield checks.required(path)
-    elif name in called:
+    elif name in seen_names:
         yield checks.duplicate(path, name)
     elif faults := list(names.dns1123_subdomain(name)):
         yield checks.invalid(path, name, f"authorizer name is invalid: {', '.join(faults)}")
@@ -121,26 +121,28 @@ def _name_faults(path: str, name: str, called: set[str]) -> Iterator[Cause]:
 def _webhook(
     path: str, each: Json, kind: str, compile_: Compile, causes: list[Cause]
 ) -> Webhook | None:
-    given = trees.at(each, "webhook")
+    config = trees.at(each, "webhook")
     if kind != WEBHOOK:
-        if given is not None:
+        if config is not None:
             detail = "may only be specified when type=Webhook"
             causes.append(checks.invalid(f"{path}.webhook", "non-null", detail))
         return None
-    if given is None:
+    if config is None:
         causes.append(checks.required(f"{path}.webhook", "required when type=Webhook"))
         return None
     before = len(causes)
-    timeout_s = _duration_s(f"{path}.timeout", trees.text(given, "timeout"), causes)
+    timeout_s = _duration_s(f"{path}.timeout", trees.text(config, "timeout"), causes)
     if not 0 <= timeout_s <= _TIMEOUT_MAX_S:
         detail = "must be > 0s and <= 30s"
-        causes.append(checks.invalid(f"{path}.timeout", given["timeout"], detail))
-    allowed_s = _kept_s(path, given, "authorizedTTL", "5m", "cacheAuthorizedRequests", causes)
-    refused_s = _kept_s(path, given, "unauthorizedTTL", "30s", "cacheUnauthorizedRequests", causes)
-    version = _one_of(path, given, "subjectAccessReviewVersion", REVIEWS, causes)
-    policy = _one_of(path, given, "failurePolicy", _POLICIES, causes)
-    conditions = _conditions(path, given, compile_, causes)
-    file = _file(f"{path}.connectionInfo", trees.members(given, "connectionInfo"), causes)
+        causes.append(checks.invalid(f"{path}.timeout", config["timeout"], detail))
+    allowed_s = _cache_ttl_s(path, config, "authorizedTTL", "5m", "cacheAuthorizedRequests", causes)
+    refused_s = _cache_ttl_s(
+        path, config, "unauthorizedTTL", "30s", "cacheUnauthorizedRequests", causes
+    )
+    version = _one_of(path, config, "subjectAccessReviewVersion", REVIEWS, causes)
+    policy = _one_of(path, config, "failurePolicy", _POLICIES, causes)
+    conditions = _conditions(path, config, compile_, causes)
+    file = _file(f"{path}.connectionInfo", trees.members(config, "connectionInfo"), causes)
     if len(causes) > before:
         return None
     return Webhook(
@@ -154,33 +156,35 @@ def _webhook(
     )
 
 
-def _duration_s(path: str, given: str, causes: list[Cause]) -> float:
-    if not given:
+def _duration_s(path: str, text: str, causes: list[Cause]) -> float:
+    if not text:
         causes.append(checks.required(path))
         return 0.0
     try:
-        return durations.parse(given) / _SECOND
+        return durations.parse(text) / _SECOND
     except ValueError as error:
-        causes.append(checks.invalid(path, given, str(error)))
+        causes.append(checks.invalid(path, text, str(error)))
         return 0.0
 
 
-def _kept_s(
-    path: str, given: Json, field: str, default: str, switch: str, causes: list[Cause]
+def _cache_ttl_s(
+    path: str, config: Json, field: str, default: str, switch: str, causes: list[Cause]
 ) -> float:
     """Parse a cache TTL; 0 if caching is switched off."""
-    kept_s = _duration_s(f"{path}.{field}", trees.text(given, field) or default, causes)
-    if kept_s < 0:
-        causes.append(checks.invalid(f"{path}.{field}", given[field], "must be > 0s"))
-    return 0.0 if trees.at(given, switch) is False else kept_s
+    ttl_s = _duration_s(f"{path}.{field}", trees.text(config, field) or default, causes)
+    if ttl_s < 0:
+        causes.append(checks.invalid(f"{path}.{field}", config[field], "must be > 0s"))
+    return 0.0 if trees.at(config, switch) is False else ttl_s
 
 
-def _one_of(path: str, given: Json, field: str, known: tuple[str, ...], causes: list[Cause]) -> str:
-    found = trees.text(given, field)
+def _one_of(
+    path: str, config: Json, field: str, supported: tuple[str, ...], causes: list[Cause]
+) -> str:
+    found = trees.text(config, field)
     if not found:
         causes.append(checks.required(f"{path}.{field}"))
-    elif found not in known:
-        causes.append(checks.not_supported(f"{path}.{field}", found, known))
+    elif found not in supported:
+        causes.append(checks.not_supported(f"{path}.{field}", found, supported))
     return found
 
 
@@ -198,11 +202,11 @@ def _file(path: str, connection: Json, causes: list[Cause]) -> str:
 
 
 def _conditions(
-    path: str, given: Json, compile_: Compile, causes: list[Cause]
+    path: str, config: Json, compile_: Compile, causes: list[Cause]
 ) -> tuple[Condition, ...]:
-    listed = trees.items(given, "matchConditions")
+    listed = trees.items(config, "matchConditions")
     field = "matchConditionSubjectAccessReviewVersion"
-    version = trees.text(given, field)
+    version = trees.text(config, field)
     if listed and not version:
         detail = "required if match conditions are specified"
         causes.append(checks.required(f"{path}.{field}", detail))
@@ -212,15 +216,15 @@ def _conditions(
         causes.append(checks.too_many(f"{path}.matchConditions", len(listed), CONDITIONS_MAX))
         return ()
     found: dict[str, Condition] = {}
-    for place, condition in trees.indexed(given, "matchConditions", f"{path}."):
+    for item_path, condition in trees.indexed(config, "matchConditions", f"{path}."):
         text = trees.text(condition, "expression")
         if not text.strip():
-            causes.append(checks.required(f"{place}.expression"))
+            causes.append(checks.required(f"{item_path}.expression"))
         elif text in found:
-            causes.append(checks.duplicate(f"{place}.expression", text))
+            causes.append(checks.duplicate(f"{item_path}.expression", text))
         else:
             try:
                 found[text] = compile_(text)
             except ValueError as error:
-                causes.append(checks.invalid(f"{place}.expression", text, str(error)))
+                causes.append(checks.invalid(f"{item_path}.expression", text, str(error)))
     return tuple(found.values())

@@ -41,15 +41,15 @@ def secret_of(token: str) -> str:
     return NAME_PREFIX + found[1] if found else ""
 
 
-def judge(token: str, secret: Json, now: datetime) -> Bootstrapper | str:
+def verify(token: str, secret: Json, now: datetime) -> Bootstrapper | str:
     """Verify a token against its Secret. Return the user, or the reason for rejection."""
-    id_, _, private = token.partition(".")
+    id_, _, token_secret = token.partition(".")
     data = trees.members(secret, "data")
     if trees.text(secret, "metadata.deletionTimestamp"):
         return "is deleted and awaiting removal"
     if trees.text(secret, "type") != TYPE:
         return f"has invalid type, expected {TYPE}"
-    if not hmac.compare_digest(_value(data, "token-secret"), private.encode()):
+    if not hmac.compare_digest(_value(data, "token-secret"), token_secret.encode()):
         return "has invalid value for key token-secret"
     if _value(data, "token-id") != id_.encode():
         return "has invalid value for key token-id"
@@ -71,10 +71,10 @@ def _value(data: Json, key: str) -> bytes:
         return b""
 
 
-def _has_expired(end: str, now: datetime) -> bool:
-    if not end:
+def _has_expired(expiration: str, now: datetime) -> bool:
+    if not expiration:
         return False
     try:
-        return timestamps.parse(end) <= now
+        return timestamps.parse(expiration) <= now
     except ValueError:
         return True

@@ -11,7 +11,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 PRIVATE = "kubernetes.io"
-_FACTS = "authentication.kubernetes.io/"
+_EXTRA_PREFIX = "authentication.kubernetes.io/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,14 +47,14 @@ class Claims:
     @property
     def extra(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
         """The user's `extra` attributes: credential ID, node and pod."""
-        facts = [("credential-id", f"JTI={self.id}")] if self.id else []
+        attributes = [("credential-id", f"JTI={self.id}")] if self.id else []
         for kind, ref in (("node", self.node), ("pod", self.pod)):
             if ref is not None:
-                facts += [(f"{kind}-name", ref.name), (f"{kind}-uid", ref.uid)]
-        return tuple((_FACTS + key, (value,)) for key, value in facts if value)
+                attributes += [(f"{kind}-name", ref.name), (f"{kind}-uid", ref.uid)]
+        return tuple((_EXTRA_PREFIX + key, (value,)) for key, value in attributes if value)
 
 
-def written(claims: Claims) -> Json:
+def to_payload(claims: Claims) -> Json:
     """Serialize claims to a JWT payload."""
     private: Json = {"namespace": claims.namespace}
     refs = {
@@ -102,9 +102,9 @@ def read(payload: Mapping[str, Any]) -> Claims:
     return claims
 
 
-def _audiences(given: str | Sequence[str]) -> tuple[str, ...]:
-    return (given,) if isinstance(given, str) else tuple(str(each) for each in given)
+def _audiences(value: str | Sequence[str]) -> tuple[str, ...]:
+    return (value,) if isinstance(value, str) else tuple(str(each) for each in value)
 
 
-def _ref(given: Mapping[str, Any]) -> Ref:
-    return Ref(str(given["name"]), str(given.get("uid", "")))
+def _ref(value: Mapping[str, Any]) -> Ref:
+    return Ref(str(value["name"]), str(value.get("uid", "")))

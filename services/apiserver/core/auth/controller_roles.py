@@ -8,7 +8,7 @@ Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy/{controller,n
 
 from typing import Final
 
-LOOPS: Final = """
+CONTROLLER_ROLES: Final = """
 system:controller:attachdetach-controller
   list,watch core persistentvolumeclaims,persistentvolumes
   read core nodes
@@ -244,7 +244,7 @@ system:controller:volumeattributesclass-protection-controller
   create,update,patch core,events.k8s.io events
 """
 
-IN_NAMESPACES: Final = """
+NAMESPACED_ROLES: Final = """
 kube-public/system:controller:bootstrap-signer
   read core configmaps
   update core configmaps cluster-info

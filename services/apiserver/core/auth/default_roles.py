@@ -23,13 +23,13 @@ from .grants import Grant
 GROUP: Final = "rbac.authorization.k8s.io"
 AUTOUPDATE: Final = "rbac.authorization.kubernetes.io/autoupdate"
 _LABELS: Final = {"kubernetes.io/bootstrapping": "rbac-defaults"}
-_PART_OF: Final = f"{GROUP}/aggregate-to-"
+_AGGREGATE_TO: Final = f"{GROUP}/aggregate-to-"
 _READ: Final = ("get", "list", "watch")
 _WRITE: Final = ("create", "delete", "deletecollection", "patch", "update")
 _AGGREGATED: Final = ("view", "edit", "admin")
 """Each role aggregates into the next."""
 _SYSTEM: Final = "kube-system"
-_LOOP: Final = "system:controller:"
+_CONTROLLER_PREFIX: Final = "system:controller:"
 
 _TO_USERS: Final = {
     "system:pybernetes-gateway": ("system:kube-proxy",),  # not the proxies of joined machines
@@ -48,7 +48,7 @@ _TO_GROUPS: Final = {
     "system:service-account-issuer-discovery": ("system:serviceaccounts",),
 }
 _TO_ACCOUNTS: Final = {"system:kube-dns": ("kube-dns",)}
-_UNUSED: Final = "system:node"
+_NODE_ROLE: Final = "system:node"
 """Bound without subjects: the Node authorizer grants access based on a node's pods."""
 _READER: Final = "extension-apiserver-authentication-reader"
 _LOCKING: Final = "system::leader-locking-"
@@ -62,32 +62,35 @@ class DefaultObject:
     tree: Json
 
 
-def wanted() -> Iterator[DefaultObject]:
+def default_objects() -> Iterator[DefaultObject]:
     """Yield every default object, roles before their bindings."""
     from .cluster_roles import CLUSTER_ROLES
-    from .controller_roles import IN_NAMESPACES, LOOPS
+    from .controller_roles import CONTROLLER_ROLES, NAMESPACED_ROLES
 
-    loops, local = list(roles_of(LOOPS)), list(roles_of(IN_NAMESPACES))
-    for role in (*loops, *local):
-        _let_patch(role)
-    roles = [*roles_of(CLUSTER_ROLES), *loops]
+    controller_roles, namespaced_roles = (
+        list(roles_of(CONTROLLER_ROLES)),
+        list(roles_of(NAMESPACED_ROLES)),
+    )
+    for role in (*controller_roles, *namespaced_roles):
+        _allow_patch(role)
+    roles = [*roles_of(CLUSTER_ROLES), *controller_roles]
     _aggregate(roles)
     for role in roles:
         yield DefaultObject("clusterroles", role)
-    for role in local:
+    for role in namespaced_roles:
         yield DefaultObject("roles", role)
-    for name in sorted({*_TO_USERS, *_TO_GROUPS, *_TO_ACCOUNTS, _UNUSED}):
+    for name in sorted({*_TO_USERS, *_TO_GROUPS, *_TO_ACCOUNTS, _NODE_ROLE}):
         subjects = [
-            *(_person("User", each) for each in _TO_USERS.get(name, ())),
-            *(_person("Group", each) for each in _TO_GROUPS.get(name, ())),
+            *(_subject("User", each) for each in _TO_USERS.get(name, ())),
+            *(_subject("Group", each) for each in _TO_GROUPS.get(name, ())),
             *(_account(each) for each in _TO_ACCOUNTS.get(name, ())),
         ]
         yield DefaultObject("clusterrolebindings", _binding("ClusterRole", name, subjects))
-    for role in loops:
+    for role in controller_roles:
         name = trees.name_of(role)
-        account = _account(name.removeprefix(_LOOP))
+        account = _account(name.removeprefix(_CONTROLLER_PREFIX))
         yield DefaultObject("clusterrolebindings", _binding("ClusterRole", name, [account]))
-    for role in local:
+    for role in namespaced_roles:
         yield DefaultObject(
             "rolebindings", _local_binding(trees.name_of(role), trees.namespace_of(role))
         )
@@ -98,7 +101,7 @@ def node_rules() -> list[Json]:
     from .cluster_roles import CLUSTER_ROLES
 
     rules: list[Json] = next(
-        role["rules"] for role in roles_of(CLUSTER_ROLES) if trees.name_of(role) == _UNUSED
+        role["rules"] for role in roles_of(CLUSTER_ROLES) if trees.name_of(role) == _NODE_ROLE
     )
     return rules
 
@@ -116,7 +119,7 @@ def roles_of(text: str) -> Iterator[Json]:
     yield role
 
 
-def mended(found: Json, wanted: Json) -> Json | None:
+def reconciled(found: Json, wanted: Json) -> Json | None:
     """Reconcile a default object, keeping user additions. Return None if it is up to date.
 
     The autoupdate annotation can opt it out. A result without a uid must replace the stored object.
@@ -129,18 +132,18 @@ def mended(found: Json, wanted: Json) -> Json | None:
     }
     new = {**found, "metadata": {**metadata, **marks}}
     if "roleRef" not in wanted:
-        _mend_rules(new, wanted)
+        _reconcile_rules(new, wanted)
     elif found["roleRef"] != wanted["roleRef"]:
         return wanted
     else:
-        there = found.get("subjects") or []
-        lacking = [each for each in wanted.get("subjects", ()) if each not in there]
-        if lacking:
-            new["subjects"] = [*there, *lacking]
+        existing = found.get("subjects") or []
+        missing = [each for each in wanted.get("subjects", ()) if each not in existing]
+        if missing:
+            new["subjects"] = [*existing, *missing]
     return new if new != found else None
 
 
-def _let_patch(role: Json) -> None:
+def _allow_patch(role: Json) -> None:
     """Differs: add `patch` to `update` rules, as our controllers patch where upstream's update."""
     for rule in role["rules"]:
         if "update" in rule["verbs"] and "patch" not in rule["verbs"]:
@@ -158,26 +161,30 @@ def _aggregate(roles: list[Json]) -> None:
                 role["rules"] += [rule for rule in part["rules"] if rule not in role["rules"]]
 
 
-def _mend_rules(role: Json, wanted: Json) -> None:
-    have = role.get("rules") or []
-    need = [] if "aggregationRule" in wanted else wanted["rules"]
-    if have != need and (lacking := list(_lacking(have, need))):
-        role["rules"] = [*have, *map(grants.rule, lacking)]
-    there, selectors = role.get("aggregationRule"), "clusterRoleSelectors"
+def _reconcile_rules(role: Json, wanted: Json) -> None:
+    current = role.get("rules") or []
+    required = [] if "aggregationRule" in wanted else wanted["rules"]
+    if current != required and (missing := list(_missing_grants(current, required))):
+        role["rules"] = [*current, *map(grants.rule, missing)]
+    existing, selectors = role.get("aggregationRule"), "clusterRoleSelectors"
     expected = trees.items(wanted.get("aggregationRule"), selectors)
-    if there is not None and not expected:
+    if existing is not None and not expected:
         del role["aggregationRule"]
-    elif more := [each for each in expected if each not in trees.items(there, selectors)]:
-        role["aggregationRule"] = {selectors: [*trees.items(there, selectors), *more]}
+    elif missing_selectors := [
+        each for each in expected if each not in trees.items(existing, selectors)
+    ]:
+        role["aggregationRule"] = {
+            selectors: [*trees.items(existing, selectors), *missing_selectors]
+        }
 
 
-def _lacking(have: list[Json], need: list[Json]) -> Iterator[Grant]:
-    return escalation.uncovered(grants.of_rules(have), grants.of_rules(need))
+def _missing_grants(current: list[Json], required: list[Json]) -> Iterator[Grant]:
+    return escalation.uncovered(grants.of_rules(current), grants.of_rules(required))
 
 
 def _role(line: str) -> Json:
-    place, *marks = line.split()
-    namespace, _, name = place.rpartition("/")
+    qualified_name, *marks = line.split()
+    namespace, _, name = qualified_name.rpartition("/")
     metadata: Json = {
         "name": name,
         "labels": dict(_LABELS),
@@ -186,7 +193,7 @@ def _role(line: str) -> Json:
     }
     role: Json = {"metadata": metadata, "rules": []}
     for mark, other in zip(marks[::2], marks[1::2], strict=True):
-        label = {_PART_OF + other: "true"}
+        label = {_AGGREGATE_TO + other: "true"}
         if mark == ">":
             metadata["labels"] |= label
         else:
@@ -212,14 +219,14 @@ def _rule(words: list[str]) -> Json:
 
 def _local_binding(role: str, namespace: str) -> Json:
     """Return the RoleBinding for a namespaced default Role."""
-    name, subjects = role, [_account(role.removeprefix(_LOOP))]
+    name, subjects = role, [_account(role.removeprefix(_CONTROLLER_PREFIX))]
     if role == _READER:
         name = f"system::{role}"
         users = ("system:kube-controller-manager", "system:kube-scheduler")
-        subjects = [_person("User", user) for user in users]
+        subjects = [_subject("User", user) for user in users]
     elif role.startswith(_LOCKING):
         component = role.removeprefix(_LOCKING)
-        subjects = [_person("User", f"system:{component}"), _account(component)]
+        subjects = [_subject("User", f"system:{component}"), _account(component)]
         if component == "kube-controller-manager":
             subjects.append(_account("leader-election-controller"))
     binding = _binding("Role", role, subjects)
@@ -239,7 +246,7 @@ def _binding(kind: str, role: str, subjects: list[Json]) -> Json:
     }
 
 
-def _person(kind: str, name: str) -> Json:
+def _subject(kind: str, name: str) -> Json:
     return {"apiGroup": GROUP, "kind": kind, "name": name}
 
 

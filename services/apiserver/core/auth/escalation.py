@@ -70,8 +70,8 @@ def _joined(parts: Iterable[Grant]) -> Iterator[Grant]:
             yield part
         else:
             verbs.setdefault((part.groups, part.resources, part.names), []).extend(part.verbs)
-    for (groups, resources, names), together in verbs.items():
-        yield ResourceGrant(together, groups, resources, names)
+    for (groups, resources, names), merged_verbs in verbs.items():
+        yield ResourceGrant(merged_verbs, groups, resources, names)
 
 
 def _text(grant: Grant) -> str:

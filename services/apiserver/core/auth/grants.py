@@ -51,9 +51,9 @@ class ResourceGrant:
     names: Sequence[str] = ()
 
     def covers(self, access: Access) -> bool:
-        if access.path or not _holds(self.verbs, access.verb):
+        if access.path or not _includes(self.verbs, access.verb):
             return False
-        if not _holds(self.groups, access.group):
+        if not _includes(self.groups, access.group):
             return False
         if self.names and access.name not in self.names:
             return False
@@ -61,8 +61,8 @@ class ResourceGrant:
             return True
         if not access.subresource:
             return access.resource in self.resources
-        whole = f"{access.resource}/{access.subresource}"
-        return whole in self.resources or f"*/{access.subresource}" in self.resources
+        full_name = f"{access.resource}/{access.subresource}"
+        return full_name in self.resources or f"*/{access.subresource}" in self.resources
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ class PathGrant:
     paths: Sequence[str]
 
     def covers(self, access: Access) -> bool:
-        if not access.path or not _holds(self.verbs, access.verb):
+        if not access.path or not _includes(self.verbs, access.verb):
             return False
         return any(path_covers(path, access.path) for path in self.paths)
 
@@ -114,5 +114,5 @@ def rule(grant: Grant) -> Json:
     }
 
 
-def _holds(granted: Sequence[str], wanted: str) -> bool:
+def _includes(granted: Sequence[str], wanted: str) -> bool:
     return wanted in granted or ALL in granted

@@ -21,7 +21,7 @@ NODE_PREFIX: Final = "system:node:"
 NODES, MASTERS = "system:nodes", "system:masters"
 NODE_NAME: Final = "authentication.kubernetes.io/node-name"
 """The user extra key with the node name of a pod-bound token."""
-MANY: Final = 4
+WILDCARD_CHECK_MIN: Final = 4
 """With this many names or more, a wildcard permission is checked first."""
 
 Extra = Sequence[tuple[str, Sequence[str]]]
@@ -43,7 +43,7 @@ class ImpersonatedUser:
 
 
 @dataclass(frozen=True, slots=True)
-class Need:
+class Requirement:
     """Permissions that are all required, unless the wildcard permission `instead` is held."""
 
     accesses: Sequence[Access]
@@ -58,18 +58,18 @@ class Mode:
 
     constraint: str
     """The impersonationConstraint in the audit log; empty for legacy impersonation."""
-    needs: Sequence[Need]
+    needs: Sequence[Requirement]
     groups: Sequence[str]
     """The requested groups, or else those implied by the username."""
 
 
 def modes(
-    asker: str, asker_extra: Extra, wanted: ImpersonatedUser, access: Access
+    requester: str, requester_extra: Extra, wanted: ImpersonatedUser, access: Access
 ) -> Iterator[Mode]:
     """Yield the impersonation modes that could allow a request, in the order to try them."""
     node, account = node_of(wanted.name), account_of(wanted.name)
     if wanted.is_name_only and node:
-        if account_of(asker) and dict(asker_extra).get(NODE_NAME) in ((node,), [node]):
+        if account_of(requester) and dict(requester_extra).get(NODE_NAME) in ((node,), [node]):
             yield _constrained("associated-node", wanted, access, ALL)
         yield _constrained("arbitrary-node", wanted, access, node)
     if wanted.is_name_only and account:
@@ -89,7 +89,7 @@ def node_of(user: str) -> str:
 def _constrained(kind: str, wanted: ImpersonatedUser, access: Access, node: str = "") -> Mode:
     verb = f"impersonate:{kind}"
     on = replace(access, verb=f"impersonate-on:{kind}:{access.verb}")
-    needs = [Need([on]), *_needs(verb, AUTHENTICATION, wanted, node)]
+    needs = [Requirement([on]), *_needs(verb, AUTHENTICATION, wanted, node)]
     return Mode(verb, needs, _implied(wanted, is_constrained=True))
 
 
@@ -101,51 +101,55 @@ def _implied(wanted: ImpersonatedUser, *, is_constrained: bool) -> Sequence[str]
     return (NODES,) if is_constrained and node_of(wanted.name) else ()
 
 
-def _needs(verb: str, group: str, wanted: ImpersonatedUser, node: str = "") -> Iterator[Need]:
+def _needs(
+    verb: str, group: str, wanted: ImpersonatedUser, node: str = ""
+) -> Iterator[Requirement]:
     """Yield the permissions required per user attribute.
 
     `group` is the API group of the `users` and `groups` resources.
     """
     account = account_of(wanted.name)
     if node:
-        yield Need([Access(verb=verb, group=group, resource="nodes", name=node)])
+        yield Requirement([Access(verb=verb, group=group, resource="nodes", name=node)])
     elif account:
         namespace, name = account
         access = Access(
             verb=verb, group=group, resource="serviceaccounts", namespace=namespace, name=name
         )
-        yield Need([access])
+        yield Requirement([access])
     else:
-        yield Need([Access(verb=verb, group=group, resource="users", name=wanted.name)])
+        yield Requirement([Access(verb=verb, group=group, resource="users", name=wanted.name)])
     if wanted.uid:
-        yield Need([Access(verb=verb, group=AUTHENTICATION, resource="uids", name=wanted.uid)])
+        yield Requirement(
+            [Access(verb=verb, group=AUTHENTICATION, resource="uids", name=wanted.uid)]
+        )
     if wanted.groups:
         yield _groups(verb, group, wanted.groups)
     if wanted.extra:
         yield _extra(verb, wanted.extra, is_constrained=bool(group))
 
 
-def _groups(verb: str, group: str, wanted: Sequence[str]) -> Need:
-    whole = Access(verb=verb, group=group, resource="groups")
+def _groups(verb: str, group: str, wanted: Sequence[str]) -> Requirement:
+    base = Access(verb=verb, group=group, resource="groups")
     if group and "" in wanted:
-        return Need([whole], refusal="impersonating the empty string group is not allowed")
+        return Requirement([base], refusal="impersonating the empty string group is not allowed")
     if group and MASTERS in wanted:
         reason = "impersonating the system:masters group is not allowed"
-        return Need([replace(whole, name=MASTERS)], refusal=reason)
-    every = replace(whole, name=ALL) if group and len(wanted) >= MANY else None
-    return Need([replace(whole, name=name) for name in wanted], every)
+        return Requirement([replace(base, name=MASTERS)], refusal=reason)
+    wildcard = replace(base, name=ALL) if group and len(wanted) >= WILDCARD_CHECK_MIN else None
+    return Requirement([replace(base, name=name) for name in wanted], wildcard)
 
 
-def _extra(verb: str, extra: Extra, *, is_constrained: bool) -> Need:
-    whole = Access(verb=verb, group=AUTHENTICATION, resource="userextras")
-    if is_constrained and (why := next(_extra_faults(extra), "")):
-        return Need([whole], refusal=why)
+def _extra(verb: str, extra: Extra, *, is_constrained: bool) -> Requirement:
+    base = Access(verb=verb, group=AUTHENTICATION, resource="userextras")
+    if is_constrained and (reason := next(_extra_faults(extra), "")):
+        return Requirement([base], refusal=reason)
     accesses = [
-        replace(whole, subresource=key, name=value) for key, values in extra for value in values
+        replace(base, subresource=key, name=value) for key, values in extra for value in values
     ]
-    is_many = len(extra) >= MANY or len(accesses) >= MANY
-    every = replace(whole, subresource=ALL, name=ALL) if is_constrained and is_many else None
-    return Need(accesses, every)
+    is_many = len(extra) >= WILDCARD_CHECK_MIN or len(accesses) >= WILDCARD_CHECK_MIN
+    wildcard = replace(base, subresource=ALL, name=ALL) if is_constrained and is_many else None
+    return Requirement(accesses, wildcard)
 
 
 def _extra_faults(extra: Extra) -> Iterator[str]:
@@ -153,8 +157,8 @@ def _extra_faults(extra: Extra) -> Iterator[str]:
         if not key:
             yield "impersonating the empty string key in extra is not allowed"
         for cause in checks.domain_path("extra.key", key):
-            said = f"{cause.field}: {cause.message}"
-            yield f"impersonating an invalid key in extra is not allowed: {said}"
+            message = f"{cause.field}: {cause.message}"
+            yield f"impersonating an invalid key in extra is not allowed: {message}"
         if key != key.lower():
             yield f'impersonating a non-lowercase key in extra is not allowed: "{key}"'
         if not values:

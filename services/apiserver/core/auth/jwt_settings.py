@@ -108,17 +108,17 @@ class Issuer:
     algorithms: tuple[str, ...] = ("RS256",)
 
 
-class _Reading:
+class _Parser:
     """Parses an issuer's settings and collects validation errors."""
 
     def __init__(self, compile_: Compile) -> None:
         self._compile = compile_
         self.causes: list[Cause] = []
 
-    def expression(self, path: str, text: str, variable: str, *, decides: bool) -> Any:
+    def expression(self, path: str, text: str, variable: str, *, is_boolean: bool) -> Any:
         """Compile an expression, or record the error and return None."""
         try:
-            return self._compile(text, variable, decides)
+            return self._compile(text, variable, is_boolean)
         except ValueError as error:
             self.causes.append(checks.invalid(path, text, str(error)))
             return None
@@ -132,7 +132,7 @@ class _Reading:
             if prefix is not None:
                 detail = "may not be specified when expression is set"
                 self.causes.append(checks.invalid(f"{path}.prefix", prefix, detail))
-            compiled = self.expression(f"{path}.expression", text, "claims", decides=False)
+            compiled = self.expression(f"{path}.expression", text, "claims", is_boolean=False)
             return Mapping(expression=compiled)
         elif claim and has_prefix and prefix is None:
             detail = (
@@ -187,7 +187,9 @@ class _Reading:
             elif not text:
                 self.causes.append(checks.required(f"{at}.valueExpression"))
             else:
-                found[key] = self.expression(f"{at}.valueExpression", text, "claims", decides=False)
+                found[key] = self.expression(
+                    f"{at}.valueExpression", text, "claims", is_boolean=False
+                )
         return list(found.items())
 
     def _rule(
@@ -196,7 +198,9 @@ class _Reading:
         if text in rules:
             self.causes.append(checks.duplicate(path, text))
         else:
-            rules[text] = Rule(text, self.expression(path, text, variable, decides=True), message)
+            rules[text] = Rule(
+                text, self.expression(path, text, variable, is_boolean=True), message
+            )
 
 
 def read(
@@ -206,77 +210,83 @@ def read(
 
     `own_issuers` are our ServiceAccount issuer URLs, which JWT authenticators must not use.
     """
-    reading = _Reading(compile_)
+    parser = _Parser(compile_)
     issuers: list[Issuer] = []
     seen: dict[str, set[str]] = {"url": set(), "discoveryURL": set()}
     for path, each in trees.indexed(tree, "jwt"):
-        issuers.append(_issuer(each, path, reading, own_issuers))
+        issuers.append(_issuer(each, path, parser, own_issuers))
         for name, urls in seen.items():
             if url := trees.text(each, f"issuer.{name}"):
                 if url in urls:
-                    reading.causes.append(checks.duplicate(f"{path}.issuer.{name}", url))
+                    parser.causes.append(checks.duplicate(f"{path}.issuer.{name}", url))
                 urls.add(url)
     anonymous = trees.members(tree, "anonymous")
     if not anonymous.get("enabled") and (conditions := trees.items(anonymous, "conditions")):
         detail = "enabled should be set to true when conditions are defined"
-        reading.causes.append(checks.invalid("anonymous.conditions", conditions, detail))
-    return issuers, reading.causes
+        parser.causes.append(checks.invalid("anonymous.conditions", conditions, detail))
+    return issuers, parser.causes
 
 
-def _issuer(tree: Json, path: str, reading: _Reading, own_issuers: Sequence[str]) -> Issuer:
+def _issuer(tree: Json, path: str, parser: _Parser, own_issuers: Sequence[str]) -> Issuer:
     issuer, at = trees.members(tree, "issuer"), f"{path}.issuer"
     url, discovery_url = trees.text(issuer, "url"), trees.text(issuer, "discoveryURL")
-    reading.causes += _url_causes(f"{at}.url", url, own_issuers)
+    parser.causes += _url_causes(f"{at}.url", url, own_issuers)
     if discovery_url:
         if url.rstrip("/") == discovery_url.rstrip("/"):
             detail = "discoveryURL must be different from URL"
-            reading.causes.append(checks.invalid(f"{at}.discoveryURL", discovery_url, detail))
-        reading.causes += _url_causes(f"{at}.discoveryURL", discovery_url, ())
-    reading.causes += _audience_causes(at, issuer)
-    required, claim_rules = reading.claim_rules(tree, f"{path}.")
-    maps, at = trees.members(tree, "claimMappings"), f"{path}.claimMappings"
-    username = reading.mapping(trees.members(maps, "username"), f"{at}.username", has_prefix=True)
-    if not trees.text(maps, "username.claim") and not trees.text(maps, "username.expression"):
+            parser.causes.append(checks.invalid(f"{at}.discoveryURL", discovery_url, detail))
+        parser.causes += _url_causes(f"{at}.discoveryURL", discovery_url, ())
+    parser.causes += _audience_causes(at, issuer)
+    required, claim_rules = parser.claim_rules(tree, f"{path}.")
+    mappings, at = trees.members(tree, "claimMappings"), f"{path}.claimMappings"
+    username = parser.mapping(
+        trees.members(mappings, "username"), f"{at}.username", has_prefix=True
+    )
+    if not trees.text(mappings, "username.claim") and not trees.text(
+        mappings, "username.expression"
+    ):
         detail = "claim or expression is required"
-        reading.causes.append(checks.required(f"{at}.username", detail))
-    extra = reading.extra(maps, f"{at}.")
+        parser.causes.append(checks.required(f"{at}.username", detail))
+    extra = parser.extra(mappings, f"{at}.")
     _check_email(
         username,
-        maps,
+        mappings,
         [*(each for _, each in extra), *(r.expression for r in claim_rules)],
         at,
-        reading,
+        parser,
     )
     return Issuer(
         url=url,
         audiences=tuple(trees.items(issuer, "audiences")),
         username=username,
-        groups=reading.mapping(trees.members(maps, "groups"), f"{at}.groups", has_prefix=True),
-        uid=reading.mapping(trees.members(maps, "uid"), f"{at}.uid", has_prefix=False),
+        groups=parser.mapping(trees.members(mappings, "groups"), f"{at}.groups", has_prefix=True),
+        uid=parser.mapping(trees.members(mappings, "uid"), f"{at}.uid", has_prefix=False),
         extra=extra,
         required=required,
         claim_rules=claim_rules,
-        user_rules=reading.user_rules(tree, f"{path}."),
+        user_rules=parser.user_rules(tree, f"{path}."),
         discovery_url=discovery_url,
         authority=trees.text(issuer, "certificateAuthority"),
     )
 
 
 def _check_email(
-    username: Mapping, maps: Json, others: Sequence[Expression | None], at: str, reading: _Reading
+    username: Mapping, mappings: Json, others: Sequence[Expression | None], at: str, parser: _Parser
 ) -> None:
     """Require `claims.email_verified` to be checked if the username uses `claims.email`."""
-    named = username.expression
-    if named is None or not named.mentions("claims", "email"):
+    expression = username.expression
+    if expression is None or not expression.mentions("claims", "email"):
         return
-    if not any(each and each.mentions("claims", "email_verified") for each in (named, *others)):
+    if not any(
+        each and each.mentions("claims", "email_verified") for each in (expression, *others)
+    ):
         detail = (
             "claims.email_verified must be used in claimMappings.username.expression or "
             "claimMappings.extra[*].valueExpression or claimValidationRules[*].expression when "
             "claims.email is used in claimMappings.username.expression"
         )
-        text = trees.text(maps, "username.expression")
-        reading.causes.append(checks.invalid(f"{at}.username.expression", text, detail))
+        text = trees.text(mappings, "username.expression")
+        parser.causes.append(checks.invalid(f"{at}.username.expression", text, detail))
 
 
 def _url_causes(path: str, url: str, own_issuers: Sequence[str]) -> Iterator[Cause]:

@@ -32,22 +32,22 @@ def user_of(issuer: Issuer, claims: Json) -> JwtUser:
         _groups(issuer, claims),
         _extra(issuer, claims),
     )
-    for claim, wanted in issuer.required.items():
+    for claim, expected in issuer.required.items():
         if claim not in claims:
             raise ValueError(f"oidc: required claim {claim} not present in ID token")
-        if claims[claim] != wanted:
+        if claims[claim] != expected:
             raise ValueError(
                 f"oidc: required claim {claim} value does not match. Got = {claims[claim]}, "
-                f"want = {wanted}"
+                f"want = {expected}"
             )
     _check(issuer.claim_rules, claims, "error evaluating claim validation expression")
-    facts = {
+    user_info = {
         "username": user.name,
         "uid": user.uid,
         "groups": list(user.groups),
         "extra": {key: list(values) for key, values in user.extra.items()},
     }
-    _check(issuer.user_rules, facts, "error evaluating user info validation rule")
+    _check(issuer.user_rules, user_info, "error evaluating user info validation rule")
     return user
 
 
@@ -71,11 +71,13 @@ def groups_source(issuer: Issuer, claims: Json) -> tuple[str, str] | None:
 
 
 def _username(issuer: Issuer, claims: Json) -> str:
-    mapping, what = issuer.username, "username claim expression"
+    mapping, description = issuer.username, "username claim expression"
     if mapping.expression is not None:
-        found = _value(mapping.expression, claims, what)
+        found = _value(mapping.expression, claims, description)
         if not isinstance(found, str):
-            raise ValueError(f"oidc: error evaluating {what}: {what} must return a string")
+            raise ValueError(
+                f"oidc: error evaluating {description}: {description} must return a string"
+            )
         if not found:
             raise ValueError("oidc: empty username via CEL expression is not allowed")
         return found
@@ -86,20 +88,22 @@ def _username(issuer: Issuer, claims: Json) -> str:
 
 
 def _uid(issuer: Issuer, claims: Json) -> str:
-    mapping, what = issuer.uid, "uid claim expression"
+    mapping, description = issuer.uid, "uid claim expression"
     if mapping.expression is None:
         return _text(claims, mapping.claim, "uid claim") if mapping.claim else ""
-    found = _value(mapping.expression, claims, what)
+    found = _value(mapping.expression, claims, description)
     if not isinstance(found, str):
-        raise ValueError(f"oidc: error evaluating {what}: {what} must return a string")
+        raise ValueError(
+            f"oidc: error evaluating {description}: {description} must return a string"
+        )
     return found
 
 
 def _groups(issuer: Issuer, claims: Json) -> tuple[str, ...]:
     mapping = issuer.groups
     if mapping.expression is not None:
-        what = "group claim expression"
-        return _texts(_value(mapping.expression, claims, what), what)
+        description = "group claim expression"
+        return _texts(_value(mapping.expression, claims, description), description)
     if not mapping.claim or mapping.claim not in claims:
         return ()
     found = claims[mapping.claim]
@@ -116,42 +120,42 @@ def _extra(issuer: Issuer, claims: Json) -> Mapping[str, tuple[str, ...]]:
     if isinstance(claims.get("jti"), str) and claims["jti"]:
         extra[CREDENTIAL] = (f"JTI={claims['jti']}",)
     for key, expression in issuer.extra:
-        what = "extra claim expression"
-        if values := _texts(_value(expression, claims, what), what):
+        description = "extra claim expression"
+        if values := _texts(_value(expression, claims, description), description):
             extra[key] = values
     return extra
 
 
-def _check(rules: Sequence[Rule], variable: Json, what: str) -> None:
+def _check(rules: Sequence[Rule], variable: Json, description: str) -> None:
     for rule in rules:
-        found = _value(rule.expression, variable, what.removeprefix("error evaluating "))
+        found = _value(rule.expression, variable, description.removeprefix("error evaluating "))
         if found is not True:
             raise ValueError(
-                f"oidc: {what}: validation expression '{rule.text}' failed: {rule.message}"
+                f"oidc: {description}: validation expression '{rule.text}' failed: {rule.message}"
             )
 
 
-def _value(expression: Expression, variable: Json, what: str) -> Any:
+def _value(expression: Expression, variable: Json, description: str) -> Any:
     try:
         return expression.value(variable)
     except ValueError as error:
-        raise ValueError(f"oidc: error evaluating {what}: {error}") from error
+        raise ValueError(f"oidc: error evaluating {description}: {error}") from error
 
 
-def _text(claims: Json, claim: str, what: str) -> str:
+def _text(claims: Json, claim: str, description: str) -> str:
     found = claims.get(claim)
     if claim not in claims:
-        raise ValueError(f'oidc: parse {what} "{claim}": claim not present')
+        raise ValueError(f'oidc: parse {description} "{claim}": claim not present')
     if not isinstance(found, str):
-        raise ValueError(f'oidc: parse {what} "{claim}": not a string')
+        raise ValueError(f'oidc: parse {description} "{claim}": not a string')
     return found
 
 
-def _texts(found: Any, what: str) -> tuple[str, ...]:
+def _texts(found: Any, description: str) -> tuple[str, ...]:
     """Convert a string or list of strings to a tuple, dropping empty strings."""
     listed = [found] if isinstance(found, str) else found
     if not isinstance(listed, list) or not all(isinstance(each, str) for each in listed):
         raise ValueError(
-            f"oidc: error evaluating {what}: expression must return a string or a list of strings"
+            f"oidc: error evaluating {description}: expression must return a string or a list of strings"
         )
     return tuple(filter(None, listed))

@@ -15,11 +15,11 @@ from .pod_references import ACCOUNTS, CLAIMS, CONFIG_MAPS, DEVICE_CLAIMS, SECRET
 
 LEASE_NAMESPACE = "kube-node-lease"
 _ALLOWED = Verdict(True)
-_CHANGES = ("update", "patch")
-_OWN = ("get", "create", "update", "patch", "delete")
+_UPDATE_VERBS = ("update", "patch")
+_OWN_OBJECT_VERBS = ("get", "create", "update", "patch", "delete")
 
 
-def judge(node: str, access: Access, graph: NodeGraph, rules: Sequence[Grant]) -> Verdict:
+def authorize(node: str, access: Access, graph: NodeGraph, rules: Sequence[Grant]) -> Verdict:
     """Authorize a node's request; `rules` are the static rules that apply to every node."""
     rule = _RULES.get((access.group, access.resource)) if not access.path else None
     if rule is not None:
@@ -55,10 +55,10 @@ def _get(node: str, access: Access, graph: NodeGraph) -> str | None:
     return _related(node, access, graph)
 
 
-def _claim(node: str, access: Access, graph: NodeGraph) -> str | None:
+def _pvc(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.subresource != "status":
         return _get(node, access, graph)
-    if access.verb not in _CHANGES:
+    if access.verb not in _UPDATE_VERBS:
         return "can only get/update/patch this type"
     return _related(node, access, graph)
 
@@ -84,7 +84,7 @@ def _account(node: str, access: Access, graph: NodeGraph) -> str | None:
 
 
 def _lease(node: str, access: Access, graph: NodeGraph) -> str | None:
-    if access.verb not in _OWN:
+    if access.verb not in _OWN_OBJECT_VERBS:
         return "can only get, create, update, patch, or delete a node lease"
     if access.namespace != LEASE_NAMESPACE:
         return f'can only access leases in the "{LEASE_NAMESPACE}" system namespace'
@@ -94,7 +94,7 @@ def _lease(node: str, access: Access, graph: NodeGraph) -> str | None:
 
 
 def _csi_node(node: str, access: Access, graph: NodeGraph) -> str | None:
-    if access.verb not in _OWN:
+    if access.verb not in _OWN_OBJECT_VERBS:
         return "can only get, create, update, patch, or delete a CSINode"
     if access.subresource:
         return "cannot authorize CSINode subresources"
@@ -122,9 +122,9 @@ def _slice(node: str, access: Access, graph: NodeGraph) -> str | None:
 
 def _node(node: str, access: Access, graph: NodeGraph) -> str | None:
     if access.subresource:
-        return None if access.subresource == "status" and access.verb in _CHANGES else ""
-    if access.verb in ("create", *_CHANGES) or access.name == node:
-        return None if access.verb in ("create", "get", "list", "watch", *_CHANGES) else ""
+        return None if access.subresource == "status" and access.verb in _UPDATE_VERBS else ""
+    if access.verb in ("create", *_UPDATE_VERBS) or access.name == node:
+        return None if access.verb in ("create", "get", "list", "watch", *_UPDATE_VERBS) else ""
     if access.verb not in ("get", "list", "watch"):
         return ""
     if not access.name:
@@ -150,7 +150,7 @@ def _pod(node: str, access: Access, graph: NodeGraph) -> str | None:
 _RULES: Mapping[tuple[str, str], Callable[[str, Access, NodeGraph], str | None]] = {
     ("", SECRETS): _read,
     ("", CONFIG_MAPS): _read,
-    ("", CLAIMS): _claim,
+    ("", CLAIMS): _pvc,
     ("", VOLUMES): _volume,
     ("", ACCOUNTS): _account,
     ("", "nodes"): _node,

@@ -230,7 +230,7 @@ def _validation(path: str, found: Json, compiler: "Compiler") -> Causes:
         if text and not text.strip():
             yield checks.invalid(f"{path}.{key}", text, "must be non-empty if specified")
         elif key == "messageExpression":
-            fault = compiler.compile(text, (STRING,), asks=False).fault if text else ""
+            fault = compiler.compile(text, (STRING,), has_authorizer=False).fault if text else ""
             if fault:
                 yield checks.invalid(f"{path}.{key}", text, fault)
         elif re.search(r"[\n\r]", text.strip()):

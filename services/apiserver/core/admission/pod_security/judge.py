@@ -50,8 +50,8 @@ def _violations(level: Level, metadata: Json, spec: Json) -> str:
     return ", ".join(map(str, evaluate.findings(level, metadata, spec)))
 
 
-def _would_violate(level: Level, errors: str) -> str:
-    return f'would violate PodSecurity "{level}": {errors}'
+def _would_violate(level: Level, violations: str) -> str:
+    return f'would violate PodSecurity "{level}": {violations}'
 
 
 def is_significant_update(new: Json | None, old: Json | None) -> bool:
@@ -96,29 +96,29 @@ class ExistingPodsCheck:
         self._first: dict[str, str] = {}
         """An example pod name for each set of violations."""
 
-    def see(self, pod: Json) -> None:
+    def check(self, pod: Json) -> None:
         """Evaluate one pod and record its violations."""
         spec = trees.members(pod, "spec")
         found = evaluate.findings(self._level, trees.members(pod, "metadata"), spec)
         if found:
-            errors, name = ", ".join(each.reason for each in found), trees.name_of(pod)
-            self._counts[errors] += 1
-            self._first[errors] = min(name, self._first.get(errors, name))
+            reasons, name = ", ".join(each.reason for each in found), trees.name_of(pod)
+            self._counts[reasons] += 1
+            self._first[reasons] = min(name, self._first.get(reasons, name))
 
     def warnings(self, checked: int, total: int) -> list[str]:
         """Return the warnings after `checked` of `total` pods were evaluated."""
-        errors = []
+        messages = []
         if checked < total:
-            errors.append(
+            messages.append(
                 "new PodSecurity enforce level only checked against the first "
                 f"{checked} of {total} existing pods"
             )
         if self._counts:
-            errors.append(
+            messages.append(
                 f'existing pods in namespace "{self._namespace}" violate the new PodSecurity '
                 f'enforce level "{self._level}"'
             )
-        return errors + sorted(
+        return messages + sorted(
             f"{self._first[reasons]}{_other_pods_suffix(count - 1)}: {reasons}"
             for reasons, count in self._counts.items()
         )

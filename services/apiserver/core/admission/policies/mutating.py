@@ -120,9 +120,9 @@ def _atomics(shape: Shape, value: Any, path: str) -> Iterator[str]:
 
 def _check_names(value: Any, path: str, *, is_root: bool = True) -> None:
     """Raise Fault if an object's type name does not match its field path."""
-    patch = [*_misnamed(value, path if is_root else None)]
-    if patch:
-        raise Fault(f"type mismatch: {chr(10).join(patch)}")
+    errors = [*_misnamed(value, path if is_root else None)]
+    if errors:
+        raise Fault(f"type mismatch: {chr(10).join(errors)}")
 
 
 def _misnamed(value: Any, path: str | None) -> Iterator[str]:

@@ -110,7 +110,7 @@ class ValidatingPolicy:
 
 
 def _optional(compiler: Compiler, text: str | None) -> Expression | None:
-    return compiler.compile(text, (STRING,), asks=False) if text else None
+    return compiler.compile(text, (STRING,), has_authorizer=False) if text else None
 
 
 def _message(validation: Json, expression: Expression | None, run: Run) -> str:

@@ -85,7 +85,11 @@ def test_our_own_groups_are_registered_and_those_of_gone_definitions_are_not() -
     assert made["v1."]["spec"]["groupPriorityMinimum"] == 18_000
     assert made["v1.toys.example.com"]["metadata"]["labels"] == {registration.MANAGED: "true"}
     again = registration.changes(served, [], made, NOW)
-    assert (again.missing, again.left, again.status_updates) == ((), ("v1.toys.example.com",), ())
+    assert (again.missing, again.obsolete, again.status_updates) == (
+        (),
+        ("v1.toys.example.com",),
+        (),
+    )
 
 
 def test_servers_that_know_only_the_elder_discovery_are_described_too() -> None:

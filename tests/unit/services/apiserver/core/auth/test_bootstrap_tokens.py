@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pybernetes.services.apiserver.core.auth.bootstrap_tokens import Bootstrapper, judge, secret_of
+from pybernetes.services.apiserver.core.auth.bootstrap_tokens import Bootstrapper, secret_of, verify
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 TOKEN = "abcdef.0123456789abcdef"
@@ -31,7 +31,7 @@ def test_a_token_names_its_secret() -> None:
 
 def test_a_good_token_names_a_machine_and_its_groups() -> None:
     extra = "system:bootstrappers:workers"
-    found = judge(TOKEN, secret(auth_extra_groups=extra, expiration="2026-01-01T00:00:01Z"), NOW)
+    found = verify(TOKEN, secret(auth_extra_groups=extra, expiration="2026-01-01T00:00:01Z"), NOW)
     assert found == Bootstrapper("system:bootstrap:abcdef", ("system:bootstrappers", extra))
 
 
@@ -49,6 +49,6 @@ def test_a_good_token_names_a_machine_and_its_groups() -> None:
     ],
 )
 def test_a_secret_that_does_not_fit_vouches_for_nobody(found: dict[str, Any], why: str) -> None:
-    said = judge(TOKEN, found, NOW)
+    said = verify(TOKEN, found, NOW)
     assert isinstance(said, str)
     assert said.startswith(why)

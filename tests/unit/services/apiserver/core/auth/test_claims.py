@@ -28,12 +28,12 @@ _CLAIMS = st.builds(
 
 @given(_CLAIMS)
 def test_what_is_written_is_read_again(claims: Claims) -> None:
-    assert tokens.read(tokens.written(claims)) == claims
+    assert tokens.read(tokens.to_payload(claims)) == claims
 
 
 @given(_CLAIMS, st.sampled_from(["aud", "exp", "iss", "kubernetes.io", "nbf", "sub"]))
 def test_nothing_may_be_missing(claims: Claims, key: str) -> None:
-    payload = tokens.written(claims)
+    payload = tokens.to_payload(claims)
     del payload[key]
     with pytest.raises(ValueError, match="account"):
         tokens.read(payload)

@@ -7,12 +7,12 @@ from pybernetes.schema import scheme as schemes
 from pybernetes.services.apiserver.bootstrap import whole
 from pybernetes.services.apiserver.core import strategies, trees
 from pybernetes.services.apiserver.core.auth import default_roles
-from pybernetes.services.apiserver.core.auth.default_roles import GROUP, mended
+from pybernetes.services.apiserver.core.auth.default_roles import GROUP, reconciled
 from pybernetes.services.apiserver.served_resources import ServedResources
 
 WANTED = {
     (each.plural, trees.namespace_of(each.tree), trees.name_of(each.tree)): each.tree
-    for each in default_roles.wanted()
+    for each in default_roles.default_objects()
 }
 
 
@@ -56,14 +56,14 @@ def test_aggregated_roles_hold_their_parts() -> None:
 def test_what_is_as_it_should_be_stays() -> None:
     for plural, namespace, name in WANTED:
         there = stored(plural, name, namespace)
-        assert mended(there, WANTED[plural, namespace, name]) is None
+        assert reconciled(there, WANTED[plural, namespace, name]) is None
 
 
 def test_what_was_added_stays_and_what_was_taken_comes_back() -> None:
     plural, name = "clusterroles", "system:basic-user"
     wanted = WANTED[plural, "", name]
     more = {"apiGroups": ["x"], "resources": ["y"], "verbs": ["get"]}
-    found = mended(stored(plural, name, rules=[more, wanted["rules"][0]]), wanted)
+    found = reconciled(stored(plural, name, rules=[more, wanted["rules"][0]]), wanted)
     assert found is not None
     lacking = {
         "apiGroups": ["authentication.k8s.io"],
@@ -75,7 +75,7 @@ def test_what_was_added_stays_and_what_was_taken_comes_back() -> None:
     plural, name = "clusterrolebindings", "system:discovery"
     other = {"apiGroup": GROUP, "kind": "User", "name": "bob"}
     wanted = WANTED[plural, "", name]
-    found = mended(stored(plural, name, subjects=[other]), wanted)
+    found = reconciled(stored(plural, name, subjects=[other]), wanted)
     assert found is not None
     assert found["subjects"] == [other, *wanted["subjects"]]
 
@@ -84,7 +84,8 @@ def test_a_binding_of_another_role_is_replaced() -> None:
     wanted = WANTED["clusterrolebindings", "", "system:discovery"]
     other = {**wanted["roleRef"], "name": "cluster-admin"}
     assert (
-        mended(stored("clusterrolebindings", "system:discovery", roleRef=other), wanted) == wanted
+        reconciled(stored("clusterrolebindings", "system:discovery", roleRef=other), wanted)
+        == wanted
     )
 
 
@@ -92,4 +93,4 @@ def test_what_is_to_be_left_alone_is() -> None:
     name = "system:basic-user"
     role = stored("clusterroles", name, rules=[])
     role["metadata"]["annotations"] = {default_roles.AUTOUPDATE: "false"}
-    assert mended(role, WANTED["clusterroles", "", name]) is None
+    assert reconciled(role, WANTED["clusterroles", "", name]) is None

@@ -7,7 +7,7 @@ import pytest
 from pybernetes.machinery import fields, labels, local_volumes
 from pybernetes.services.apiserver.core.auth.default_roles import node_rules
 from pybernetes.services.apiserver.core.auth.grants import Access, Verdict, of_rules
-from pybernetes.services.apiserver.core.auth.node_authorizer import judge
+from pybernetes.services.apiserver.core.auth.node_authorizer import authorize
 from pybernetes.services.apiserver.core.auth.node_graph import NodeGraph
 
 RULES = tuple(of_rules(node_rules()))
@@ -32,7 +32,7 @@ def ask(found: NodeGraph, verb: str, resource: str, name: str = "", **more: Any)
         name=name,
         **{"namespace": "a", **more},
     )
-    return judge("n1", access, found, RULES)
+    return authorize("n1", access, found, RULES)
 
 
 def test_secrets_and_config_maps_come_with_pods() -> None:
