@@ -33,7 +33,7 @@ class Failure:
 
 def failure(policy: PodFailurePolicy | None, pod: Pod) -> Failure:
     """Return what the first rule that matches says; without one a failure counts."""
-    for number, rule in enumerate(policy.settings if policy else ()):
+    for number, rule in enumerate(policy.rules if policy else ()):
         if why := _matches(rule, pod):
             message = f"{why} matching {rule.action} rule at index {number}"
             return Failure(rule.action, message if rule.action == "FailJob" else "")
@@ -72,7 +72,7 @@ def success(spec: JobSpec, succeeded: Ranges) -> str:
     """Return which rule of the success policy is met, in words; nothing if none is."""
     if spec.success_policy is None or not succeeded:
         return ""
-    for number, rule in enumerate(spec.success_policy.settings):
+    for number, rule in enumerate(spec.success_policy.rules):
         if _is_met(rule, succeeded, spec.completions or 0):
             return f"Matched rules at index {number}"
     return ""

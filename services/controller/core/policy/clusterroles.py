@@ -33,6 +33,6 @@ def reconcile(seen: Observed) -> Iterator[Action]:
             if other.metadata.name == seen.role.metadata.name:
                 continue
             if matching.matches(other.metadata.labels):
-                rules += [rule for rule in other.settings if rule not in rules]
-    if tuple(rules) != seen.role.settings:
+                rules += [rule for rule in other.rules if rule not in rules]
+    if tuple(rules) != seen.role.rules:
         yield Patch(seen.role, {"rules": [tree_of(rule) for rule in rules]})
