@@ -6,42 +6,38 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """What the time is."""
+    """A source of wall-clock and monotonic time."""
 
     def now(self) -> datetime:
-        """Wall time: aware, UTC."""
+        """Return the wall-clock time as a timezone-aware UTC datetime."""
         ...
 
     def monotonic_s(self) -> float:
-        """Seconds since an arbitrary start; never goes back."""
+        """Return monotonic seconds since an arbitrary start."""
         ...
 
 
 class SystemClock:
-    """The machine's own clock."""
+    """The system clock."""
 
     def now(self) -> datetime:
-        """Wall time: aware, UTC."""
         return datetime.now(UTC)
 
     def monotonic_s(self) -> float:
-        """Seconds since an arbitrary start; never goes back."""
         return time.monotonic()
 
 
 class FakeClock:
-    """A clock that moves only when it is told to."""
+    """A clock that moves only through `advance`."""
 
     def __init__(self, start: datetime = datetime(2026, 1, 1, tzinfo=UTC)) -> None:
         self._start = start
         self._elapsed_s = 0.0
 
     def now(self) -> datetime:
-        """Wall time: aware, UTC."""
         return self._start + timedelta(seconds=self._elapsed_s)
 
     def monotonic_s(self) -> float:
-        """Seconds since the fake was made."""
         return self._elapsed_s
 
     def advance(self, seconds: float) -> None:

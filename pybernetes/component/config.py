@@ -19,7 +19,7 @@ _METAVARS: dict[Any, str] = {bool: "BOOL", int: "INT", float: "NUMBER", Path: "P
 
 
 class ConfigError(ValueError):
-    """The program was started with settings that make no sense; the text says which."""
+    """A flag or environment variable is invalid; the message names it."""
 
 
 def option(
@@ -33,8 +33,8 @@ def option(
 ) -> T:
     """Declare a setting; `dataclasses.MISSING` as its default makes it required.
 
-    A secret one is never printed. `alias` is a second flag, with a variable of its own.
-    `minimum` and `maximum` are for numbers.
+    A `secret` setting is never printed. `alias` is a second flag, with its own environment
+    variable. `minimum` and `maximum` bound numbers.
     """
     metadata = {"help": help, "secret": secret, "alias": alias, "range": (minimum, maximum)}
     field: Any = dataclasses.field(default=default, metadata=metadata)
@@ -51,7 +51,7 @@ def checking(flag: str, value: object) -> Iterator[None]:
 
 
 def environment_prefix(program: str) -> str:
-    """Return how the names of a program's environment variables begin."""
+    """Return the prefix of a program's environment variables."""
     return program.upper().replace("-", "_") + "_"
 
 
@@ -68,7 +68,8 @@ def variable_of(prefix: str, flag: str) -> str:
 def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[str, str]) -> C:
     """Read settings: a flag wins over the environment, which wins over the default.
 
-    `--help` prints and exits as argparse does. Raises ConfigError for what is unknown or malformed.
+    `--help` prints and exits as argparse does. Raises ConfigError for unknown or malformed
+    settings.
     """
     declared: Any = config
     fields = dataclasses.fields(declared)
@@ -108,9 +109,9 @@ def _combined(hint: Any, texts: Sequence[str] | None) -> str | None:
 
 
 def _plain(argv: Sequence[str], names: Set[str]) -> dict[str, list[str]] | None:
-    """Return what `--name=value` sets; None if there is anything else, which argparse judges.
+    """Parse arguments that all have the form `--name=value`; None if argparse is needed.
 
-    Whoever starts a cluster writes nothing else, and argparse takes each service 0.3 MiB.
+    The supervisor uses only this form, and argparse costs each service 0.3 MiB.
     """
     given: dict[str, list[str]] = {}
     for argument in argv:
@@ -123,10 +124,10 @@ def _plain(argv: Sequence[str], names: Set[str]) -> dict[str, list[str]] | None:
 
 
 def overlaid(config: C, program: str, told: Mapping[str, str]) -> C:
-    """Return settings with what somebody else says of them, where they have their defaults.
+    """Return `config` with `overrides` applied to the settings that still have their defaults.
 
-    `told` are flags without their dashes; those that the program does not have are not its concern.
-    Raises ConfigError.
+    `overrides` are flags without their dashes; those unknown to the program are ignored. Raises
+    ConfigError.
     """
     kind: Any = type(config)
     names = {name.replace("-", "_"): name for name in told}
@@ -143,7 +144,7 @@ def overlaid(config: C, program: str, told: Mapping[str, str]) -> C:
 
 
 def describe(config: object) -> dict[str, str]:
-    """Return the effective settings as texts, secrets hidden: for the first log line."""
+    """Return the effective settings as strings for the first log line, with secrets hidden."""
     return {
         field.name: "<hidden>"
         if field.metadata.get("secret")

@@ -1,7 +1,7 @@
-"""A grpc.aio channel to one of several servers.
+"""A grpc.aio channel that fails over between servers.
 
-A plain channel takes a list of addresses too, but a fixed one, and checks every server's
-certificate against the same name. This one has a plain channel for each server that it tries.
+A plain channel accepts only a fixed list of addresses, and verifies every server's certificate
+against the same name. This one opens a plain channel for each server that it tries.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ KEEPALIVE_TIMEOUT_S = 2.0
 """grpc.aio has one timeout for unanswered pings and unacknowledged data."""
 
 POLL_S = 0.01
-"""Between two looks at channels that are connecting; a wait for their state cannot be cancelled."""
+"""Poll interval for connecting channels; a wait for a state change cannot be cancelled."""
 
 FAIL_AFTER_S = 3.0
 """How long a call without `wait_for_ready` waits for a server."""
@@ -41,17 +41,15 @@ class FailoverChannel:
         self._starting: set[asyncio.Task[Any]] = set()
 
     def __getattr__(self, name: str) -> Any:
-        """Return what generated stubs call."""
+        """Return the method factories that generated stubs use, such as `unary_unary`."""
         if name not in KINDS:
             raise AttributeError(name)
         return lambda *method, **codecs: partial(self._call, name, method, codecs)
 
     async def __aenter__(self) -> Self:
-        """Use the channel for a block."""
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        """Close it."""
         await self.close()
 
     async def close(self, grace: float | None = None) -> None:
@@ -107,7 +105,8 @@ class FailoverChannel:
         return None
 
     def _call(self, kind: str, method: Any, codecs: Any, *request: Any, **options: Any) -> Any:
-        waits = options.pop("wait_for_ready", None)  # not on one server, which may never return
+        # never passed on: that one server may never come back
+        waits = options.pop("wait_for_ready", None)
         if (channel := self._ready()) is not None:
             return getattr(channel, kind)(*method, **codecs)(*request, **options)
         loop = asyncio.get_running_loop()
@@ -134,7 +133,7 @@ class FailoverChannel:
 
 
 class _WaitingCall:
-    """A call that begins once a server is chosen."""
+    """A call that starts once a server is chosen."""
 
     def __init__(self, starting: "asyncio.Task[Any]") -> None:
         self._starting = starting

@@ -1,4 +1,4 @@
-"""A grpc.aio server that behaves like ours: same errors, same identity for relayed callers."""
+"""A grpc.aio server that matches the built-in one in errors and relayed client identity."""
 
 import asyncio
 import ssl
@@ -42,12 +42,12 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
     """Holds the server, and intercepts its calls."""
 
     def __init__(self, failure: "Failure", receive_max: int, send_max: int) -> None:
-        """`failure` gives the status for what a handler raises."""
+        """`failure` maps a handler's exception to a gRPC status."""
         self._failure = failure
         self._relay: Relay | None = None
         self._revocations: Revocations | None = None
         self._streams: dict[asyncio.Timeout, Any] = {}
-        """The contexts of open streams, by what ends them."""
+        """The contexts of open streams, keyed by the timeout that cancels them."""
         options = (
             *OPTIONS,
             ("grpc.max_receive_message_length", receive_max),
@@ -56,7 +56,7 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
         self.server = grpc.aio.server(interceptors=[self], options=options)
 
     def relay(self) -> Relay:
-        """Return how a front hands over connections; to be called before the server starts."""
+        """Return the relay for connections from a TLS front end; call before the server starts."""
         if self._relay is None:
             self._relay = Relay()
             self.server.add_insecure_port(self._relay.address)
@@ -68,7 +68,7 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
         self._revocations = Revocations(ca_bundle(tls.ca), own, self._end_revoked_streams)
 
     async def stop(self, grace: float) -> None:
-        """Take no new calls, let those in flight finish for `grace` seconds, then cancel them."""
+        """Reject new calls, let those in flight finish for `grace` seconds, then cancel them."""
         if self._revocations is not None:
             self._revocations.close()
         await self.server.stop(grace)
@@ -78,7 +78,7 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
     async def intercept_service(
         self, continuation: Continuation, handler_call_details: grpc.HandlerCallDetails
     ) -> Any:
-        """Return the method's handler, guarded."""
+        """Wrap the method's handler with client identification and error mapping."""
         handler = await continuation(handler_call_details)
         if handler is None:
             return None
@@ -149,11 +149,11 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
         return bool(chain) and self._revocations.refuses(list(dict.fromkeys(chain)))
 
     async def _identified(self, context: Any, method: str) -> Any:
-        """Return a context that names the real caller; abort a call that may not be made."""
+        """Return a context with the real client's identity; abort unauthenticated calls."""
         if self._relay is None or (name := context.peer()).startswith(("ipv4:", "ipv6:")):
             if self._is_revoked(context):
                 return await context.abort(grpc.StatusCode.UNAUTHENTICATED, REVOKED)
-            return context  # from a port of grpc.aio's own
+            return context  # a direct connection, not a relayed one
         peer = self._relay.peer(name)
         if peer is None:
             return await context.abort(grpc.StatusCode.UNAUTHENTICATED, NO_CREDENTIALS)
@@ -165,7 +165,7 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
 
 
 class _RelayedContext:
-    """The context of a call whose TLS ended at the front."""
+    """The context of a call whose TLS was terminated by the front end."""
 
     def __init__(self, context: Any, peer: Peer) -> None:
         self._context = context

@@ -1,4 +1,4 @@
-"""The standard gRPC health service, answered from one place."""
+"""The standard gRPC health service."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -13,7 +13,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class Health(health_pb2_grpc.HealthServicer):
-    """Says of each service, and of the process (""), whether it serves."""
+    """Reports the serving status of each service and of the process ("")."""
 
     def __init__(self) -> None:
         self._status: dict[str, int] = {"": health_pb2.HealthCheckResponse.NOT_SERVING}
@@ -22,16 +22,16 @@ class Health(health_pb2_grpc.HealthServicer):
 
     @property
     def is_serving(self) -> bool:
-        """Whether the process serves."""
+        """Whether the process is SERVING."""
         return self._status[""] == health_pb2.HealthCheckResponse.SERVING
 
     def end(self) -> None:
-        """Say that nothing serves any more, and end every watch: none may hold up a drain."""
+        """Mark every service NOT_SERVING and end all watches, so that none delays a drain."""
         self._ending = True
         self.set(serving=False, services=tuple(self._status))
 
     def set(self, *, serving: bool, services: tuple[str, ...] = ("",)) -> None:
-        """Announce a change; watchers are told at once."""
+        """Set the status of `services` and notify watchers."""
         status = (
             health_pb2.HealthCheckResponse.SERVING
             if serving
@@ -47,7 +47,7 @@ class Health(health_pb2_grpc.HealthServicer):
     async def Check(
         self, request: health_pb2.HealthCheckRequest, context: Context
     ) -> health_pb2.HealthCheckResponse:
-        """Answer the status now; NOT_FOUND for a service that is not here."""
+        """Return the current status; NOT_FOUND for an unknown service."""
         if request.service not in self._status:
             await context.abort(grpc.StatusCode.NOT_FOUND, f"unknown service {request.service!r}")
         return health_pb2.HealthCheckResponse(status=self._status[request.service])

@@ -24,14 +24,14 @@ log = get_logger("health")
 
 
 class HealthChecks:
-    """Checks that return what is wrong, or nothing."""
+    """Named health checks; each returns its failure reason, or "" if it passes."""
 
     def __init__(self, checks: Mapping[str, Callable[[], str]]) -> None:
         self._checks = checks
         self._seen: Counter[tuple[str, str, str]] = Counter()
 
     def answer(self, endpoint: str, words: list[str], query: Query) -> tuple[int, str] | None:
-        """Return status and text for all checks, or for the one named; None: there is none."""
+        """Return the HTTP status and body for all checks, or the named one; None if unknown."""
         if words:
             if len(words) > 1 or words[0] not in self._checks:
                 return None
@@ -40,7 +40,7 @@ class HealthChecks:
         return format_checks(endpoint, self._look(), excluded, verbose="verbose" in query)
 
     def metrics(self) -> "Iterator[Metric]":
-        """Yield how each check is now, and how it was."""
+        """Yield each check's current result and its cumulative counts."""
         found = self._look()
         yield labelled(
             "kubernetes_healthcheck",

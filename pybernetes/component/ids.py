@@ -9,10 +9,10 @@ SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 class Ids(Protocol):
-    """Where uids and generated names come from."""
+    """A source of UIDs and generateName suffixes."""
 
     def uid(self) -> str:
-        """Return a new uid, unique for ever."""
+        """Return a new, globally unique UID."""
         ...
 
     def suffix(self, length: int = 5) -> str:
@@ -31,12 +31,11 @@ class SystemIds:
         return str(uuid.uuid4())
 
     def suffix(self, length: int = 5) -> str:
-        """Return random characters for a generated name."""
         return "".join(self._random.choices(SUFFIX_ALPHABET, k=length))
 
 
 class SequentialIds:
-    """Ids that count: for tests and simulations."""
+    """Deterministic, sequential IDs for tests and simulations."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -47,7 +46,7 @@ class SequentialIds:
         return str(uuid.UUID(int=self._count))
 
     def suffix(self, length: int = 5) -> str:
-        """Return the next number, spelt in the suffix alphabet."""
+        """Return the next number, encoded in the suffix alphabet."""
         self._count += 1
         number, digits = self._count, ""
         while len(digits) < length:

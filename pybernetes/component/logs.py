@@ -5,5 +5,5 @@ from pybernetes.transport.log import structlog
 
 
 def configure(program: str) -> None:
-    """Let every log line of the current context, and of what starts in it, name a program."""
+    """Add the program's name to every log line of this context and its child tasks."""
     structlog.contextvars.bind_contextvars(program=program)

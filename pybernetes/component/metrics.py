@@ -1,8 +1,8 @@
 """Prometheus metrics: plain counters on the hot path, formatted when scraped.
 
-Counting must cost a hot path nothing: the parts of a service keep integers and Histograms, and
-one function per service makes metric families of them at each scrape. Prometheus' library, which
-brings an HTTP server of its own, is loaded with the first.
+Counting must be cheap: a service keeps integers and Histograms, and one function per service turns
+them into metric families at each scrape. prometheus_client, which pulls in an HTTP server, is
+imported at the first scrape.
 """
 
 from bisect import bisect_left
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-"""Of what `Metrics.text` returns."""
+"""The content type of `Metrics.text`."""
 
 DEFAULT_BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
-"""Those of Prometheus' client libraries."""
+"""The default buckets of Prometheus' client libraries."""
 
 
 class Histogram:
-    """How often something took how long."""
+    """A histogram with fixed bucket bounds."""
 
     __slots__ = ("_counts", "_limits", "sum")
 
@@ -36,36 +36,39 @@ class Histogram:
         self.sum = 0.0
 
     def observe(self, value: float) -> None:
-        """Count one."""
+        """Record one observation."""
         self._counts[bisect_left(self._limits, value)] += 1
         self.sum += value
 
     @property
     def count(self) -> int:
-        """How many were counted."""
+        """The number of observations."""
         return sum(self._counts)
 
     def cumulative(self) -> list[tuple[str, float]]:
-        """Return each upper limit, and how many were not above it."""
+        """Return each bucket's upper bound and cumulative count."""
         totals = map(float, accumulate(self._counts))
         return list(zip((*map(str, self._limits), "+Inf"), totals, strict=True))
 
 
 class Timings:
-    """A histogram of durations for each combination of labels. Threads may add to it."""
+    """A histogram of durations for each combination of labels.
+
+    Threads may add to it concurrently.
+    """
 
     def __init__(self, limits_s: Sequence[float]) -> None:
         self._limits_s = limits_s
         self._of: dict[tuple[str, ...], Histogram] = {}
 
     def add(self, labels: tuple[str, ...], took_s: float) -> None:
-        """Count one."""
+        """Record one duration."""
         found = self._of.get(labels) or self._of.setdefault(labels, Histogram(self._limits_s))
         found.observe(took_s)
 
     @contextmanager
     def timed(self, *labels: str) -> Iterator[None]:
-        """Count how long a block takes, whether or not it fails."""
+        """Record the duration of a block, even if it raises."""
         began_s = perf_counter()
         try:
             yield
@@ -73,30 +76,30 @@ class Timings:
             self.add(labels, perf_counter() - began_s)
 
     def forget(self, labels: tuple[str, ...]) -> None:
-        """Drop the series of something that is gone."""
+        """Drop the series with these labels."""
         self._of.pop(labels, None)
 
     def items(self) -> list[tuple[tuple[str, ...], Histogram]]:
-        """Return all that was counted."""
+        """Return the labels and histogram of every series."""
         return list(self._of.items())
 
 
 def gauge(name: str, help: str, value: float) -> "Metric":
-    """Return a number that goes up and down; or one that etcd calls so."""
+    """Return a gauge; also used for counters that etcd exposes as gauges."""
     from prometheus_client.core import GaugeMetricFamily
 
     return GaugeMetricFamily(name, help, value=value)
 
 
 def counter(name: str, help: str, value: float) -> "Metric":
-    """Return a number that only grows; its name ends in `_total`."""
+    """Return a counter; its name ends in `_total`."""
     from prometheus_client.core import CounterMetricFamily
 
     return CounterMetricFamily(name.removesuffix("_total"), help, value=value)
 
 
 def histogram(name: str, help: str, value: Histogram) -> "Metric":
-    """Return a distribution."""
+    """Return a histogram metric family."""
     from prometheus_client.core import HistogramMetricFamily
 
     return HistogramMetricFamily(name, help, buckets=value.cumulative(), sum_value=value.sum)
@@ -121,7 +124,7 @@ def labelled(
 def labelled_histogram(
     name: str, help: str, labels: Sequence[str], values: Iterable[tuple[Sequence[str], Histogram]]
 ) -> "Metric":
-    """Return a distribution for each combination of labels."""
+    """Return a histogram for each combination of labels."""
     from .histogram_family import HistogramFamily
 
     family = HistogramFamily(name, help, labels)
@@ -131,7 +134,7 @@ def labelled_histogram(
 
 
 def exposition(families: Iterable["Metric"]) -> bytes:
-    """Return metrics as Prometheus reads them, and nothing else of the process."""
+    """Format metric families in the Prometheus text format, without process metrics."""
     from prometheus_client import generate_latest
 
     from .histogram_family import HistogramFamily
@@ -152,7 +155,7 @@ class Metrics:
         self._collect = collect
 
     def text(self) -> bytes:
-        """Return all as Prometheus reads it."""
+        """Return all metrics in the Prometheus text format."""
         return exposition(self._process.collect()) + exposition(self._collect())
 
     @cached_property
@@ -163,7 +166,7 @@ class Metrics:
 
 
 class _Collector:
-    """One family, as `generate_latest` takes it."""
+    """Adapts one metric family to `generate_latest`."""
 
     def __init__(self, family: "Metric") -> None:
         self._family = family

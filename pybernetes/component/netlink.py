@@ -1,8 +1,8 @@
 """A netlink client for IPv4 links, addresses and routes.
 
-All that the node agent and the proxy need of rtnetlink; a library for the whole of it would take
-80 ms and 10 MiB of each process. Everything here blocks, for microseconds.
-Source: linux/netlink.h, rtnetlink.h, if_link.h, if_addr.h, veth.h, and rtnetlink(7).
+Covers only the rtnetlink subset that the node agent and the proxy need; a full library would cost
+each process 80 ms and 10 MiB. All calls block, for microseconds. Source: linux/netlink.h,
+rtnetlink.h, if_link.h, if_addr.h, veth.h, and rtnetlink(7).
 """
 
 import errno
@@ -18,7 +18,7 @@ NLMSG_ERROR, NLMSG_DONE = 2, 3
 RTM_NEWLINK, RTM_DELLINK, RTM_GETLINK = 16, 17, 18
 RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR = 20, 21, 22
 RTM_NEWROUTE, RTM_DELROUTE, RTM_GETROUTE = 24, 25, 26
-"""Kinds of messages."""
+"""Message types."""
 NLM_F_REQUEST, NLM_F_ACK, NLM_F_DUMP = 1, 4, 0x300
 NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE = 0x100, 0x200, 0x400
 MAKE: Final = NLM_F_CREATE | NLM_F_EXCL
@@ -34,16 +34,16 @@ RTA_TABLE = 15
 IFF_UP, RTNH_F_ONLINK, RTPROT_KERNEL = 1, 4, 2
 RT_TABLE_MAIN, RT_TABLE_LOCAL = 254, 255
 RTPROT_STATIC, RTPROT_OURS = 4, 112
-"""Who made a route; the second number is nobody else's (/etc/iproute2/rt_protos)."""
+"""Route protocols; 112 is unassigned in /etc/iproute2/rt_protos."""
 RT_SCOPE_UNIVERSE, RT_SCOPE_LINK, RT_SCOPE_HOST = 0, 253, 254
 RTN_UNICAST, RTN_LOCAL, RTN_BROADCAST, RTN_THROW = 1, 2, 3, 9
 PREFIX_BITS_MIN: Final = 8
 """A broader route is part of a default route, which VPNs split: 0.0.0.0/1 and 128.0.0.0/1."""
 
 NLMSGHDR: Final = struct.Struct("=IHHII")
-"""Length, kind, flags, number, port."""
+"""Length, type, flags, sequence number, port ID."""
 NLMSGERR: Final = struct.Struct("=i")
-"""A negative error number; 0: it is done."""
+"""A negative errno; 0 acknowledges success."""
 IFINFOMSG: Final = struct.Struct("=BxHiII")
 """Family, type, index, flags, which of the flags to change."""
 IFADDRMSG: Final = struct.Struct("=BBBBI")
@@ -53,15 +53,15 @@ RTMSG: Final = struct.Struct("=BBBBBBBBI")
 RTATTR: Final = struct.Struct("=HH")
 ALIGNMENT: Final = 4
 ANSWER_BYTES_MAX: Final = 1 << 16
-"""The kernel sends at most half of this at once."""
+"""Receive buffer size; the kernel sends at most half of this at once."""
 
 
 class NextHop(NamedTuple):
-    """Where a route leads."""
+    """The next hop of a route."""
 
     gateway: IPv4Address
     link: int = 0
-    """The link on which the gateway counts as a neighbor; 0: the one that has its network."""
+    """Link index for an on-link gateway; 0 lets the kernel choose the link by network."""
 
 
 class Route(NamedTuple):
@@ -70,15 +70,16 @@ class Route(NamedTuple):
     network: IPv4Network
     table: int
     link: int
-    """0 if it has none, or several."""
+    """The output link's index; 0 if the route has none, or several."""
     is_ours: bool
-    """Whether `add_route` made it."""
+    """Whether `add_route` created it."""
 
 
 class Netlink:
-    """The network of the thread that opens it, wherever that thread goes afterwards.
+    """A netlink socket, bound to the network namespace of the thread that opens it.
 
-    What the kernel refuses is an OSError with its number: FileExistsError, PermissionError...
+    It stays there if the thread changes namespace. Kernel errors are raised as OSError:
+    FileExistsError, PermissionError...
     """
 
     def __init__(self) -> None:
@@ -91,7 +92,7 @@ class Netlink:
         self._socket.close()
 
     def index(self, name: str) -> int | None:
-        """Return the number of a link; None when there is none."""
+        """Return the index of a link; None if it does not exist."""
         try:
             (answer,) = self._ask(RTM_GETLINK, 0, _link() + _text(IFLA_IFNAME, name))
         except OSError as error:
@@ -101,7 +102,7 @@ class Netlink:
         return int(IFINFOMSG.unpack_from(answer)[2])
 
     def is_up(self, name: str) -> bool:
-        """Say whether there is a link of this name, and it is switched on."""
+        """Whether a link of this name exists and is up."""
         index = self.index(name)
         if index is None:
             return False
@@ -113,11 +114,9 @@ class Netlink:
         return self._link_attributes(index)[IFLA_ADDRESS]
 
     def mtu_bytes(self, index: int) -> int:
-        """Return the MTU of a link."""
         return int.from_bytes(self._link_attributes(index)[IFLA_MTU], sys.byteorder)
 
     def set_mtu(self, index: int, mtu_bytes: int) -> None:
-        """Change the MTU of a link."""
         self.change(RTM_NEWLINK, 0, _link(index) + number_attribute(IFLA_MTU, mtu_bytes))
 
     def link_settings(self, index: int) -> Mapping[int, bytes]:
@@ -130,17 +129,17 @@ class Netlink:
         return attributes_in(answer[IFINFOMSG.size :])
 
     def set_hardware_address(self, index: int, address: bytes) -> None:
-        """Give a link a MAC address; a bridge keeps one that it was given."""
+        """Set a link's MAC address; a bridge keeps one that is set explicitly."""
         self.change(RTM_NEWLINK, 0, _link(index) + attribute(IFLA_ADDRESS, address))
 
     def add_bridge(self, name: str, hardware_address: bytes) -> None:
-        """Make a bridge. Raises FileExistsError."""
+        """Create a bridge. Raises FileExistsError."""
         self.add_link(name, hardware_address, "bridge", {})
 
     def add_link(
         self, name: str, hardware_address: bytes, kind: str, settings: Mapping[int, bytes]
     ) -> None:
-        """Make a link of any kind, with its `link_settings`. Raises FileExistsError."""
+        """Create a link of any kind, with its `link_settings`. Raises FileExistsError."""
         body = _text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
         data = b"".join(attribute(*each) for each in settings.items())
         self.change(RTM_NEWLINK, MAKE, _link() + body + _kind(kind, data))
@@ -153,9 +152,10 @@ class Netlink:
     def add_pair(
         self, name: str, bridge: int, peer: str, hardware_address: bytes, namespace: int
     ) -> None:
-        """Join a network namespace, given as a descriptor, to a bridge. Raises FileExistsError.
+        """Create a veth pair from a bridge into the network namespace with this descriptor.
 
-        `name` is the interface on the bridge, `peer` the one inside; neither is up yet.
+        `name` is the interface on the bridge, `peer` the one inside; neither is up yet. Raises
+        FileExistsError.
         """
         inside = _link() + _text(IFLA_IFNAME, peer) + attribute(IFLA_ADDRESS, hardware_address)
         inside += number_attribute(IFLA_NET_NS_FD, namespace)
@@ -164,7 +164,7 @@ class Netlink:
         self.change(RTM_NEWLINK, MAKE, outside + veth)
 
     def omit_ipv6_address(self, index: int) -> None:
-        """Keep a link from getting an IPv6 link-local address when it is switched on."""
+        """Keep a link from getting an IPv6 link-local address when it comes up."""
         mode = attribute(IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE)
         body = _link(index) + attribute(IFLA_AF_SPEC, attribute(socket.AF_INET6, mode))
         try:
@@ -174,11 +174,11 @@ class Netlink:
                 raise
 
     def set_up(self, index: int) -> None:
-        """Switch a link on."""
+        """Bring a link up."""
         self.change(RTM_NEWLINK, 0, _link(index, is_up=True))
 
     def remove_link(self, index: int) -> None:
-        """Remove a link, and what it is paired with."""
+        """Delete a link, and its veth peer if it has one."""
         self.change(RTM_DELLINK, 0, _link(index))
 
     def addresses(self, index: int) -> list[IPv4Interface]:
@@ -186,7 +186,7 @@ class Netlink:
         return [address for of, address in self.all_addresses() if of == index]
 
     def all_addresses(self) -> list[tuple[int, IPv4Interface]]:
-        """Return the addresses of all links, each after the number of its link."""
+        """Return (link index, address) for every address of every link."""
         found = []
         for answer in self._ask(RTM_GETADDR, NLM_F_DUMP, _address()):
             _, prefix, _, _, index = IFADDRMSG.unpack_from(answer)
@@ -195,41 +195,44 @@ class Netlink:
         return found
 
     def add_address(self, index: int, address: IPv4Interface) -> None:
-        """Give a link an address. Raises FileExistsError."""
+        """Add an address to a link. Raises FileExistsError."""
         self.change(RTM_NEWADDR, MAKE, _address(index, address))
 
     def remove_address(self, index: int, address: IPv4Interface) -> None:
-        """Take an address off a link; EADDRNOTAVAIL when it has it not."""
+        """Remove an address from a link; EADDRNOTAVAIL if the link does not have it."""
         self.change(RTM_DELADDR, 0, _address(index, address))
 
     def add_default_route(self, gateway: IPv4Address, mtu_bytes: int = 0) -> None:
-        """Send what is not for a network of ours to a gateway. Raises FileExistsError."""
+        """Add a default route through a gateway. Raises FileExistsError."""
         where = (RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_UNIVERSE, RTN_UNICAST)
         body = RTMSG.pack(socket.AF_INET, 0, 0, 0, *where, 0) + _route_mtu(mtu_bytes)
         self.change(RTM_NEWROUTE, MAKE, body + attribute(RTA_GATEWAY, gateway.packed))
 
     def limit_network_mtu(self, index: int, network: IPv4Network, mtu_bytes: int) -> None:
-        """Send smaller packets to a link's own network; the link still receives large ones."""
+        """Lower the MTU of the route to a link's own network; the link still receives large
+        packets.
+        """
         where = (RT_TABLE_MAIN, RTPROT_KERNEL, RT_SCOPE_LINK, RTN_UNICAST)
         body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, 0)
         body += attribute(RTA_DST, network.network_address.packed) + _route_mtu(mtu_bytes)
         self.change(RTM_NEWROUTE, NLM_F_REPLACE, body + number_attribute(RTA_OIF, index))
 
     def add_route(self, network: IPv4Network, hop: NextHop, owner: int = 0) -> None:
-        """Send what is for a network to a gateway; may be repeated. `routes` returns it.
+        """Add or replace a route to a network through a gateway. `routes` lists it.
 
-        With an `owner`, as for `own_network`, it is an exception to a network of this host.
+        With an `owner`, as for `own_network`, it goes into the local table and overrides a local
+        network.
         """
         body = _route(network, owner, RTNH_F_ONLINK if hop.link else 0)
         body += attribute(RTA_GATEWAY, hop.gateway.packed) + number_attribute(RTA_OIF, hop.link)
         self.change(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, body)
 
     def remove_route(self, network: IPv4Network, owner: int = 0) -> None:
-        """Undo `add_route`; ESRCH when there is nothing to undo."""
+        """Undo `add_route`; ESRCH if the route does not exist."""
         self.change(RTM_DELROUTE, 0, _route(network, owner))
 
     def routes(self, owner: int = 0) -> dict[IPv4Network, NextHop]:
-        """Return all routes that `add_route` has made for an owner, whoever called it."""
+        """Return all routes that `add_route` created for an owner, in any process."""
         found = {}
         for answer in self.dump(RTM_GETROUTE):
             _, prefix, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(answer)
@@ -243,7 +246,7 @@ class Netlink:
         return found
 
     def own_network(self, network: IPv4Network, owner: int = 0) -> None:
-        """Make every address of a network one of this host; may be repeated.
+        """Add a local route, so that every address of a network belongs to this host. Idempotent.
 
         `owner` is stored as the route's metric, so that its creator can find it after a crash.
         """
@@ -251,7 +254,7 @@ class Netlink:
         self.change(RTM_NEWROUTE, flags, self._local_route(network, owner))
 
     def disown_network(self, network: IPv4Network, owner: int = 0) -> None:
-        """Undo `own_network`; ESRCH when there is nothing to undo."""
+        """Undo `own_network`; ESRCH if the route does not exist."""
         self.change(RTM_DELROUTE, 0, self._local_route(network, owner))
 
     def local_networks(self) -> list[tuple[IPv4Network, int]]:
@@ -285,7 +288,7 @@ class Netlink:
         return number_in(attributes_in(answer[RTMSG.size :]), RTA_OIF)
 
     def dump(self, kind: int, family: int = socket.AF_INET) -> list[bytes]:
-        """Return all routes, rules or neighbors. Each starts with a head as long as an RTMSG."""
+        """Return all routes, rules or neighbors. Each starts with a header of RTMSG's size."""
         return self._ask(kind, NLM_F_DUMP, RTMSG.pack(family, *[0] * 8))
 
     def _local_route(self, network: IPv4Network, owner: int) -> bytes:
@@ -297,11 +300,11 @@ class Netlink:
         return body + number_attribute(RTA_OIF, loopback) + number_attribute(RTA_PRIORITY, owner)
 
     def change(self, kind: int, flags: int, body: bytes) -> None:
-        """Ask for a change, and wait until it is made."""
+        """Send a change request and wait for the kernel's acknowledgement."""
         self._ask(kind, flags | NLM_F_ACK, body)
 
     def _ask(self, kind: int, flags: int, body: bytes) -> list[bytes]:
-        """Send one message; return what is told, without the heads. Raises OSError."""
+        """Send one request; return the response payloads without headers. Raises OSError."""
         size = NLMSGHDR.size + len(body)
         self._socket.send(NLMSGHDR.pack(size, kind, flags | NLM_F_REQUEST, 0, 0) + body)
         found: list[bytes] = []
@@ -319,7 +322,7 @@ class Netlink:
 
 
 def messages_in(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield kind and content of each message in what was received."""
+    """Yield the type and payload of each message in a datagram."""
     while data:
         size, kind, _, _, _ = NLMSGHDR.unpack_from(data)
         yield kind, data[NLMSGHDR.size : size]
@@ -327,7 +330,7 @@ def messages_in(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def attributes_in(data: bytes) -> Mapping[int, bytes]:
-    """Return the attributes that follow a message's head."""
+    """Parse the attributes that follow a message's header."""
     found = {}
     while data:
         size, kind = RTATTR.unpack_from(data)

@@ -1,6 +1,6 @@
 """Processes by pid: detects pid reuse and waits for exit.
 
-asyncio is loaded by those who wait: short commands have no use for it.
+asyncio is imported lazily, because short commands do not need it.
 """
 
 import os
@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Final
 
 PIDFD_OPEN: Final = 434
-"""Number of the system call, on every machine."""
+"""The syscall number, which is the same on every architecture."""
 
 
 def told(pid: int, name: str) -> str | None:
-    """Return a file of /proc/PID, such as `stat`; None if the process is gone or refuses.
+    """Read a file of /proc/PID, such as `stat`; None if the process is gone or access is denied.
 
-    Files such as `smaps_rollup` need the right to trace the process, which setuid programs deny.
+    Files such as `smaps_rollup` need ptrace permission, which setuid programs deny.
     """
     try:
         return os.fsdecode(Path(f"/proc/{pid}/{name}").read_bytes())
@@ -24,9 +24,9 @@ def told(pid: int, name: str) -> str | None:
 
 
 def start_time(pid: int) -> str | None:
-    """Return the kernel's start time of a process, in ticks since boot; None when it is gone.
+    """Return the kernel's start time of a process, in ticks since boot; None if it has exited.
 
-    Pid and start time together name a process for as long as the machine runs.
+    Pid and start time together identify a process until the next reboot.
     """
     stat = told(pid, "stat")
     if stat is None:
@@ -46,9 +46,9 @@ def thread_states(pid: int) -> set[str]:
 
 
 def pidfd_open(pid: int) -> int:
-    """Return a descriptor that can be read once a process has ended. Raises OSError.
+    """Return a descriptor that becomes readable when the process exits. Raises OSError.
 
-    Pythons that were built for old systems, as those of uv and conda, lack os.pidfd_open.
+    Pythons that were built for old systems, such as uv's and conda's, lack os.pidfd_open.
     """
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
@@ -63,7 +63,7 @@ def pidfd_open(pid: int) -> int:
 
 
 async def gone(pid: int) -> None:
-    """Return once a process has ended; at once when there is none."""
+    """Wait until a process exits; return at once if it does not exist."""
     try:
         descriptor = pidfd_open(pid)
     except ProcessLookupError:
@@ -81,7 +81,7 @@ async def gone(pid: int) -> None:
 
 
 async def end(pid: int, grace_s: float) -> None:
-    """SIGTERM, then SIGKILL after `grace_s` seconds; return when the process is gone."""
+    """Send SIGTERM, then SIGKILL after `grace_s` seconds; return when the process has exited."""
     import asyncio
 
     for number, wait_s in ((signal.SIGTERM, grace_s), (signal.SIGKILL, None)):

@@ -6,15 +6,15 @@ from pathlib import Path
 _PR_SET_NAME = 15
 _NAME_BYTES_MAX = 15
 _ARG_START, _ARG_END, _ENV_END = 45, 46, 48
-"""Fields of /proc/PID/stat behind the command's name. Source: proc(5)."""
+"""Indices of /proc/PID/stat fields, counted after the command name. Source: proc(5)."""
 
 
 def set_process_title(name: str, command: str) -> None:
     """Show `command` as the command line, and `name` as the short name.
 
-    /proc/PID/cmdline reads the memory of the arguments, and goes on into that of the environment
-    if their last byte is not zero. Source: Linux fs/proc/base.c, get_mm_cmdline. What does not fit
-    there is cut off; the environment itself was copied by the interpreter when it started.
+    /proc/PID/cmdline reads the argument memory, and continues into the environment's if the last
+    byte is not zero. Source: Linux fs/proc/base.c, get_mm_cmdline. A longer title is truncated.
+    Overwriting the environment is safe: the interpreter copied it at startup.
     """
     ctypes.CDLL(None).prctl(_PR_SET_NAME, name.encode()[:_NAME_BYTES_MAX], 0, 0, 0)
     fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()

@@ -1,9 +1,8 @@
-r"""Regular expressions as Go has them: no look-around, and time that is linear in the text.
+r"""Go-compatible regular expressions: no look-around, and linear matching time.
 
-RE2 is what Go's own package was made after; what the two, or Python's binding, spell differently is
-translated. `$` is the end of the text, `\d`, `\w` and `\s` are ASCII.
-
-Source: https://pkg.go.dev/regexp/syntax.
+Go's package is modelled on RE2; syntax that differs between Go, RE2 and the Python binding is
+translated. `$` matches only the end of the text, and `\d`, `\w` and `\s` are ASCII. Source:
+https://pkg.go.dev/regexp/syntax.
 """
 
 import re
@@ -14,7 +13,7 @@ from typing import Any, Final, Protocol
 from .dataclass import dataclass
 
 PATTERNS_MAX: Final = 2_000
-"""Compiled patterns that are kept; a large control plane has that many."""
+"""Size of the compiled-pattern cache; enough for a large control plane."""
 
 _ESCAPE: Final = re.compile(
     r"\\(?:x\{(?P<hex>[0-9A-Fa-f]+)\}|Q(?P<quoted>.*?)(?:\\E|\Z)|(?P<refused>[1-9CZ])|.|(?P<end>\Z))"
@@ -32,22 +31,22 @@ _WORDS: Final = {
     "pattern too large - compile failed": "expression too large",
     "unexpected end of regular expression": "missing closing ]",
 }
-"""RE2's words, and Go's for the same."""
+"""Maps RE2's error messages to Go's."""
 
 
 class RegexpError(ValueError):
-    """A pattern that Go does not take; in its words."""
+    """A pattern that Go rejects, with Go's error message."""
 
 
 class Regexp(Protocol):
-    """A compiled pattern, with the methods that Python's have."""
+    """A compiled pattern with a subset of the `re.Pattern` methods."""
 
     def search(self, text: str) -> Any:
-        """Return the first match; None: there is none."""
+        """Return the first match, or None."""
         ...
 
     def fullmatch(self, text: str) -> Any:
-        """Return the match of all of the text; None: there is none."""
+        """Return the match of the whole text, or None."""
         ...
 
     def finditer(self, text: str) -> Any:
@@ -98,7 +97,7 @@ def _compile(pattern: str) -> Regexp | _Refused:
         return made
     except (re2.error, OverflowError) as error:
         why = str(error)
-    if why.startswith("missing )"):  # or there is one too many
+    if why.startswith("missing )"):  # RE2 also reports this for an extra ")"
         with suppress(re2.error):
             re2.compile(f"({translated}", re2.ASCII)
             return _Refused(_message("unexpected )", pattern))

@@ -21,5 +21,5 @@ class Resource:
 
     @property
     def api_version(self) -> str:
-        """What objects carry as `apiVersion`: `v1` or `apps/v1`."""
+        """The `apiVersion` of the resource's objects: `v1` or `apps/v1`."""
         return f"{self.group}/{self.version}" if self.group else self.version

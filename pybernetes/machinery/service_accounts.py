@@ -8,7 +8,7 @@ GROUP = "system:serviceaccounts"
 
 
 def user_of(namespace: str, name: str) -> str:
-    """Return as which user a service account calls."""
+    """Return the user name of a ServiceAccount."""
     return f"{PREFIX}{namespace}:{name}"
 
 

@@ -8,7 +8,7 @@ from typing import Protocol
 
 
 class Taint(Protocol):
-    """Keeps pods away from a node."""
+    """A node taint."""
 
     @property
     def key(self) -> str: ...  # noqa: D102 (fields of the API)
@@ -19,7 +19,7 @@ class Taint(Protocol):
 
 
 class Toleration(Taint, Protocol):
-    """Lets a pod stay in spite of taints."""
+    """A pod's toleration of taints."""
 
     @property
     def operator(self) -> str: ...  # noqa: D102

@@ -1,6 +1,7 @@
 """API timestamps: RFC 3339 in UTC, with second or microsecond precision.
 
-What is no time is refused in Go's words. Source: Go src/time/format.go (Parse, ParseError).
+Invalid timestamps are rejected with Go's messages. Source: Go src/time/format.go (Parse,
+ParseError).
 """
 
 import re
@@ -23,7 +24,7 @@ _DATE_AND_TIME: Final = (
     (":", re.compile(":"), "", 0, 0),
     ("05", re.compile("[0-9]{2}"), "second", 0, 59),
 )
-"""Each element of Go's layout: what fits it, and within which bounds its number must be."""
+"""Each element of Go's layout, with its pattern, its name and the bounds of its value."""
 
 _ANY_FRACTION: Final = ("", re.compile("(?:[.,][0-9]+)?"))
 _MICROSECONDS: Final = (".000000", re.compile("[.,][0-9]{6}"))
@@ -31,7 +32,7 @@ _ZONE: Final = ("Z07:00", re.compile("Z|[+-][0-9]{2}:[0-9]{2}"))
 
 
 def format(moment: datetime) -> str:
-    """Return meta/v1 Time: `2006-01-02T15:04:05Z`, the fraction cut off."""
+    """Format as a meta/v1 Time, `2006-01-02T15:04:05Z`, truncating the fraction."""
     return moment.astimezone(UTC).isoformat(timespec="seconds")[:-6] + "Z"
 
 
@@ -47,26 +48,26 @@ def format_http(moment: datetime) -> str:
 
 
 def parse(text: str) -> datetime:
-    """Return the moment, in UTC. Raises ValueError if the text is no RFC 3339 date-time.
+    """Parse an RFC 3339 date-time into UTC. Raises ValueError if it is invalid.
 
-    Digits beyond microseconds are cut off.
+    Digits beyond microseconds are truncated.
     """
     if _USUAL.fullmatch(text):
         try:
             return datetime.fromisoformat(text)
         except ValueError:
-            pass  # to be told what is wrong
+            pass  # the slow path produces Go's error message
     return _read(text, _ANY_FRACTION)
 
 
 def parse_micro(text: str) -> datetime:
-    """Return the moment, in UTC. Raises ValueError as `parse`, and without six decimals."""
+    """Parse a meta/v1 MicroTime: like `parse`, but six decimals are required."""
     usual = _USUAL.fullmatch(text)
     return parse(text) if usual and usual[1] else _read(text, _MICROSECONDS)
 
 
 def quoted(text: str) -> str:
-    """Return a text as the errors of Go's package time quote it."""
+    """Quote a text as the errors of Go's time package do."""
     return '"' + "".join(map(_escaped, text)) + '"'
 
 
@@ -79,7 +80,7 @@ def _escaped(character: str) -> str:
 
 
 def _read(text: str, fraction: tuple[str, re.Pattern[str]]) -> datetime:
-    """Return the moment that a text names, element by element."""
+    """Parse a timestamp element by element, as Go does."""
     layout = f"2006-01-02T15:04:05{fraction[0]}Z07:00"
 
     def refuse(why: str) -> NoReturn:

@@ -2,5 +2,5 @@
 
 
 def trimmed(raw: bytes) -> bytes:
-    """Return a copy without spare room: what orjson makes takes up to ten times its length."""
+    """Return a copy without spare capacity: orjson's output uses up to ten times its length."""
     return b"".join((raw, b""))

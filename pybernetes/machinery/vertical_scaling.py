@@ -1,7 +1,7 @@
 """Applies the resource policy of a VerticalPodAutoscaler (VPA) to its recommendation.
 
-New pods get it from the API server, old ones from a control loop. Objects are JSON trees.
-Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/utils/vpa.
+The API server applies the result to new pods, and a controller to running ones. Objects are JSON
+trees. Source: kubernetes/autoscaler, vertical-pod-autoscaler/pkg/utils/vpa.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -11,13 +11,13 @@ from . import quantity
 from .resource import Json
 
 ALL = "*"
-"""Names the policy of containers that have none of their own."""
+"""The `containerName` of the default container policy."""
 
 CONTROLLED = ("cpu", "memory")
 
 
 def mode_of(vpa: Json) -> str:
-    """Return what happens to pods: Off, Initial, Recreate or InPlaceOrRecreate."""
+    """Return the update mode: Off, Initial, Recreate or InPlaceOrRecreate."""
     mode = (vpa["spec"].get("updatePolicy") or {}).get("updateMode") or "Recreate"
     return "Recreate" if mode == "Auto" else str(mode)
 
@@ -31,12 +31,12 @@ def policy_of(vpa: Json, container: str) -> Json:
 
 
 def is_scaled(policy: Json) -> bool:
-    """Return whether a container is recommended anything."""
+    """Return whether a container policy enables recommendations."""
     return policy.get("mode") != "Off"
 
 
 def within(amounts: Mapping[str, str], policy: Json) -> dict[str, str]:
-    """Return of some amounts those that are controlled, none less or more than is allowed."""
+    """Return the controlled resources of `amounts`, clamped to minAllowed and maxAllowed."""
     least, most = policy.get("minAllowed") or {}, policy.get("maxAllowed") or {}
     controlled = policy.get("controlledResources") or CONTROLLED
     found = {name: amount for name, amount in amounts.items() if name in controlled}
@@ -51,7 +51,7 @@ def within(amounts: Mapping[str, str], policy: Json) -> dict[str, str]:
 def resources_of(container: Json, vpa: Json, ranges: Iterable[Json] = ()) -> Json | None:
     """Return the `resources` that a container should have; None if nothing is recommended.
 
-    `ranges` are the LimitRanges of its namespace, which would refuse anything else.
+    The result satisfies `ranges`, the namespace's LimitRanges, so that admission accepts it.
     """
     name = container["name"]
     policy = policy_of(vpa, name)
@@ -93,7 +93,7 @@ def _bounds(ranges: Iterable[Json]) -> Iterator[Json]:
 
 
 def _fit(requests: dict[str, str], limits: dict[str, str], resource: str, bounds: Json) -> None:
-    """Bring a request into bounds, and its limit along in the same proportion."""
+    """Clamp a request to a LimitRange, and scale its limit proportionally."""
     request, limit = requests.get(resource), limits.get(resource)
     if request is None:
         return
@@ -111,7 +111,7 @@ def _fit(requests: dict[str, str], limits: dict[str, str], resource: str, bounds
 
 
 def _in_proportion(limit: str, request: str | None, wanted: str, resource: str) -> str:
-    """Return a limit that is to the wanted request as the old one was to the old request."""
+    """Return the limit that preserves the limit-to-request ratio for the `wanted` request."""
     before = quantity.parse(request) if request else Decimal(0)
     if not before or before == quantity.parse(limit):
         return wanted

@@ -1,7 +1,8 @@
 """Matches PersistentVolumes (PVs) to claims (PVCs); shared by the binder and the scheduler.
 
-Claims, volumes and classes are the typed views of `pybernetes.api`, which stands above this layer.
-Source: Kubernetes staging/src/k8s.io/component-helpers/storage/volume (helpers.go, pv_helpers.go).
+PVCs, PVs and StorageClasses are the typed views of `pybernetes.api`, which this layer may not
+import. Source: Kubernetes staging/src/k8s.io/component-helpers/storage/volume (helpers.go,
+pv_helpers.go).
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -12,15 +13,15 @@ from zlib import crc32
 from . import labels, quantity
 
 BOUND_BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
-"""On volumes and claims: the binding was not wished for by a user."""
+"""Annotation of PVs and PVCs: the controller chose the binding, not a user."""
 BIND_COMPLETED: Final = "pv.kubernetes.io/bind-completed"
-"""On claims: both sides of the binding have been written once."""
+"""PVC annotation: the binding has been written to both the PV and the PVC."""
 PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
 SELECTED_NODE: Final = "volume.kubernetes.io/selected-node"
-"""On claims: where the scheduler wants to run the first pod that uses them."""
+"""PVC annotation: the node that the scheduler selected for the first consuming pod."""
 NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
 DELAYED: Final = "WaitForFirstConsumer"
-"""The binding mode in which the scheduler says when, and where."""
+"""The volumeBindingMode that defers binding until the scheduler picks a node."""
 
 _OLD_CLASS = "volume.beta.kubernetes.io/storage-class"
 _DEFAULT_CLASS = (
@@ -32,54 +33,54 @@ V = TypeVar("V")
 
 
 def class_of(obj: Any) -> str:
-    """Return the name of the storage class of a claim or a volume; empty if it has none."""
+    """Return the StorageClass name of a PVC or PV; empty if it has none."""
     found: str | None = obj.metadata.annotations.get(_OLD_CLASS, obj.spec.storage_class_name)
     return found or ""
 
 
 def claim_name(pod: Any, volume: Any) -> str:
-    """Return the claim behind a volume of a pod, be it made for the pod; empty if there is none."""
+    """Return the PVC name of a pod's volume, including an ephemeral one; empty if none."""
     if volume.persistent_volume_claim is not None:
         return str(volume.persistent_volume_claim.claim_name)
     return f"{pod.metadata.name}-{volume.name}" if volume.ephemeral is not None else ""
 
 
 def names_class(claim: Any) -> bool:
-    """Whether a claim says of which class it is, be it of none."""
+    """Whether a PVC sets its StorageClass explicitly, even to the empty string."""
     return _OLD_CLASS in claim.metadata.annotations or claim.spec.storage_class_name is not None
 
 
 def is_default(annotations: Mapping[str, str]) -> bool:
-    """Whether a class with these annotations is for claims that name none."""
+    """Whether these annotations mark a StorageClass as the default."""
     return any(annotations.get(key) == "true" for key in _DEFAULT_CLASS)
 
 
 def default_class(classes: Iterable[tuple[str, float, Mapping[str, str]]]) -> str:
-    """Return the default class, of several the newest; empty if there is none.
+    """Return the name of the newest default StorageClass; empty if there is none.
 
-    A class is told by its name, when it was made, and its annotations.
+    Each class is a tuple of name, creation time and annotations.
     """
     found = [(-made, name) for name, made, annotations in classes if is_default(annotations)]
     return min(found)[1] if found else ""
 
 
 def requested(claim: Any) -> Decimal:
-    """Return how many bytes a claim asks for."""
+    """Return a PVC's storage request in bytes."""
     return quantity.parse(claim.spec.resources.requests.get("storage", "0"))
 
 
 def capacity(volume: Any) -> Decimal:
-    """Return how many bytes a volume has."""
+    """Return a PV's capacity in bytes."""
     return quantity.parse(volume.spec.capacity.get("storage", "0"))
 
 
 def is_bound(claim: Any) -> bool:
-    """Whether pods may use what a claim has got."""
+    """Whether a PVC is fully bound, so that pods may use it."""
     return bool(claim.spec.volume_name) and BIND_COMPLETED in claim.metadata.annotations
 
 
 def is_for(volume: Any, claim: Any) -> bool:
-    """Whether a volume is bound to a claim, or is to be."""
+    """Whether a PV is bound or pre-bound to a PVC."""
     ref, meta = volume.spec.claim_ref, claim.metadata
     if ref is None or (ref.namespace, ref.name) != (meta.namespace, meta.name):
         return False
@@ -87,7 +88,7 @@ def is_for(volume: Any, claim: Any) -> bool:
 
 
 def objection(volume: Any, claim: Any) -> str:
-    """Return why a claim cannot have a volume that it asks for by name; empty if it can."""
+    """Return why a PVC cannot bind to the PV in its `volumeName`; empty if it can."""
     if volume.metadata.deletion_timestamp is not None:
         return f'the volume is marked for deletion "{volume.metadata.name}"'
     if capacity(volume) < requested(claim):
@@ -110,10 +111,10 @@ def best(
     only_reserved: bool = False,
     is_reachable: Callable[[V], bool] = lambda _volume: True,
 ) -> V | None:
-    """Return the volume that a claim should get: one reserved for it, or the smallest that fits.
+    """Return the best PV for a PVC: one pre-bound to it, or the smallest that fits.
 
-    Of those that fit, the ones with the fewest access modes come first. Among equals each claim has
-    an order of its own: so claims that look at the same time do not all want the same one.
+    PVs with fewer access modes come first. Ties are ordered differently for each PVC, so that
+    concurrent PVCs do not all choose the same PV.
     """
     selector = claim.spec.selector
     wanted = labels.EVERYTHING if selector is None else labels.from_label_selector(selector)
@@ -142,12 +143,12 @@ def best(
 
 
 def has_same_mode(volume: Any, claim: Any) -> bool:
-    """Whether both are file systems, or both are block devices."""
+    """Whether a PV and a PVC have the same volumeMode."""
     return (volume.spec.volume_mode or "Filesystem") == (claim.spec.volume_mode or "Filesystem")
 
 
 def is_allowed(topologies: Iterable[Any], node_labels: Mapping[str, str]) -> bool:
-    """Whether a class lets volumes be made at a node: one of its terms holds, or it has none."""
+    """Whether a node satisfies a StorageClass's allowedTopologies; empty allows all."""
     terms = tuple(topologies)
     return not terms or any(
         all(node_labels.get(each.key) in each.values for each in term.match_label_expressions)

@@ -1,7 +1,7 @@
 """Builds values from the events of a YAML parser.
 
-The parser is libyaml. Values are built here, in one pass that counts them: PyYAML's own
-construction is several times slower and has no limits on depth or on what aliases repeat.
+The parser is libyaml. Values are built and counted here in one pass: PyYAML's own constructor is
+several times slower and limits neither depth nor alias expansion.
 """
 
 import codecs
@@ -26,7 +26,7 @@ from .yaml_values import (
 _INT_MIN: Final = -(1 << 63)
 _INT_MAX: Final = (1 << 64) - 1
 _EVENTS_MAX: Final = 2 * NODES_MAX + 4
-"""Two for each node at most, and those of the stream and the document."""
+"""At most two events per node, plus the stream and document events."""
 _STARTS: Final = (yaml.SequenceStartEvent, yaml.MappingStartEvent)
 _VALUES: Final = (*_STARTS, yaml.ScalarEvent, yaml.AliasEvent)
 _ENDS: Final = (yaml.SequenceEndEvent, yaml.MappingEndEvent)
@@ -73,11 +73,11 @@ _STR, _INT, _MERGE_TAG = f"{_TAG}str", f"{_TAG}int", f"{_TAG}merge"
 _MERGE: Final = object()
 """The key `<<`."""
 _DIRECTIVE: Final = re.compile(rb"[\r\n\x85\xa8\xa9]%TAG[ \t]")
-"""After any of YAML's line breaks, in UTF-8."""
+"""Matches a %TAG directive after any YAML line break, in UTF-8."""
 
 
 def load(text: bytes) -> Any:
-    """Return the value in a text, as JSON would have it. Raises YamlError."""
+    """Parse a single YAML document into a JSON value. Raises YamlError."""
     with _reported(text):
         return _Builder(text).only_document()
 
@@ -89,7 +89,7 @@ def documents(text: bytes) -> list[tuple[int, Any]]:
 
 
 class _BlockDumper(_Dumper):
-    """Writes text of several lines as a literal block, where that keeps it unchanged."""
+    """Writes multi-line strings as literal blocks where that is lossless."""
 
     def represent_text(self, text: str) -> yaml.ScalarNode:
         is_block = "\n" in text and not _OTHER_BREAKS.search(text)
@@ -197,7 +197,7 @@ class _Builder:
             return _MERGE if is_key else text
         if tag not in _CONSTRUCTED or not (event.tag is None or _PATTERNS[tag].match(text)):
             raise YamlError(f"line {_line(event)}: cannot decode this scalar as {tag}")
-        if text.isdigit() and text[0] != "0" and tag == _INT:  # most numbers, and quickly
+        if text.isdigit() and text[0] != "0" and tag == _INT:  # fast path for most numbers
             value = int(text)
         else:
             value = self._loader.yaml_constructors[tag](self._loader, yaml.ScalarNode(tag, text))
@@ -237,7 +237,7 @@ class _Builder:
 
 
 def duplicates(text: bytes) -> str:
-    """Return what a strict reader says of keys that come twice, "" without any."""
+    """Return the strict-decoding error for duplicate keys; "" if there are none."""
     try:
         found = list(islice(_duplicates(text), DUPLICATES_MAX))
     except yaml.YAMLError:
@@ -248,7 +248,8 @@ def duplicates(text: bytes) -> str:
 def _duplicates(text: bytes) -> Iterator[str]:
     open_: list[_Keys | None] = []
     for count, event in enumerate(iter(yaml.CSafeLoader(text).get_event, None)):
-        if count > _EVENTS_MAX or len(open_) > DEPTH_MAX:  # JSON with much in its duplicates
+        # JSON can hide large values under duplicate keys
+        if count > _EVENTS_MAX or len(open_) > DEPTH_MAX:
             yield f"line {_line(event)}: too many or too deeply nested values in duplicate keys"
             return
         if isinstance(event, _ENDS):
@@ -278,7 +279,7 @@ def _line(event: yaml.Event | None) -> int:
 
 
 def _worded(error: Exception) -> str:
-    """Return what is wrong with a text, and where."""
+    """Format a YAML error with its line number."""
     if not isinstance(error, yaml.MarkedYAMLError) or not error.problem:
         return str(error)
     mark = error.problem_mark

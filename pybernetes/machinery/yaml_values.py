@@ -1,6 +1,6 @@
-"""The one YAML reader and writer: YAML as Kubernetes reads it, within limits.
+"""The only YAML reader and writer: Kubernetes' YAML dialect, with size limits.
 
-The parser is loaded with the first text that is not JSON: a server that starts has none.
+The parser is imported for the first text that is not JSON, which keeps it out of server startup.
 """
 
 import codecs
@@ -10,32 +10,32 @@ from typing import Any, Final
 import orjson
 
 DEPTH_MAX: Final = 250
-"""What orjson writes; no object of ours comes near it."""
+"""About the deepest nesting that orjson can write; real objects are far shallower."""
 
 NODES_MAX: Final = 300_000
-"""Keys and values in one text, those that aliases repeat included."""
+"""Maximum keys and values in one text, including alias expansions."""
 
 ALIASED_CHARS_MAX: Final = 8 << 20
-"""Text that aliases may repeat: more than fits into any object."""
+"""Maximum characters that aliases may expand to; more than fits into any object."""
 
 DUPLICATES_MAX: Final = 100
-"""Duplicate keys that are reported, in JSON too. Source: sigs.k8s.io/json."""
+"""Maximum duplicate keys to report, in JSON too. Source: sigs.k8s.io/json."""
 
 DIRECTIVES_MAX: Final = 100
-"""%TAG directives in one text: libyaml compares each with all before it."""
+"""Maximum %TAG directives in one text: libyaml's cost is quadratic in their number."""
 
 
 class YamlError(ValueError):
-    """A text is no YAML, too large, or says what JSON cannot."""
+    """The text is invalid YAML, exceeds a limit, or cannot be represented as JSON."""
 
 
 def load(text: bytes) -> Any:
-    """Return the value in a text, as JSON would have it. Raises YamlError."""
+    """Parse a single YAML document into a JSON value. Raises YamlError."""
     if text.lstrip()[:1] in (b"{", b"["):
         try:
-            return orjson.loads(text)  # most that comes as YAML is JSON
+            return orjson.loads(text)  # most YAML input is really JSON
         except orjson.JSONDecodeError:
-            pass  # in YAML braces may hold more than JSON's
+            pass  # YAML's flow style is a superset of JSON
     from . import yaml_events
 
     return yaml_events.load(text)
@@ -64,9 +64,9 @@ def documents(text: bytes) -> list[tuple[int, Any]]:
 
 
 def dump(value: Any, *, sort_keys: bool = False, for_editing: bool = False) -> str:
-    """Return YAML in which both Kubernetes and PyYAML find the same value.
+    """Return YAML that Kubernetes and PyYAML both parse to the same value.
 
-    `for_editing` keeps the lines of strings: it uses literal blocks, and folds no long line.
+    `for_editing` preserves the lines of strings: it uses literal blocks and folds no long lines.
     """
     from . import yaml_events
 
@@ -74,10 +74,10 @@ def dump(value: Any, *, sort_keys: bool = False, for_editing: bool = False) -> s
 
 
 def duplicates(text: bytes) -> str:
-    """Return what a strict reader says of keys that come twice, "" without any.
+    """Return the strict-decoding error for duplicate keys; "" if there are none.
 
-    The text is one that `load` has taken. JSON that libyaml does not understand, such as escaped
-    surrogates, is not searched.
+    The text must have passed `load`. JSON that libyaml cannot parse, such as escaped surrogates, is
+    not checked.
     """
     from . import yaml_events
 
