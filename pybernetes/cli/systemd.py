@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pybernetes.cluster import control, data_dirs, launch, programs, run_dir
 from pybernetes.cluster.spec import CONTEXT, ClusterError, ClusterSpec
-from pybernetes.component.pids import told
+from pybernetes.component.pids import read_proc_file
 from pybernetes.operations.machines import local
 from pybernetes.operations.systemd import service, unit
 from pybernetes.operations.up import bring_up, prepare, require_spare_member, supervise
@@ -62,7 +62,7 @@ def _install(arguments: argparse.Namespace) -> int:
     supervisor, running = run_dir.locked_by(spec.run), {}
     if supervisor is not None:
         launch.refuse_other_settings(spec, os.environ)
-        variables = (told(supervisor, "environ") or "").split("\0")
+        variables = (read_proc_file(supervisor, "environ") or "").split("\0")
         running = dict(each.partition("=")[::2] for each in variables)
     host = service.host_variables({**running, **os.environ})
     service.save_environment(directory, {**host, **record.settings})

@@ -14,7 +14,7 @@ import orjson
 
 from pybernetes.component.config import environment_prefix, variable_of
 from pybernetes.component.files import replace_file
-from pybernetes.component.pids import start_time, told
+from pybernetes.component.pids import read_proc_file, start_time
 from pybernetes.component.rpc_pair import VARIABLE
 from pybernetes.machinery.dataclass import dataclass
 
@@ -90,7 +90,7 @@ def hand_over(spec: ClusterSpec, supervisor: int) -> dict[str, str]:
     """
     launch = read(spec)
     if not exists(spec):
-        variables = (told(supervisor, "environ") or "").split("\0")
+        variables = (read_proc_file(supervisor, "environ") or "").split("\0")
         launch = Launch(settings=settings_of(dict(x.partition("=")[::2] for x in variables)))
     settings = {**launch.settings, **settings_of(os.environ)}
     _write(spec, replace(launch, settings=settings))

@@ -13,7 +13,7 @@ from contextlib import suppress
 from itertools import product
 from pathlib import Path
 
-from pybernetes.component.pids import pidfd_open, start_time, told
+from pybernetes.component.pids import pidfd_open, read_proc_file, start_time
 
 from .spec import ClusterError
 
@@ -144,7 +144,7 @@ def pause_marker(run: Path, name: str) -> Path:
 
 def supervised() -> set[Path]:
     """Return the data directories of all supervisors that run here."""
-    commands = (told(int(each.name), "cmdline") or "" for each in _processes())
+    commands = (read_proc_file(int(each.name), "cmdline") or "" for each in _processes())
     found = (command.replace("\0", " ").partition(SUPERVISE) for command in commands)
     return {Path(directory.strip()) for _, title, directory in found if title}
 

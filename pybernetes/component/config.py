@@ -75,13 +75,13 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
     fields = dataclasses.fields(declared)
     prefix = environment_prefix(program)
     variables = {each.name: [variable_of(prefix, x) for x in flags_of(each)] for each in fields}
-    _refuse_unknown_environment(prefix, {x for each in variables.values() for x in each}, environ)
-    given = _plain(argv, {field.name for field in fields})
-    if given is None:
-        given = vars(build_parser(declared, program).parse_args(argv))
+    _reject_unknown_environment(prefix, {x for each in variables.values() for x in each}, environ)
+    flag_values = _parse_simple_flags(argv, {field.name for field in fields})
+    if flag_values is None:
+        flag_values = vars(build_parser(declared, program).parse_args(argv))
     values: dict[str, Any] = {}
     for field in fields:
-        text = _combined(field.type, given.get(field.name))
+        text = _combined(field.type, flag_values.get(field.name))
         source = f"--{field.name.replace('_', '-')}"
         found = [name for name in variables[field.name] if name in environ]
         if text is None and found:
@@ -108,36 +108,36 @@ def _combined(hint: Any, texts: Sequence[str] | None) -> str | None:
     return ",".join(texts) if get_origin(hint) is tuple else texts[-1]
 
 
-def _plain(argv: Sequence[str], names: Set[str]) -> dict[str, list[str]] | None:
+def _parse_simple_flags(argv: Sequence[str], names: Set[str]) -> dict[str, list[str]] | None:
     """Parse arguments that all have the form `--name=value`; None if argparse is needed.
 
     The supervisor uses only this form, and argparse costs each service 0.3 MiB.
     """
-    given: dict[str, list[str]] = {}
+    flag_values: dict[str, list[str]] = {}
     for argument in argv:
         flag, is_set, text = argument.partition("=")
         name = flag.removeprefix("--").replace("-", "_")
         if not (is_set and name in names and flag == "--" + name.replace("_", "-")):
             return None
-        given.setdefault(name, []).append(text)
-    return given
+        flag_values.setdefault(name, []).append(text)
+    return flag_values
 
 
-def overlaid(config: C, program: str, told: Mapping[str, str]) -> C:
+def overlaid(config: C, program: str, overrides: Mapping[str, str]) -> C:
     """Return `config` with `overrides` applied to the settings that still have their defaults.
 
     `overrides` are flags without their dashes; those unknown to the program are ignored. Raises
     ConfigError.
     """
     kind: Any = type(config)
-    names = {name.replace("-", "_"): name for name in told}
-    known = [field.name for field in dataclasses.fields(kind) if field.name in names]
-    flags = [f"--{names[name]}={told[names[name]]}" for name in known]
-    theirs, usual = parse(kind, program, flags, {}), kind()
+    names = {name.replace("-", "_"): name for name in overrides}
+    shared_names = [field.name for field in dataclasses.fields(kind) if field.name in names]
+    flags = [f"--{names[name]}={overrides[names[name]]}" for name in shared_names]
+    parsed, defaults = parse(kind, program, flags, {}), kind()
     changes = {
-        name: getattr(theirs, name)
-        for name in known
-        if getattr(config, name) == getattr(usual, name)
+        name: getattr(parsed, name)
+        for name in shared_names
+        if getattr(config, name) == getattr(defaults, name)
     }
     changed: C = dataclasses.replace(cast("Any", config), **changes)
     return changed
@@ -157,7 +157,7 @@ def _text(value: object) -> str:
     return ",".join(map(str, value)) if isinstance(value, tuple) else str(value)
 
 
-def _refuse_unknown_environment(prefix: str, names: set[str], environ: Mapping[str, str]) -> None:
+def _reject_unknown_environment(prefix: str, names: set[str], environ: Mapping[str, str]) -> None:
     for variable in environ:
         if variable.startswith(prefix) and variable.upper() not in names:
             raise ConfigError(f"{variable}: unknown setting in the environment")

@@ -83,11 +83,11 @@ class FailoverChannel:
         async with self._choosing:
             loop = asyncio.get_running_loop()
             while (channel := self._ready()) is None:
-                addresses, began = self._targets.in_order(), loop.time()
-                while self._address is None and loop.time() < began + STAGGER_S * (
+                addresses, started_s = self._targets.in_order(), loop.time()
+                while self._address is None and loop.time() < started_s + STAGGER_S * (
                     len(addresses) + 1
                 ):
-                    self._address = self._first_ready(addresses, loop.time() - began)
+                    self._address = self._first_ready(addresses, loop.time() - started_s)
                     if self._address is None:
                         await asyncio.sleep(POLL_S)
             return channel
@@ -106,23 +106,27 @@ class FailoverChannel:
 
     def _call(self, kind: str, method: Any, codecs: Any, *request: Any, **options: Any) -> Any:
         # never passed on: that one server may never come back
-        waits = options.pop("wait_for_ready", None)
+        wait_for_ready = options.pop("wait_for_ready", None)
         if (channel := self._ready()) is not None:
             return getattr(channel, kind)(*method, **codecs)(*request, **options)
         loop = asyncio.get_running_loop()
-        timeout_s, began = options.get("timeout"), loop.time()
+        timeout_s, started_s = options.get("timeout"), loop.time()
 
         async def start() -> Any:
             limits_s = [
-                each for each in (timeout_s, None if waits else FAIL_AFTER_S) if each is not None
+                each
+                for each in (timeout_s, None if wait_for_ready else FAIL_AFTER_S)
+                if each is not None
             ]
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(limits_s, default=None)):
                     chosen = await self._choose()
                 if timeout_s is not None:
-                    options["timeout"] = timeout_s - (loop.time() - began)
+                    options["timeout"] = timeout_s - (loop.time() - started_s)
                 return getattr(chosen, kind)(*method, **codecs)(*request, **options)
-            code = grpc.StatusCode.DEADLINE_EXCEEDED if waits else grpc.StatusCode.UNAVAILABLE
+            code = (
+                grpc.StatusCode.DEADLINE_EXCEEDED if wait_for_ready else grpc.StatusCode.UNAVAILABLE
+            )
             details = f"failed to connect to all addresses {self._targets.problem}".rstrip()
             raise grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)
 

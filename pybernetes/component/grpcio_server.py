@@ -64,8 +64,8 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
 
     def follow_ca(self, tls: TlsFiles) -> None:
         """End the calls of clients whose CA is removed: grpc.aio cannot close a connection."""
-        own = key_pair(tls.cert, tls.key)
-        self._revocations = Revocations(ca_bundle(tls.ca), own, self._end_revoked_streams)
+        own_key_pair = key_pair(tls.cert, tls.key)
+        self._revocations = Revocations(ca_bundle(tls.ca), own_key_pair, self._end_revoked_streams)
 
     async def stop(self, grace: float) -> None:
         """Reject new calls, let those in flight finish for `grace` seconds, then cancel them."""
@@ -115,13 +115,13 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
             try:
                 async with revocation:
                     self._streams[revocation] = context
-                    answers = behaviour(request, await self._identified(context, method))
-                    if hasattr(answers, "__aiter__"):
-                        async with aclosing(answers):  # in this task, also if it is cancelled
-                            async for answer in answers:
-                                await context.write(answer)
+                    responses = behaviour(request, await self._identified(context, method))
+                    if hasattr(responses, "__aiter__"):
+                        async with aclosing(responses):  # in this task, also if it is cancelled
+                            async for response in responses:
+                                await context.write(response)
                     else:
-                        await answers
+                        await responses
             except (grpc.RpcError, grpc.aio.AbortError):
                 raise
             except Exception as error:
@@ -143,8 +143,8 @@ class GrpcioServer(grpc.aio.ServerInterceptor):
     def _is_revoked(self, context: Any) -> bool:
         if self._revocations is None or not self._revocations.any:
             return False
-        shown = context.auth_context()
-        pem = b"".join([*shown.get("x509_pem_cert", ()), *shown.get("x509_pem_cert_chain", ())])
+        auth = context.auth_context()
+        pem = b"".join([*auth.get("x509_pem_cert", ()), *auth.get("x509_pem_cert_chain", ())])
         chain = [ssl.PEM_cert_to_DER_cert(each.decode()) for each in certificates_in(pem)]
         return bool(chain) and self._revocations.refuses(list(dict.fromkeys(chain)))
 

@@ -28,37 +28,37 @@ class HealthChecks:
 
     def __init__(self, checks: Mapping[str, Callable[[], str]]) -> None:
         self._checks = checks
-        self._seen: Counter[tuple[str, str, str]] = Counter()
+        self._counts: Counter[tuple[str, str, str]] = Counter()
 
-    def answer(self, endpoint: str, words: list[str], query: Query) -> tuple[int, str] | None:
+    def answer(self, endpoint: str, segments: list[str], query: Query) -> tuple[int, str] | None:
         """Return the HTTP status and body for all checks, or the named one; None if unknown."""
-        if words:
-            if len(words) > 1 or words[0] not in self._checks:
+        if segments:
+            if len(segments) > 1 or segments[0] not in self._checks:
                 return None
-            return format_check(self._look()[words[0]])
+            return format_check(self._run_checks()[segments[0]])
         excluded = [each for each in query.all("exclude") if each]
-        return format_checks(endpoint, self._look(), excluded, verbose="verbose" in query)
+        return format_checks(endpoint, self._run_checks(), excluded, verbose="verbose" in query)
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield each check's current result and its cumulative counts."""
-        found = self._look()
+        found = self._run_checks()
         yield labelled(
             "kubernetes_healthcheck",
             "Result of the last health check.",
             LABELS,
-            [((name, TYPE), 0 if why else 1) for name, why in found.items()],
+            [((name, TYPE), 0 if reason else 1) for name, reason in found.items()],
         )
         yield labelled(
             "kubernetes_healthchecks_total",
             "Health checks, by result.",
             (*LABELS, "status"),
-            self._seen.items(),
+            self._counts.items(),
         )
 
-    def _look(self) -> Mapping[str, str]:
+    def _run_checks(self) -> Mapping[str, str]:
         found = {name: check() for name, check in self._checks.items()}
-        for name, why in found.items():
-            self._seen[name, TYPE, "error" if why else "success"] += 1
-            if why:
-                log.warning("health check failed", check=name, why=why)
+        for name, reason in found.items():
+            self._counts[name, TYPE, "error" if reason else "success"] += 1
+            if reason:
+                log.warning("health check failed", check=name, why=reason)
         return found

@@ -69,11 +69,11 @@ class Timings:
     @contextmanager
     def timed(self, *labels: str) -> Iterator[None]:
         """Record the duration of a block, even if it raises."""
-        began_s = perf_counter()
+        started_s = perf_counter()
         try:
             yield
         finally:
-            self.add(labels, perf_counter() - began_s)
+            self.add(labels, perf_counter() - started_s)
 
     def forget(self, labels: tuple[str, ...]) -> None:
         """Drop the series with these labels."""
@@ -116,8 +116,8 @@ def labelled(
         family = CounterMetricFamily(name.removesuffix("_total"), help, labels=labels)
     else:
         family = GaugeMetricFamily(name, help, labels=labels)
-    for which, value in values:
-        family.add_metric(which, value)
+    for label_values, value in values:
+        family.add_metric(label_values, value)
     return family
 
 
@@ -128,8 +128,8 @@ def labelled_histogram(
     from .histogram_family import HistogramFamily
 
     family = HistogramFamily(name, help, labels)
-    for which, value in values:
-        family.add(which, value.cumulative(), value.sum)
+    for label_values, value in values:
+        family.add(label_values, value.cumulative(), value.sum)
     return family
 
 

@@ -21,7 +21,7 @@ RTM_NEWROUTE, RTM_DELROUTE, RTM_GETROUTE = 24, 25, 26
 """Message types."""
 NLM_F_REQUEST, NLM_F_ACK, NLM_F_DUMP = 1, 4, 0x300
 NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE = 0x100, 0x200, 0x400
-MAKE: Final = NLM_F_CREATE | NLM_F_EXCL
+CREATE_EXCLUSIVE: Final = NLM_F_CREATE | NLM_F_EXCL
 
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MASTER, IFLA_LINKINFO, IFLA_NET_NS_FD = 1, 3, 10, 18, 28
 IFLA_MTU, IFLA_INFO_KIND, IFLA_INFO_DATA = 4, 1, 2
@@ -52,7 +52,7 @@ RTMSG: Final = struct.Struct("=BBBBBBBBI")
 """Family, prefixes of destination and source, TOS, table, protocol, scope, type, flags."""
 RTATTR: Final = struct.Struct("=HH")
 ALIGNMENT: Final = 4
-ANSWER_BYTES_MAX: Final = 1 << 16
+RESPONSE_BYTES_MAX: Final = 1 << 16
 """Receive buffer size; the kernel sends at most half of this at once."""
 
 
@@ -94,20 +94,20 @@ class Netlink:
     def index(self, name: str) -> int | None:
         """Return the index of a link; None if it does not exist."""
         try:
-            (answer,) = self._ask(RTM_GETLINK, 0, _link() + _text(IFLA_IFNAME, name))
+            (response,) = self._request(RTM_GETLINK, 0, _link() + _text(IFLA_IFNAME, name))
         except OSError as error:
             if error.errno != errno.ENODEV:
                 raise
             return None
-        return int(IFINFOMSG.unpack_from(answer)[2])
+        return int(IFINFOMSG.unpack_from(response)[2])
 
     def is_up(self, name: str) -> bool:
         """Whether a link of this name exists and is up."""
         index = self.index(name)
         if index is None:
             return False
-        (answer,) = self._ask(RTM_GETLINK, 0, _link(index))
-        return bool(IFINFOMSG.unpack_from(answer)[3] & IFF_UP)
+        (response,) = self._request(RTM_GETLINK, 0, _link(index))
+        return bool(IFINFOMSG.unpack_from(response)[3] & IFF_UP)
 
     def hardware_address(self, index: int) -> bytes:
         """Return the MAC address of a link."""
@@ -125,8 +125,8 @@ class Netlink:
         return attributes_in(info.get(IFLA_INFO_DATA, b""))
 
     def _link_attributes(self, index: int) -> Mapping[int, bytes]:
-        (answer,) = self._ask(RTM_GETLINK, 0, _link(index))
-        return attributes_in(answer[IFINFOMSG.size :])
+        (response,) = self._request(RTM_GETLINK, 0, _link(index))
+        return attributes_in(response[IFINFOMSG.size :])
 
     def set_hardware_address(self, index: int, address: bytes) -> None:
         """Set a link's MAC address; a bridge keeps one that is set explicitly."""
@@ -142,7 +142,7 @@ class Netlink:
         """Create a link of any kind, with its `link_settings`. Raises FileExistsError."""
         body = _text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, hardware_address)
         data = b"".join(attribute(*each) for each in settings.items())
-        self.change(RTM_NEWLINK, MAKE, _link() + body + _kind(kind, data))
+        self.change(RTM_NEWLINK, CREATE_EXCLUSIVE, _link() + body + _kind(kind, data))
 
     def filter_bridge(self, index: int) -> None:
         """Pass a bridge's IPv4 packets through netfilter, if the kernel has br_netfilter."""
@@ -161,7 +161,7 @@ class Netlink:
         inside += number_attribute(IFLA_NET_NS_FD, namespace)
         outside = _link() + _text(IFLA_IFNAME, name) + number_attribute(IFLA_MASTER, bridge)
         veth = _kind("veth", attribute(VETH_INFO_PEER, inside))
-        self.change(RTM_NEWLINK, MAKE, outside + veth)
+        self.change(RTM_NEWLINK, CREATE_EXCLUSIVE, outside + veth)
 
     def omit_ipv6_address(self, index: int) -> None:
         """Keep a link from getting an IPv6 link-local address when it comes up."""
@@ -183,20 +183,20 @@ class Netlink:
 
     def addresses(self, index: int) -> list[IPv4Interface]:
         """Return the addresses of a link."""
-        return [address for of, address in self.all_addresses() if of == index]
+        return [address for link_index, address in self.all_addresses() if link_index == index]
 
     def all_addresses(self) -> list[tuple[int, IPv4Interface]]:
         """Return (link index, address) for every address of every link."""
         found = []
-        for answer in self._ask(RTM_GETADDR, NLM_F_DUMP, _address()):
-            _, prefix, _, _, index = IFADDRMSG.unpack_from(answer)
-            raw = attributes_in(answer[IFADDRMSG.size :])[IFA_LOCAL]
+        for response in self._request(RTM_GETADDR, NLM_F_DUMP, _address()):
+            _, prefix, _, _, index = IFADDRMSG.unpack_from(response)
+            raw = attributes_in(response[IFADDRMSG.size :])[IFA_LOCAL]
             found.append((index, IPv4Interface((raw, prefix))))
         return found
 
     def add_address(self, index: int, address: IPv4Interface) -> None:
         """Add an address to a link. Raises FileExistsError."""
-        self.change(RTM_NEWADDR, MAKE, _address(index, address))
+        self.change(RTM_NEWADDR, CREATE_EXCLUSIVE, _address(index, address))
 
     def remove_address(self, index: int, address: IPv4Interface) -> None:
         """Remove an address from a link; EADDRNOTAVAIL if the link does not have it."""
@@ -204,16 +204,16 @@ class Netlink:
 
     def add_default_route(self, gateway: IPv4Address, mtu_bytes: int = 0) -> None:
         """Add a default route through a gateway. Raises FileExistsError."""
-        where = (RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_UNIVERSE, RTN_UNICAST)
-        body = RTMSG.pack(socket.AF_INET, 0, 0, 0, *where, 0) + _route_mtu(mtu_bytes)
-        self.change(RTM_NEWROUTE, MAKE, body + attribute(RTA_GATEWAY, gateway.packed))
+        route_fields = (RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_UNIVERSE, RTN_UNICAST)
+        body = RTMSG.pack(socket.AF_INET, 0, 0, 0, *route_fields, 0) + _route_mtu(mtu_bytes)
+        self.change(RTM_NEWROUTE, CREATE_EXCLUSIVE, body + attribute(RTA_GATEWAY, gateway.packed))
 
     def limit_network_mtu(self, index: int, network: IPv4Network, mtu_bytes: int) -> None:
         """Lower the MTU of the route to a link's own network; the link still receives large
         packets.
         """
-        where = (RT_TABLE_MAIN, RTPROT_KERNEL, RT_SCOPE_LINK, RTN_UNICAST)
-        body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, 0)
+        route_fields = (RT_TABLE_MAIN, RTPROT_KERNEL, RT_SCOPE_LINK, RTN_UNICAST)
+        body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *route_fields, 0)
         body += attribute(RTA_DST, network.network_address.packed) + _route_mtu(mtu_bytes)
         self.change(RTM_NEWROUTE, NLM_F_REPLACE, body + number_attribute(RTA_OIF, index))
 
@@ -234,10 +234,10 @@ class Netlink:
     def routes(self, owner: int = 0) -> dict[IPv4Network, NextHop]:
         """Return all routes that `add_route` created for an owner, in any process."""
         found = {}
-        for answer in self.dump(RTM_GETROUTE):
-            _, prefix, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(answer)
+        for response in self.dump(RTM_GETROUTE):
+            _, prefix, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(response)
             if (table, protocol, kind) == (_table(owner), RTPROT_OURS, RTN_UNICAST):
-                attributes = attributes_in(answer[RTMSG.size :])
+                attributes = attributes_in(response[RTMSG.size :])
                 if number_in(attributes, RTA_PRIORITY) == owner:
                     link = attributes[RTA_OIF] if flags & RTNH_F_ONLINK else b""
                     found[IPv4Network((attributes[RTA_DST], prefix))] = NextHop(
@@ -260,10 +260,10 @@ class Netlink:
     def local_networks(self) -> list[tuple[IPv4Network, int]]:
         """Return all addresses and networks of this host, each with its owner, or 0."""
         found = []
-        for answer in self.dump(RTM_GETROUTE):
-            _, prefix, _, _, table, protocol, _, kind, _ = RTMSG.unpack_from(answer)
+        for response in self.dump(RTM_GETROUTE):
+            _, prefix, _, _, table, protocol, _, kind, _ = RTMSG.unpack_from(response)
             if (table, kind) == (RT_TABLE_LOCAL, RTN_LOCAL):
-                attributes = attributes_in(answer[RTMSG.size :])
+                attributes = attributes_in(response[RTMSG.size :])
                 metric = attributes.get(RTA_PRIORITY, b"") if protocol == RTPROT_OURS else b""
                 network = IPv4Network((attributes.get(RTA_DST, 0), prefix))
                 found.append((network, int.from_bytes(metric, sys.byteorder)))
@@ -272,10 +272,10 @@ class Netlink:
     def specific_routes(self) -> list[Route]:
         """Return the routes of all tables, without default routes and the host's own addresses."""
         found = []
-        for answer in self.dump(RTM_GETROUTE):
-            _, prefix, _, _, _, protocol, _, kind, _ = RTMSG.unpack_from(answer)
+        for response in self.dump(RTM_GETROUTE):
+            _, prefix, _, _, _, protocol, _, kind, _ = RTMSG.unpack_from(response)
             if prefix >= PREFIX_BITS_MIN and kind not in (RTN_LOCAL, RTN_BROADCAST, RTN_THROW):
-                attributes = attributes_in(answer[RTMSG.size :])
+                attributes = attributes_in(response[RTMSG.size :])
                 network = IPv4Network((attributes[RTA_DST], prefix))
                 table, link = number_in(attributes, RTA_TABLE), number_in(attributes, RTA_OIF)
                 found.append(Route(network, table, link, protocol == RTPROT_OURS))
@@ -284,39 +284,44 @@ class Netlink:
     def link_to(self, address: IPv4Address) -> int:
         """Return the link that the rules and routes choose for an address. Raises OSError."""
         body = RTMSG.pack(socket.AF_INET, 32, *[0] * 7) + attribute(RTA_DST, address.packed)
-        (answer,) = self._ask(RTM_GETROUTE, 0, body)
-        return number_in(attributes_in(answer[RTMSG.size :]), RTA_OIF)
+        (response,) = self._request(RTM_GETROUTE, 0, body)
+        return number_in(attributes_in(response[RTMSG.size :]), RTA_OIF)
 
     def dump(self, kind: int, family: int = socket.AF_INET) -> list[bytes]:
         """Return all routes, rules or neighbors. Each starts with a header of RTMSG's size."""
-        return self._ask(kind, NLM_F_DUMP, RTMSG.pack(family, *[0] * 8))
+        return self._request(kind, NLM_F_DUMP, RTMSG.pack(family, *[0] * 8))
 
     def _local_route(self, network: IPv4Network, owner: int) -> bytes:
         loopback = self.index("lo")
         assert loopback is not None, "every network has a loopback interface"
-        where = (RT_TABLE_LOCAL, RTPROT_OURS if owner else RTPROT_STATIC, RT_SCOPE_HOST, RTN_LOCAL)
-        body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, 0)
+        route_fields = (
+            RT_TABLE_LOCAL,
+            RTPROT_OURS if owner else RTPROT_STATIC,
+            RT_SCOPE_HOST,
+            RTN_LOCAL,
+        )
+        body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *route_fields, 0)
         body += attribute(RTA_DST, network.network_address.packed)
         return body + number_attribute(RTA_OIF, loopback) + number_attribute(RTA_PRIORITY, owner)
 
     def change(self, kind: int, flags: int, body: bytes) -> None:
         """Send a change request and wait for the kernel's acknowledgement."""
-        self._ask(kind, flags | NLM_F_ACK, body)
+        self._request(kind, flags | NLM_F_ACK, body)
 
-    def _ask(self, kind: int, flags: int, body: bytes) -> list[bytes]:
+    def _request(self, kind: int, flags: int, body: bytes) -> list[bytes]:
         """Send one request; return the response payloads without headers. Raises OSError."""
         size = NLMSGHDR.size + len(body)
         self._socket.send(NLMSGHDR.pack(size, kind, flags | NLM_F_REQUEST, 0, 0) + body)
         found: list[bytes] = []
         while True:
-            for told, answer in messages_in(self._socket.recv(ANSWER_BYTES_MAX)):
-                if told == NLMSG_ERROR:
-                    (code,) = NLMSGERR.unpack_from(answer)
+            for message_type, response in messages_in(self._socket.recv(RESPONSE_BYTES_MAX)):
+                if message_type == NLMSG_ERROR:
+                    (code,) = NLMSGERR.unpack_from(response)
                     if code:
                         raise OSError(-code, os.strerror(-code))
-                if told in (NLMSG_ERROR, NLMSG_DONE):
+                if message_type in (NLMSG_ERROR, NLMSG_DONE):
                     return found
-                found.append(answer)
+                found.append(response)
             if not flags & (NLM_F_ACK | NLM_F_DUMP):
                 return found
 
@@ -369,8 +374,8 @@ def _link(index: int = 0, *, is_up: bool = False) -> bytes:
 
 
 def _kind(name: str, data: bytes = b"") -> bytes:
-    more = attribute(IFLA_INFO_DATA, data) if data else b""
-    return attribute(IFLA_LINKINFO, _text(IFLA_INFO_KIND, name) + more)
+    info_data = attribute(IFLA_INFO_DATA, data) if data else b""
+    return attribute(IFLA_LINKINFO, _text(IFLA_INFO_KIND, name) + info_data)
 
 
 def _table(owner: int) -> int:
@@ -378,8 +383,8 @@ def _table(owner: int) -> int:
 
 
 def _route(network: IPv4Network, owner: int, flags: int = 0) -> bytes:
-    where = (_table(owner), RTPROT_OURS, RT_SCOPE_UNIVERSE, RTN_UNICAST)
-    body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *where, flags)
+    route_fields = (_table(owner), RTPROT_OURS, RT_SCOPE_UNIVERSE, RTN_UNICAST)
+    body = RTMSG.pack(socket.AF_INET, network.prefixlen, 0, 0, *route_fields, flags)
     body += attribute(RTA_DST, network.network_address.packed)
     return body + number_attribute(RTA_PRIORITY, owner)
 
@@ -392,5 +397,5 @@ def _address(index: int = 0, address: IPv4Interface | None = None) -> bytes:
     if address is None:
         return IFADDRMSG.pack(socket.AF_INET, 0, 0, 0, index)
     raw = address.ip.packed
-    head = IFADDRMSG.pack(socket.AF_INET, address.network.prefixlen, 0, 0, index)
-    return head + attribute(IFA_LOCAL, raw) + attribute(IFA_ADDRESS, raw)
+    header = IFADDRMSG.pack(socket.AF_INET, address.network.prefixlen, 0, 0, index)
+    return header + attribute(IFA_LOCAL, raw) + attribute(IFA_ADDRESS, raw)

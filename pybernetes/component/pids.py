@@ -12,7 +12,7 @@ PIDFD_OPEN: Final = 434
 """The syscall number, which is the same on every architecture."""
 
 
-def told(pid: int, name: str) -> str | None:
+def read_proc_file(pid: int, name: str) -> str | None:
     """Read a file of /proc/PID, such as `stat`; None if the process is gone or access is denied.
 
     Files such as `smaps_rollup` need ptrace permission, which setuid programs deny.
@@ -28,7 +28,7 @@ def start_time(pid: int) -> str | None:
 
     Pid and start time together identify a process until the next reboot.
     """
-    stat = told(pid, "stat")
+    stat = read_proc_file(pid, "stat")
     if stat is None:
         return None
     state, *rest = stat.rpartition(")")[2].split()
@@ -41,7 +41,7 @@ def thread_states(pid: int) -> set[str]:
         threads = os.listdir(f"/proc/{pid}/task")
     except (FileNotFoundError, ProcessLookupError):
         return set()
-    stats = (told(pid, f"task/{thread}/stat") for thread in threads)
+    stats = (read_proc_file(pid, f"task/{thread}/stat") for thread in threads)
     return {stat.rpartition(")")[2].split()[0] for stat in stats if stat}
 
 
@@ -71,16 +71,16 @@ async def gone(pid: int) -> None:
     import asyncio
 
     loop = asyncio.get_running_loop()
-    ended = asyncio.Event()
-    loop.add_reader(descriptor, ended.set)
+    exited = asyncio.Event()
+    loop.add_reader(descriptor, exited.set)
     try:
-        await ended.wait()
+        await exited.wait()
     finally:
         loop.remove_reader(descriptor)
         os.close(descriptor)
 
 
-async def end(pid: int, grace_s: float) -> None:
+async def terminate(pid: int, grace_s: float) -> None:
     """Send SIGTERM, then SIGKILL after `grace_s` seconds; return when the process has exited."""
     import asyncio
 

@@ -20,7 +20,7 @@ _ESCAPE: Final = re.compile(
     r"|\(\?<(?=[A-Za-z_])",
     re.DOTALL,
 )
-_WORDS: Final = {
+_GO_MESSAGES: Final = {
     "bad repetition operator": "invalid nested repetition operator",
     "invalid named capture group": "invalid named capture",
     "invalid perl operator": "invalid or unsupported Perl syntax",
@@ -55,14 +55,14 @@ class Regexp(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class _Refused:
+class _CompileError:
     why: str
 
 
 def compile(pattern: str) -> Regexp:
     """Return a compiled pattern. Raises RegexpError."""
     found = _compile(pattern)
-    if isinstance(found, _Refused):
+    if isinstance(found, _CompileError):
         raise RegexpError(found.why)
     return found
 
@@ -84,24 +84,24 @@ def fits(pattern: str, bytes_max: int) -> bool:
 
 
 @lru_cache(maxsize=PATTERNS_MAX)
-def _compile(pattern: str) -> Regexp | _Refused:
+def _compile(pattern: str) -> Regexp | _CompileError:
     import re2  # few processes need it
 
     re2.set_fallback_notification(re2.FALLBACK_EXCEPTION)
     try:
         translated = _ESCAPE.sub(_translated, pattern)
     except RegexpError as error:
-        return _Refused(str(error))
+        return _CompileError(str(error))
     try:
-        made: Regexp = re2.compile(translated, re2.ASCII)
-        return made
+        compiled: Regexp = re2.compile(translated, re2.ASCII)
+        return compiled
     except (re2.error, OverflowError) as error:
-        why = str(error)
-    if why.startswith("missing )"):  # RE2 also reports this for an extra ")"
+        reason = str(error)
+    if reason.startswith("missing )"):  # RE2 also reports this for an extra ")"
         with suppress(re2.error):
             re2.compile(f"({translated}", re2.ASCII)
-            return _Refused(_message("unexpected )", pattern))
-    return _Refused(_in_go(why, pattern))
+            return _CompileError(_message("unexpected )", pattern))
+    return _CompileError(_go_message(reason, pattern))
 
 
 def _translated(found: re.Match[str]) -> str:
@@ -119,10 +119,10 @@ def _translated(found: re.Match[str]) -> str:
     return "(?P<" if found[0] == "(?<" else found[0]
 
 
-def _in_go(message: str, pattern: str) -> str:
-    why, _, where = message.partition(": ")
-    return _message(_WORDS.get(why, why), where or pattern)
+def _go_message(message: str, pattern: str) -> str:
+    reason, _, fragment = message.partition(": ")
+    return _message(_GO_MESSAGES.get(reason, reason), fragment or pattern)
 
 
-def _message(why: str, where: str) -> str:
-    return f"error parsing regexp: {why}: `{where}`"
+def _message(reason: str, fragment: str) -> str:
+    return f"error parsing regexp: {reason}: `{fragment}`"

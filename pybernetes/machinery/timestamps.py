@@ -8,7 +8,7 @@ import re
 from datetime import UTC, datetime, timedelta
 from typing import Final, NoReturn
 
-_USUAL: Final = re.compile(
+_COMMON_FORMAT: Final = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}T(?:[01][0-9]|2[0-3]):[0-9]{2}:[0-9]{2}(\.[0-9]{6})?Z"
 )
 _DATE_AND_TIME: Final = (
@@ -52,7 +52,7 @@ def parse(text: str) -> datetime:
 
     Digits beyond microseconds are truncated.
     """
-    if _USUAL.fullmatch(text):
+    if _COMMON_FORMAT.fullmatch(text):
         try:
             return datetime.fromisoformat(text)
         except ValueError:
@@ -62,8 +62,8 @@ def parse(text: str) -> datetime:
 
 def parse_micro(text: str) -> datetime:
     """Parse a meta/v1 MicroTime: like `parse`, but six decimals are required."""
-    usual = _USUAL.fullmatch(text)
-    return parse(text) if usual and usual[1] else _read(text, _MICROSECONDS)
+    common = _COMMON_FORMAT.fullmatch(text)
+    return parse(text) if common and common[1] else _read(text, _MICROSECONDS)
 
 
 def quoted(text: str) -> str:
@@ -95,29 +95,29 @@ def _read(text: str, fraction: tuple[str, re.Pattern[str]]) -> datetime:
 
     at, numbers = 0, []
     for element, pattern, name, low, high in _DATE_AND_TIME:
-        taken = take(at, element, pattern)
-        at += len(taken)
-        if taken.isdigit():
-            numbers.append(int(taken))
+        token = take(at, element, pattern)
+        at += len(token)
+        if token.isdigit():
+            numbers.append(int(token))
             if name and not low <= numbers[-1] <= high:
                 refuse(f": {name} out of range")
     decimals = take(at, *fraction)
     at += len(decimals)
     zone = take(at, *_ZONE)
     hours, minutes = (int(zone[1:3]), int(zone[4:])) if zone != "Z" else (0, 0)
-    for name, number, most in (("hour", hours, 24), ("minute", minutes, 60)):
-        if number > most:
+    for name, number, maximum in (("hour", hours, 24), ("minute", minutes, 60)):
+        if number > maximum:
             refuse(f": time zone offset {name} out of range")
     if rest := text[at + len(zone) :]:
         refuse(f": extra text: {quoted(rest)}")
     year, month, day, hour, minute, second = numbers
-    ahead = timedelta(hours=hours, minutes=minutes)
+    offset = timedelta(hours=hours, minutes=minutes)
     microsecond = int(decimals[1:7].ljust(6, "0"))
     try:
         moment = datetime(year, month, day, hour, minute, second, microsecond, UTC)
     except ValueError:
         refuse(": day out of range")
     try:
-        return moment + ahead if zone[0] == "-" else moment - ahead
+        return moment + offset if zone[0] == "-" else moment - offset
     except OverflowError:
         refuse(": year out of range")

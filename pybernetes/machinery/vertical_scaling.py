@@ -37,14 +37,14 @@ def is_scaled(policy: Json) -> bool:
 
 def within(amounts: Mapping[str, str], policy: Json) -> dict[str, str]:
     """Return the controlled resources of `amounts`, clamped to minAllowed and maxAllowed."""
-    least, most = policy.get("minAllowed") or {}, policy.get("maxAllowed") or {}
+    minimum, maximum = policy.get("minAllowed") or {}, policy.get("maxAllowed") or {}
     controlled = policy.get("controlledResources") or CONTROLLED
     found = {name: amount for name, amount in amounts.items() if name in controlled}
     for name in found:
-        if name in least and quantity.parse(found[name]) < quantity.parse(least[name]):
-            found[name] = least[name]
-        if name in most and 0 < quantity.parse(most[name]) < quantity.parse(found[name]):
-            found[name] = most[name]
+        if name in minimum and quantity.parse(found[name]) < quantity.parse(minimum[name]):
+            found[name] = minimum[name]
+        if name in maximum and 0 < quantity.parse(maximum[name]) < quantity.parse(found[name]):
+            found[name] = maximum[name]
     return found
 
 
@@ -58,8 +58,8 @@ def resources_of(container: Json, vpa: Json, ranges: Iterable[Json] = ()) -> Jso
     recommended = _targets(vpa).get(name)
     if recommended is None or not is_scaled(policy):
         return None
-    now = container.get("resources") or {}
-    requests, limits = dict(now.get("requests") or {}), dict(now.get("limits") or {})
+    current = container.get("resources") or {}
+    requests, limits = dict(current.get("requests") or {}), dict(current.get("limits") or {})
     for resource, amount in within(recommended, policy).items():
         if resource in limits:
             limit = limits[resource]
@@ -71,18 +71,21 @@ def resources_of(container: Json, vpa: Json, ranges: Iterable[Json] = ()) -> Jso
     for bounds in _bounds(ranges):
         for resource in _targets(vpa)[name]:
             _fit(requests, limits, resource, bounds)
-    return {**now, "requests": requests, **({"limits": limits} if limits else {})}
+    return {**current, "requests": requests, **({"limits": limits} if limits else {})}
 
 
 def _targets(vpa: Json) -> dict[str, dict[str, str]]:
     recommendation = (vpa.get("status") or {}).get("recommendation") or {}
-    return {one["containerName"]: one["target"] for one in _each(recommendation)}
+    return {
+        entry["containerName"]: entry["target"]
+        for entry in _container_recommendations(recommendation)
+    }
 
 
-def _each(recommendation: Json) -> Iterator[Json]:
-    for one in recommendation.get("containerRecommendations") or ():
-        if one.get("containerName") and one.get("target"):
-            yield one
+def _container_recommendations(recommendation: Json) -> Iterator[Json]:
+    for entry in recommendation.get("containerRecommendations") or ():
+        if entry.get("containerName") and entry.get("target"):
+            yield entry
 
 
 def _bounds(ranges: Iterable[Json]) -> Iterator[Json]:
@@ -97,17 +100,17 @@ def _fit(requests: dict[str, str], limits: dict[str, str], resource: str, bounds
     request, limit = requests.get(resource), limits.get(resource)
     if request is None:
         return
-    most, least = ((bounds.get(key) or {}).get(resource) for key in ("max", "min"))
-    if most is not None and quantity.parse(limit or request) > quantity.parse(most):
+    maximum, minimum = ((bounds.get(key) or {}).get(resource) for key in ("max", "min"))
+    if maximum is not None and quantity.parse(limit or request) > quantity.parse(maximum):
         if limit is not None:
-            requests[resource] = _in_proportion(request, limit, most, resource)
-            limits[resource] = most
+            requests[resource] = _in_proportion(request, limit, maximum, resource)
+            limits[resource] = maximum
         else:
-            requests[resource] = most
-    elif least is not None and quantity.parse(request) < quantity.parse(least):
-        requests[resource] = least
+            requests[resource] = maximum
+    elif minimum is not None and quantity.parse(request) < quantity.parse(minimum):
+        requests[resource] = minimum
         if limit is not None:
-            limits[resource] = _in_proportion(limit, request, least, resource)
+            limits[resource] = _in_proportion(limit, request, minimum, resource)
 
 
 def _in_proportion(limit: str, request: str | None, wanted: str, resource: str) -> str:

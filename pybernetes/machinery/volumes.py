@@ -60,7 +60,7 @@ def default_class(classes: Iterable[tuple[str, float, Mapping[str, str]]]) -> st
 
     Each class is a tuple of name, creation time and annotations.
     """
-    found = [(-made, name) for name, made, annotations in classes if is_default(annotations)]
+    found = [(-created, name) for name, created, annotations in classes if is_default(annotations)]
     return min(found)[1] if found else ""
 
 
@@ -87,7 +87,7 @@ def is_for(volume: Any, claim: Any) -> bool:
     return ref.uid in ("", meta.uid)
 
 
-def objection(volume: Any, claim: Any) -> str:
+def mismatch_reason(volume: Any, claim: Any) -> str:
     """Return why a PVC cannot bind to the PV in its `volumeName`; empty if it can."""
     if volume.metadata.deletion_timestamp is not None:
         return f'the volume is marked for deletion "{volume.metadata.name}"'
@@ -118,7 +118,7 @@ def best(
     """
     selector = claim.spec.selector
     wanted = labels.EVERYTHING if selector is None else labels.from_label_selector(selector)
-    fitting: list[tuple[tuple[int, Decimal, int], V]] = []
+    candidates: list[tuple[tuple[int, Decimal, int], V]] = []
     for volume in volumes:
         found: Any = volume
         if found.metadata.deletion_timestamp is not None or capacity(found) < requested(claim):
@@ -138,8 +138,8 @@ def best(
         ):
             order = crc32(f"{claim.metadata.uid}/{found.metadata.name}".encode())
             rank = (len(found.spec.access_modes), capacity(found), order)
-            fitting.append((rank, volume))
-    return min(fitting, key=lambda each: each[0])[1] if fitting else None
+            candidates.append((rank, volume))
+    return min(candidates, key=lambda each: each[0])[1] if candidates else None
 
 
 def has_same_mode(volume: Any, claim: Any) -> bool:

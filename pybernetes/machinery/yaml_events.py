@@ -78,13 +78,13 @@ _DIRECTIVE: Final = re.compile(rb"[\r\n\x85\xa8\xa9]%TAG[ \t]")
 
 def load(text: bytes) -> Any:
     """Parse a single YAML document into a JSON value. Raises YamlError."""
-    with _reported(text):
+    with _translate_errors(text):
         return _Builder(text).only_document()
 
 
 def documents(text: bytes) -> list[tuple[int, Any]]:
     """Return the first line and the value of each document. Raises YamlError."""
-    with _reported(text):
+    with _translate_errors(text):
         return list(_Builder(text).documents())
 
 
@@ -110,7 +110,7 @@ def dump(value: Any, *, sort_keys: bool, for_editing: bool = False) -> str:
 
 
 @contextmanager
-def _reported(text: bytes) -> Iterator[None]:
+def _translate_errors(text: bytes) -> Iterator[None]:
     try:
         _check_directives(text)
         yield
@@ -118,7 +118,7 @@ def _reported(text: bytes) -> Iterator[None]:
         line = text.count(b"\n", 0, error.position) + 1
         raise YamlError(f"yaml: line {line}: {error.reason}") from None
     except (yaml.YAMLError, ValueError) as error:
-        raise YamlError(f"yaml: {_worded(error)}") from None
+        raise YamlError(f"yaml: {_format_error(error)}") from None
 
 
 def _check_directives(text: bytes) -> None:
@@ -206,19 +206,19 @@ class _Builder:
         return _float(value) if type(value) is float else value
 
     def _mapping(self, depth: int) -> dict[str, Any]:
-        own: dict[str, Any] = {}
+        explicit: dict[str, Any] = {}
         merged: dict[str, Any] = {}
         while type(event := self._next()) is not yaml.MappingEndEvent:
             key = self._value(event, depth, is_key=True)
             value = self._value(self._next(), depth)
             if key is not _MERGE:
-                own[_key(key)] = value
+                explicit[_key(key)] = value
                 continue
             for source in reversed(value) if isinstance(value, list) else (value,):
                 if not isinstance(source, dict):
                     raise YamlError(f"line {_line(event)}: expected a mapping for merging")
                 merged.update(source)
-        return merged | own if merged else own
+        return merged | explicit if merged else explicit
 
     def _copy(self, value: Any, depth: int) -> Any:
         """Return a copy of an anchored value, counted as if it were written out."""
@@ -278,7 +278,7 @@ def _line(event: yaml.Event | None) -> int:
     return event.start_mark.line + 1 if event and event.start_mark else 0
 
 
-def _worded(error: Exception) -> str:
+def _format_error(error: Exception) -> str:
     """Format a YAML error with its line number."""
     if not isinstance(error, yaml.MarkedYAMLError) or not error.problem:
         return str(error)

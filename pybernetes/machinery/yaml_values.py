@@ -45,9 +45,9 @@ def utf8(text: str | bytes) -> bytes:
     """Return a file's content as UTF-8 without a byte order mark. Raises YamlError."""
     if isinstance(text, str):
         return text.removeprefix("\ufeff").encode(errors="surrogatepass")
-    is_wide = text.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    is_utf16 = text.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        return text.decode("utf-16" if is_wide else "utf-8-sig").encode()
+        return text.decode("utf-16" if is_utf16 else "utf-8-sig").encode()
     except UnicodeDecodeError as error:
         line = text.count(b"\n", 0, error.start) + 1
         raise YamlError(f"line {line}: the text is neither UTF-8 nor UTF-16") from None

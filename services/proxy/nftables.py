@@ -13,7 +13,6 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from pybernetes.component.netlink import (
-    ANSWER_BYTES_MAX,
     NLM_F_ACK,
     NLM_F_DUMP,
     NLM_F_REQUEST,
@@ -21,6 +20,7 @@ from pybernetes.component.netlink import (
     NLMSG_ERROR,
     NLMSGERR,
     NLMSGHDR,
+    RESPONSE_BYTES_MAX,
     attributes_in,
     messages_in,
 )
@@ -114,7 +114,7 @@ class Nftables:
         with self._connect() as kernel:
             kernel.send(_frame(SUBSYSTEM << 8 | kind, NLM_F_DUMP, only, family))
             while True:
-                _raise_errors(received := kernel.recv(ANSWER_BYTES_MAX))
+                _raise_errors(received := kernel.recv(RESPONSE_BYTES_MAX))
                 for told, body in messages_in(received):
                     if told == NLMSG_DONE:
                         return
@@ -124,12 +124,12 @@ class Nftables:
         """The kernel handles them within `send`, and has queued any error by then."""
         with self._connect() as kernel:
             kernel.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
-            if len(frames) >= ANSWER_BYTES_MAX:
+            if len(frames) >= RESPONSE_BYTES_MAX:
                 _allow_sending(kernel, len(frames))
             kernel.send(frames)
             with suppress(BlockingIOError):
                 while True:
-                    _raise_errors(kernel.recv(ANSWER_BYTES_MAX, socket.MSG_DONTWAIT))
+                    _raise_errors(kernel.recv(RESPONSE_BYTES_MAX, socket.MSG_DONTWAIT))
 
 
 def _text(value: bytes) -> str:
@@ -173,7 +173,7 @@ async def _notified(events: socket.socket, matters: Callable[[int, bytes], bool]
     loop = asyncio.get_running_loop()
     while True:
         try:
-            received = await loop.sock_recv(events, ANSWER_BYTES_MAX)
+            received = await loop.sock_recv(events, RESPONSE_BYTES_MAX)
         except OSError as error:
             if error.errno != errno.ENOBUFS:
                 raise

@@ -96,7 +96,7 @@ class PortRules:
         flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
         kernel.change(netlink.RTM_NEWROUTE, flags, self._route(kernel))
         with suppress(FileExistsError):
-            kernel.change(RTM_NEWRULE, netlink.MAKE, self._rule(front))
+            kernel.change(RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, self._rule(front))
 
     def _has_route(self, kernel: Netlink) -> bool:
         routes = (attributes_in(each[RTMSG.size :]) for each in kernel.dump(netlink.RTM_GETROUTE))

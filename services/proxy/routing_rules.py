@@ -38,7 +38,7 @@ def watching(groups: int, on_change: Callable[[], None]) -> Iterator[None]:
 
         def notified() -> None:
             try:
-                events.recv(netlink.ANSWER_BYTES_MAX)
+                events.recv(netlink.RESPONSE_BYTES_MAX)
             except OSError as error:
                 if error.errno not in (errno.ENOBUFS, errno.EAGAIN):  # lost, or none
                     raise
@@ -82,7 +82,9 @@ def set_pod_rule(pods: IPv4Network, *, is_wanted: bool = True) -> None:
         wanted = {first} if foreign and is_wanted else set()
         for priority in wanted - ours:
             with suppress(FileExistsError):  # the previous proxy was faster
-                kernel.change(port_rules.RTM_NEWRULE, netlink.MAKE, _rule(pods, priority))
+                kernel.change(
+                    port_rules.RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, _rule(pods, priority)
+                )
         for priority in ours - wanted:
             with suppress(FileNotFoundError):
                 kernel.change(port_rules.RTM_DELRULE, 0, _rule(pods, priority))

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.component.pids import told
+from pybernetes.component.pids import read_proc_file
 
 
 def interfaces(spec: ClusterSpec) -> set[str]:
@@ -27,7 +27,7 @@ def traces(spec: ClusterSpec, interfaces: set[str]) -> list[str]:
         *(route for route in routes if any(each in f" {route}" for each in networks)),
         *(table for table in _lines("nft", "list", "tables") if spec.bridge in table),
         *(mount for mount in mounts if directory in mount),
-        *(words for pid in pids if directory in (words := told(pid, "cmdline") or "")),
+        *(words for pid in pids if directory in (words := read_proc_file(pid, "cmdline") or "")),
     ]
 
 

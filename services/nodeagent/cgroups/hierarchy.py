@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Protocol
 
-from pybernetes.component.pids import told
+from pybernetes.component.pids import read_proc_file
 from pybernetes.machinery.dataclass import dataclass
 
 from ..core.resources.files import (
@@ -185,7 +185,7 @@ class V2:
         return str(_cgroup_dir(self._mount, group) / "memory.events")
 
     def of(self, pid: int) -> str:
-        for line in (told(pid, "cgroup") or "").splitlines():
+        for line in (read_proc_file(pid, "cgroup") or "").splitlines():
             number, _, path = line.split(":", 2)
             if number == "0":
                 return _relative(self._mount, path)
@@ -258,7 +258,7 @@ class V1:
         return str(_cgroup_dir(self._mounts["memory"], group) / "memory.oom_control")
 
     def of(self, pid: int) -> str:
-        for line in (told(pid, "cgroup") or "").splitlines():
+        for line in (read_proc_file(pid, "cgroup") or "").splitlines():
             _, controllers, path = line.split(":", 2)
             if "cpuacct" in controllers.split(",") and "cpuacct" in self._mounts:
                 return _relative(self._mounts["cpuacct"], path)

@@ -9,7 +9,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
-from pybernetes.component.pids import told
+from pybernetes.component.pids import read_proc_file
 
 from ..config import Config
 from ..core.http.cadvisor import (
@@ -98,7 +98,7 @@ class Measuring:
         own = {each.metadata.uid for each in pods if not each.spec.host_network}
         pids = {run.uid: pid for run, pid in measured.pids.items() if run.uid in own}
         pids = {"": os.getpid()} if self._shares_network else {**pids, "": os.getpid()}
-        read = {uid: told(pid, "net/dev") for uid, pid in pids.items()}
+        read = {uid: read_proc_file(pid, "net/dev") for uid, pid in pids.items()}
         return {uid: traffic_of(each) for uid, each in read.items() if each is not None}
 
 

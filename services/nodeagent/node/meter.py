@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.pids import told
+from pybernetes.component.pids import read_proc_file
 from pybernetes.machinery.dataclass import dataclass
 
 from ..cgroups.pods import PodGroups
@@ -155,13 +155,13 @@ def _usage_of(families: Mapping[Run, list[int]], cpu_s: Mapping[Run, float]) -> 
 
 def _processes() -> Iterator[tuple[int, Process]]:
     for pid in map(int, filter(str.isdigit, os.listdir(PROC))):
-        if (stat := told(pid, "stat")) is not None:
+        if (stat := read_proc_file(pid, "stat")) is not None:
             yield pid, usage.process_of(stat)
 
 
 def _memory_bytes(pid: int) -> int:
     """Return a process's proportional set size; of a setuid program, which denies that, its RSS."""
-    if (rollup := told(pid, "smaps_rollup")) is not None:
+    if (rollup := read_proc_file(pid, "smaps_rollup")) is not None:
         return usage.proportional_bytes(rollup)
-    pages = (told(pid, "statm") or "0 0").split()[1]
+    pages = (read_proc_file(pid, "statm") or "0 0").split()[1]
     return int(pages) * os.sysconf("SC_PAGE_SIZE")

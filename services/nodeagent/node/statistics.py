@@ -12,7 +12,7 @@ from typing import Final
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.clock import Clock
-from pybernetes.component.pids import told
+from pybernetes.component.pids import read_proc_file
 
 from ..cgroups.pods import PodGroups
 from ..config import Config
@@ -183,4 +183,4 @@ def _told(path: Path) -> str:
 
 def _network(pid: int, now: datetime) -> NetworkStats | None:
     """Return what went through the network in which a process is."""
-    return network_of(told(pid, "net/dev") or "", now)
+    return network_of(read_proc_file(pid, "net/dev") or "", now)

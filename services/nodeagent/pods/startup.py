@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
-from pybernetes.component.pids import told
+from pybernetes.component.pids import read_proc_file
 
 BUSY_MAX_S: Final = 1.0
 """Source: the kubelet's relist period, after which it first sees a new container."""
@@ -47,9 +47,9 @@ def _thread_states(root: int) -> Iterator[str]:
             for thread in map(int, os.listdir(f"/proc/{pid}/task")):
                 if (state := _state(pid, thread)) not in EXITED:
                     yield state
-                pids += map(int, (told(pid, f"task/{thread}/children") or "").split())
+                pids += map(int, (read_proc_file(pid, f"task/{thread}/children") or "").split())
 
 
 def _state(pid: int, thread: int) -> str:
-    stat = told(pid, f"task/{thread}/stat")
+    stat = read_proc_file(pid, f"task/{thread}/stat")
     return stat.rpartition(")")[2].split()[0] if stat else "X"

@@ -71,7 +71,7 @@ def _take_named(seen: Observed) -> Iterator[Action]:
     elif volume.spec.claim_ref is not None:
         text = f'volume "{name}" already bound to a different claim.'
         yield RecordEvent(claim, "Warning", "FailedBinding", text)
-    elif why := volumes.objection(volume, claim):
+    elif why := volumes.mismatch_reason(volume, claim):
         text = f'Cannot bind to requested volume "{name}": {why}'
         yield RecordEvent(claim, "Warning", "VolumeMismatch", text)
     else:

@@ -12,7 +12,7 @@ from typing import Any
 
 import aiohttp
 
-from pybernetes.component.pids import told
+from pybernetes.component.pids import read_proc_file
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ...privileges import is_root
@@ -83,5 +83,5 @@ def _is_root() -> bool:
 def _sees_dockerd() -> bool:
     """Say whether a dockerd runs in our PID namespace, and not in one nested in it."""
     pids = (int(each.name) for each in Path("/proc").glob("[0-9]*"))
-    daemons = (pid for pid in pids if (told(pid, "comm") or "").startswith("dockerd"))
-    return any(f"\nNSpid:\t{pid}\n" in (told(pid, "status") or "") for pid in daemons)
+    daemons = (pid for pid in pids if (read_proc_file(pid, "comm") or "").startswith("dockerd"))
+    return any(f"\nNSpid:\t{pid}\n" in (read_proc_file(pid, "status") or "") for pid in daemons)

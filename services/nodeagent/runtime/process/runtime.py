@@ -17,7 +17,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from pybernetes.component.clock import Clock
-from pybernetes.component.pids import end, pidfd_open
+from pybernetes.component.pids import pidfd_open, terminate
 from pybernetes.component.rootless_network import RootlessNetwork, failure
 from pybernetes.machinery.host_restrictions import Restriction
 
@@ -292,7 +292,7 @@ class ProcessRuntime(ContainerRuntime):
         if self._privileged:
             await in_thread(remove_shared, files)
         if (pause := files.pause()) is not None:
-            await end(pause, 0)
+            await terminate(pause, 0)
         files.forget_sandbox()
 
     async def remove_sandbox(self, uid: str) -> None:

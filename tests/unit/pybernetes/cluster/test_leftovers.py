@@ -39,7 +39,7 @@ async def test_a_process_that_ignores_sigterm_is_killed() -> None:
     with subprocess.Popen(STUBBORN, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
-        await pids.end(process.pid, 0.1)
+        await pids.terminate(process.pid, 0.1)
         assert process.wait() == -9
 
 
@@ -95,7 +95,7 @@ def test_a_command_line_may_be_no_text() -> None:
     with subprocess.Popen([*STUBBORN, b"\xff"], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
-        command = pids.told(process.pid, "cmdline")
+        command = pids.read_proc_file(process.pid, "cmdline")
         process.kill()
     assert command is not None
     assert command.endswith("\udcff\0")
