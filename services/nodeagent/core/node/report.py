@@ -25,13 +25,13 @@ from .settings import Settings
 
 VERSION = "v1.36.0"
 REPORT_S = 60.0
-"""An unchanged status is written anew so often, for its heartbeat times."""
+"""An unchanged status is rewritten at this interval to refresh its heartbeat times."""
 IMAGE_NAMES_MAX: Final = 5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Machine:
-    """What was measured."""
+    """Hardware and operating system facts of the host."""
 
     cpus: int
     memory_kib: int
@@ -44,11 +44,11 @@ class Machine:
     architecture: str
     swap_kib: int = 0
     huge_pages: Mapping[int, int] = field(default_factory=dict)
-    """How many there are, by their size in KiB."""
+    """Page counts, keyed by page size in KiB."""
 
 
 class Memory(NamedTuple):
-    """What /proc/meminfo says of the machine's memory."""
+    """Memory totals from /proc/meminfo."""
 
     total_kib: int
     available_kib: int
@@ -56,21 +56,21 @@ class Memory(NamedTuple):
 
 
 class NodeCapacity(NamedTuple):
-    """What a node has, and what of it pods may take, by resource."""
+    """A node's capacity and allocatable, by resource name."""
 
     capacity: Mapping[str, str]
     allocatable: Mapping[str, str]
 
 
 def memory_of(meminfo: str) -> Memory:
-    """Read a /proc/meminfo; all is available where the kernel does not say how much is."""
+    """Parse /proc/meminfo; without MemAvailable, all memory counts as available."""
     kib = {line.partition(":")[0]: int(line.split()[1]) for line in meminfo.splitlines()}
     available = kib.get("MemAvailable", kib["MemTotal"])
     return Memory(kib["MemTotal"], available, kib.get("SwapTotal", 0))
 
 
 def room_of(machine: Machine, settings: Settings) -> NodeCapacity:
-    """Return what the machine has, and what of it pods may take."""
+    """Compute the node's capacity and allocatable."""
     capacity = {
         "cpu": str(machine.cpus),
         "memory": f"{machine.memory_kib}Ki",
@@ -85,7 +85,7 @@ def room_of(machine: Machine, settings: Settings) -> NodeCapacity:
 
 
 def health_of(under: Container[str], faults: Iterable[str] = ()) -> Health:
-    """Return how the node is when it is under this pressure."""
+    """Return the node's health, given its active pressure conditions."""
     return Health(
         memory_pressure=MEMORY in under,
         disk_pressure=DISK in under,
@@ -95,7 +95,7 @@ def health_of(under: Container[str], faults: Iterable[str] = ()) -> Health:
 
 
 def with_devices(room: NodeCapacity, counts: Mapping[str, tuple[int, int]]) -> NodeCapacity:
-    """Add the resources of device plugins: how many devices there are, and how many are usable."""
+    """Add device plugin resources; `counts` holds (total, healthy) devices per resource."""
     return NodeCapacity(
         {**room.capacity, **{name: str(each[0]) for name, each in counts.items()}},
         {**room.allocatable, **{name: str(each[1]) for name, each in counts.items()}},
@@ -103,7 +103,7 @@ def with_devices(room: NodeCapacity, counts: Mapping[str, tuple[int, int]]) -> N
 
 
 def with_extended(room: NodeCapacity, node: Node) -> NodeCapacity:
-    """Add what others have said that the node has: pods may take all of that."""
+    """Keep the extended resources advertised on the Node; they are fully allocatable."""
     others = {
         name: amount for name, amount in node.status.capacity.items() if name not in room.capacity
     }
@@ -111,7 +111,7 @@ def with_extended(room: NodeCapacity, node: Node) -> NodeCapacity:
 
 
 def images_of(images: Iterable[Image], most: int) -> list[Json]:
-    """Return the largest images, as a node lists them: each by its digests first; -1: all."""
+    """Return the `limit` largest images (-1 for all) for the Node's status, digests first."""
     ordered = sorted(images, key=lambda image: (-image.size_bytes, image.id))
     return [
         {
@@ -123,7 +123,7 @@ def images_of(images: Iterable[Image], most: int) -> list[Json]:
 
 
 def handlers_of(handlers: Iterable[Handler]) -> list[Json]:
-    """Return the ways in which pods may be run."""
+    """Return `status.runtimeHandlers`."""
     return [
         {
             "name": each.name,
@@ -146,7 +146,7 @@ def status(
     port: int,
     runtime_version: str,
 ) -> Json:
-    """Return the status without its conditions, and without what the runtime has and can do."""
+    """Return the Node's status without conditions, images and runtime features."""
     swap = {"swap": {"capacity": machine.swap_kib << 10}} if machine.swap_kib else {}
     return {
         "capacity": dict(room.capacity),
@@ -180,7 +180,7 @@ def needs_report(
     reported_at: datetime | None,
     now: datetime,
 ) -> bool:
-    """Whether the status in the API differs from ours, or its heartbeat is old."""
+    """Return whether the Node's status is out of date, or a heartbeat is due."""
     if reported_at is None or (now - reported_at).total_seconds() >= REPORT_S:
         return True
     for each in judged:
@@ -198,14 +198,14 @@ def needs_report(
 
 
 def patch(node: Node, wanted: Json, judged: Sequence[Json]) -> Json:
-    """Return what turns the Node's status into ours, as a strategic merge patch."""
+    """Return the strategic merge patch that updates the Node's status."""
     gone = {name: None for name in node.status.allocatable if name not in wanted["allocatable"]}
     status = {**wanted, "allocatable": {**wanted["allocatable"], **gone}, "conditions": judged}
     return {"metadata": {"uid": node.metadata.uid}, "status": status}
 
 
 def _comparable(said: NodeStatus) -> tuple[object, ...]:
-    """Return what is ours of a status; the API server may spell quantities otherwise than we do."""
+    """Return the status fields that the agent owns, with quantities normalized."""
     return (
         _amounts(said.capacity),
         _amounts(said.allocatable),

@@ -1,7 +1,8 @@
 """Parses a node's KubeletConfiguration. Pure.
 
-A field that Kubernetes does not know, or a value that makes no sense, is refused by name. One that
-is right but means nothing here is returned, so that the node can say so.
+Unknown fields and invalid values are rejected by name. Valid fields that have no effect here are
+returned, so that the agent can warn about them.
+
 Source: Kubernetes, staging/src/k8s.io/kubelet/config/v1beta1/types.go, pkg/kubelet/apis/config.
 """
 
@@ -51,26 +52,26 @@ tlsCipherSuites tlsCurvePreferences tlsMinVersion tlsPrivateKeyFile topologyMana
 topologyManagerPolicyOptions topologyManagerScope tracing userNamespaces volumePluginDir
 volumeStatsAggPeriod
 """
-"""Fields of Kubernetes' that need nobody here; one that `Settings` has is honoured all the same."""
+"""Upstream fields that are accepted but ignored, unless `Settings` declares them."""
 
 
 class Seconds(float):
-    """Written as Go writes durations: `1m30s`."""
+    """A duration, written in Go syntax such as `1m30s`."""
 
 
 class Bytes(int):
-    """Written as a quantity: `10Mi`."""
+    """A size, written as a quantity such as `10Mi`."""
 
 
 class ShutdownPeriod(msgspec.Struct, frozen=True, rename="camel"):
-    """How long pods of a priority may take to end when the machine shuts down."""
+    """The node shutdown grace period for pods of one priority."""
 
     priority: int
     shutdown_grace_period_seconds: int
 
 
 class CrashLoopBackOff(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """How long containers wait that end again and again."""
+    """The restart backoff of crash-looping containers."""
 
     max_container_restart_period: Seconds = Seconds(300)
 
@@ -80,16 +81,16 @@ class CrashLoopBackOff(msgspec.Struct, frozen=True, forbid_unknown_fields=True, 
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The fields that a node honours, under Kubernetes' names; to honour another one, add it."""
+    """The supported KubeletConfiguration fields; add a field here to support it."""
 
     max_pods: int = 110
     static_pod_path: str = ""
-    """Folder of static pods; empty: the agent's flag says."""
+    """Directory of static pod manifests; if empty, --pod-manifest-path applies."""
     crash_loop_back_off: CrashLoopBackOff = CrashLoopBackOff()
     pod_pids_limit: int = -1
-    """Processes and threads that a pod may have; -1: as many as the node."""
+    """Maximum number of PIDs per pod; -1 means no per-pod limit."""
     cgroup_root: str = ""
-    """Below which control groups are made; empty: one of the node's own."""
+    """Parent of the pods' cgroups; if empty, a per-node root is generated."""
     cpu_quota_period: Seconds = msgspec.field(name="cpuCFSQuotaPeriod", default=Seconds(0.1))
     kube_reserved: Mapping[str, str] = {}
     system_reserved: Mapping[str, str] = {}
@@ -98,31 +99,31 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     eviction_soft_grace_period: Mapping[str, str] = {}
     eviction_minimum_reclaim: Mapping[str, str] = {}
     eviction_max_pod_grace_period: int = 0
-    """Seconds that a pod may take to end, at most, when a soft threshold ends it."""
+    """Maximum termination grace period, in seconds, for soft evictions."""
     eviction_pressure_transition_period: Seconds = Seconds(300)
-    """How long a node still says that it is under pressure when it is no more."""
+    """How long a pressure condition stays true after the pressure has ended."""
     merge_default_eviction_settings: bool = False
     container_log_max_size: Bytes = Bytes(10 << 20)
     container_log_max_files: int = 5
     seccomp_default: bool = False
     """Containers that name no seccomp profile get RuntimeDefault."""
     allowed_unsafe_sysctls: tuple[str, ...] = ()
-    """Kernel settings that pods may have beside the safe ones; with `*`, how they begin."""
+    """Sysctls allowed in addition to the safe ones; a trailing `*` matches a prefix."""
     image_gc_high: int = msgspec.field(name="imageGCHighThresholdPercent", default=85)
-    """Of its disk in use: images that nobody needs are removed from here on."""
+    """Disk usage at which image garbage collection starts."""
     image_gc_low: int = msgspec.field(name="imageGCLowThresholdPercent", default=80)
-    """They are removed until no more than this is in use."""
+    """Disk usage at which image garbage collection stops."""
     image_gc_age_min: Seconds = msgspec.field(name="imageMinimumGCAge", default=Seconds(120))
     image_gc_age_max: Seconds = msgspec.field(name="imageMaximumGCAge", default=Seconds(0))
-    """An image that nobody used for so long is removed in any case; 0: it stays."""
+    """Images unused for this long are deleted regardless of disk usage; 0 disables this."""
     shutdown_grace_period: Seconds = Seconds(0)
-    """How long all pods may take to end before the machine does; 0: they are left alone."""
+    """Total time for pods to terminate on node shutdown; 0 disables graceful shutdown."""
     shutdown_grace_period_critical_pods: Seconds = Seconds(0)
-    """The last part of it, for pods that others need."""
+    """The final part of that time, reserved for critical pods."""
     shutdown_grace_period_by_pod_priority: tuple[ShutdownPeriod, ...] = ()
-    """In place of both: pods of each priority, and those below the next one, end together."""
+    """Replaces the two fields above with one grace period per priority range."""
     register_node: bool | None = None
-    """This and the rest are flags of the agent, too, which win; None: nothing is said here."""
+    """This and the following fields are also flags, which take precedence; None means unset."""
     register_with_taints: tuple[Taint, ...] | None = None
     provider_id: str | None = msgspec.field(name="providerID", default=None)
     node_status_max_images: int | None = None
@@ -147,7 +148,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
             )
 
     def flags(self) -> Mapping[str, Any]:
-        """Return what the file says of settings that are flags of the agent, by their names."""
+        """Return the configured fields that are also agent flags, keyed by flag name."""
         taints = None
         if self.register_with_taints is not None:
             taints = tuple(f"{t.key}={t.value}:{t.effect}" for t in self.register_with_taints)
@@ -163,7 +164,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return {name: value for name, value in told.items() if value is not None}
 
     def thresholds(self) -> tuple[Threshold, ...]:
-        """Return when pods have to go. Raises ValueError."""
+        """Return the eviction thresholds. Raises ValueError."""
         hard = DEFAULT_HARD if self.eviction_hard is None else self.eviction_hard
         if self.merge_default_eviction_settings:
             hard = {**DEFAULT_HARD, **hard}
@@ -185,9 +186,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def settings_of(tree: object) -> tuple[Settings, tuple[str, ...]]:
-    """Read a KubeletConfiguration; return it, and which of its fields mean nothing here.
+    """Parse a KubeletConfiguration; return the settings and the names of ignored fields.
 
-    Raises ValueError, which names the field.
+    Raises ValueError that names the invalid field.
     """
     if not isinstance(tree, dict):
         raise ValueError(f"expected a {KIND}, got {type(tree).__name__}")

@@ -14,27 +14,27 @@ from ..pods.plan import PodFailure
 from .settings import Settings
 
 CRITICAL: Final = 2_000_000_000
-"""The priority from which on pods are those that others need. Source: SystemCriticalPriority."""
+"""The lowest priority of critical pods. Source: SystemCriticalPriority."""
 FAULT: Final = "node is shutting down"
 REFUSAL: Final = Refusal("NodeShutdown", "Pod was rejected as the node is shutting down.")
 
 
 class Period(NamedTuple):
-    """How long pods may take to end that have this priority, or more, up to the next period's."""
+    """The grace period of pods from this priority up to that of the next period."""
 
     priority: int
     seconds: int
 
 
 class Group(NamedTuple):
-    """Pods that end together, after those of the group before."""
+    """Pods that terminate together, after the previous group."""
 
     seconds: int
     pods: Sequence[Pod]
 
 
 def periods(settings: Settings) -> tuple[Period, ...]:
-    """Return what is set, the lowest priority first; nothing: pods are left alone."""
+    """Return the grace periods, lowest priority first; empty if graceful shutdown is off."""
     given = settings.shutdown_grace_period_by_pod_priority
     if given:
         return tuple(
@@ -48,7 +48,7 @@ def periods(settings: Settings) -> tuple[Period, ...]:
 
 
 def groups(wanted: Sequence[Period], pods: Iterable[Pod]) -> list[Group]:
-    """Return who ends when; periods without pods are left out."""
+    """Group pods by grace period in shutdown order, omitting empty groups."""
     found: list[list[Pod]] = [[] for _ in wanted]
     priorities = [period.priority for period in wanted]
     for pod in pods:
@@ -57,6 +57,6 @@ def groups(wanted: Sequence[Period], pods: Iterable[Pod]) -> list[Group]:
 
 
 def ending(seconds: int) -> PodFailure:
-    """Return why a pod ends."""
+    """Return the failure that is reported for a pod terminated by node shutdown."""
     text = "Pod was terminated in response to imminent node shutdown."
     return PodFailure("Terminated", text, seconds, is_disruption=True)

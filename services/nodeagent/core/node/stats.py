@@ -1,6 +1,7 @@
 """The types of the kubelet's Summary API: usage of the node, pods and containers. Pure.
 
-Encoded by msgspec these are the JSON of `/stats/summary`. What is not known is None, and left out.
+msgspec encodes them as the JSON of `/stats/summary`. Unknown values are None and are omitted.
+
 Source: Kubernetes, staging/src/k8s.io/kubelet/pkg/apis/stats/v1alpha1/types.go.
 """
 
@@ -10,11 +11,11 @@ import msgspec
 
 
 class Stats(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """Something that was measured."""
+    """Base class of the Summary API types."""
 
 
 class PsiData(Stats, frozen=True, kw_only=True):
-    """How long processes waited for a resource, in nanoseconds, and in % of the last seconds."""
+    """Stall time: the total in nanoseconds, and percentages over 10, 60 and 300 seconds."""
 
     total: int
     avg10: float
@@ -23,14 +24,14 @@ class PsiData(Stats, frozen=True, kw_only=True):
 
 
 class PsiStats(Stats, frozen=True, kw_only=True):
-    """Pressure: all processes waited, or some did."""
+    """Pressure stall information: time when all (`full`) or `some` tasks were stalled."""
 
     full: PsiData
     some: PsiData
 
 
 class CpuStats(Stats, frozen=True, kw_only=True):
-    """Processor time: a rate over the last seconds, and all since the beginning."""
+    """CPU usage: the recent rate and the cumulative total."""
 
     time: datetime
     usage_nano_cores: int | None = None
@@ -39,11 +40,11 @@ class CpuStats(Stats, frozen=True, kw_only=True):
 
 
 class MemoryStats(Stats, frozen=True, kw_only=True):
-    """Memory. The working set is what cannot be had back at once."""
+    """Memory usage. The working set is the memory that cannot be reclaimed immediately."""
 
     time: datetime
     available_bytes: int | None = None
-    """Of the limit; None: there is no limit."""
+    """Remaining memory below the limit; None without a limit."""
     usage_bytes: int | None = None
     working_set_bytes: int | None = None
     rss_bytes: int | None = None
@@ -53,14 +54,14 @@ class MemoryStats(Stats, frozen=True, kw_only=True):
 
 
 class IoStats(Stats, frozen=True, kw_only=True):
-    """Reading and writing."""
+    """I/O pressure."""
 
     time: datetime
     psi: PsiStats | None = None
 
 
 class SwapStats(Stats, frozen=True, kw_only=True):
-    """Memory that was written to disk."""
+    """Swap usage."""
 
     time: datetime
     swap_available_bytes: int | None = None
@@ -68,13 +69,13 @@ class SwapStats(Stats, frozen=True, kw_only=True):
 
 
 class ProcessStats(Stats, frozen=True, kw_only=True):
-    """How many processes and threads there are."""
+    """The number of processes and threads."""
 
     process_count: int | None = msgspec.field(name="process_count", default=None)
 
 
 class RlimitStats(Stats, frozen=True, kw_only=True):
-    """How many processes and threads there may be on the node, and are."""
+    """The node's PID limit and current number of tasks."""
 
     time: datetime
     maxpid: int | None = None
@@ -82,7 +83,7 @@ class RlimitStats(Stats, frozen=True, kw_only=True):
 
 
 class InterfaceStats(Stats, frozen=True, kw_only=True):
-    """What went through one network interface."""
+    """Traffic counters of one network interface."""
 
     name: str
     rx_bytes: int | None = None
@@ -92,14 +93,14 @@ class InterfaceStats(Stats, frozen=True, kw_only=True):
 
 
 class NetworkStats(InterfaceStats, frozen=True, kw_only=True):
-    """The interface that leads out, and all there are."""
+    """Counters of the default interface, and of all interfaces."""
 
     time: datetime
     interfaces: tuple[InterfaceStats, ...] = ()
 
 
 class FsStats(Stats, frozen=True, kw_only=True):
-    """A file system, and what somebody uses of it."""
+    """The capacity and usage of a file system."""
 
     time: datetime
     available_bytes: int | None = None
@@ -118,13 +119,13 @@ class ClaimReference(Stats, frozen=True, kw_only=True):
 
 
 class VolumeHealth(Stats, frozen=True, kw_only=True):
-    """Whether something is wrong with a volume."""
+    """The health of a volume."""
 
     abnormal: bool
 
 
 class VolumeStats(FsStats, frozen=True, kw_only=True):
-    """What a pod keeps in a volume."""
+    """The usage of one pod volume."""
 
     name: str
     pvc_ref: ClaimReference | None = None
@@ -132,7 +133,7 @@ class VolumeStats(FsStats, frozen=True, kw_only=True):
 
 
 class ContainerStats(Stats, frozen=True, kw_only=True):
-    """What one container uses, or a group of the system's programs."""
+    """The usage of one container or system container."""
 
     name: str
     start_time: datetime
@@ -140,13 +141,13 @@ class ContainerStats(Stats, frozen=True, kw_only=True):
     memory: MemoryStats | None = None
     io: IoStats | None = None
     rootfs: FsStats | None = None
-    """What it wrote outside its volumes."""
+    """The container's writable layer."""
     logs: FsStats | None = None
     swap: SwapStats | None = None
 
 
 class PodReference(Stats, frozen=True, kw_only=True):
-    """Which pod it is."""
+    """Identifies a pod."""
 
     name: str
     namespace: str
@@ -154,7 +155,7 @@ class PodReference(Stats, frozen=True, kw_only=True):
 
 
 class PodStats(Stats, frozen=True, kw_only=True):
-    """What a pod uses: all its containers, and what they share."""
+    """The usage of a pod, including its containers and shared resources."""
 
     pod_ref: PodReference
     start_time: datetime
@@ -171,14 +172,14 @@ class PodStats(Stats, frozen=True, kw_only=True):
 
 
 class RuntimeStats(Stats, frozen=True, kw_only=True):
-    """Where images and writable layers are."""
+    """The file systems of images and writable layers."""
 
     image_fs: FsStats | None = None
     container_fs: FsStats | None = None
 
 
 class NodeStats(Stats, frozen=True, kw_only=True):
-    """What the whole node uses."""
+    """The usage of the whole node."""
 
     node_name: str
     start_time: datetime
@@ -195,7 +196,7 @@ class NodeStats(Stats, frozen=True, kw_only=True):
 
 
 class Summary(Stats, frozen=True, kw_only=True):
-    """The whole answer."""
+    """The response of `/stats/summary`."""
 
     node: NodeStats
     pods: tuple[PodStats, ...]

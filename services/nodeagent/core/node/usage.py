@@ -1,7 +1,7 @@
 """Computes the CPU and memory usage of containers from the kernel's counters. Pure.
 
-A container is its first process and all that descend from it. Processor time is a rate, so two
-readings are compared: the newer one is now, the older one at least `APART_S` ago if there is one.
+A container is its first process and all descendants. CPU usage is a rate, so the current reading is
+compared with an earlier one, at least `INTERVAL_S` old if possible.
 """
 
 from collections import deque
@@ -13,37 +13,37 @@ from pybernetes.machinery.dataclass import dataclass
 from .report import memory_of
 
 APART_S: Final = 10.0
-"""Readings closer together than this are not both kept."""
+"""Minimum interval between retained readings."""
 
 OLD_S: Final = 60.0
-"""A reading older than this says nothing of now."""
+"""Older readings are discarded."""
 
 SHORTEST_S: Final = 1.0
-"""A shorter window would measure chance."""
+"""A shorter window would be too noisy."""
 
 NANOS: Final = 1_000_000_000
 
 
 class Process(NamedTuple):
-    """A process as /proc has it."""
+    """Fields from /proc/PID/stat."""
 
     parent: int
     ticks: int
-    """Processor time of it, and of its children that have ended."""
+    """CPU time of the process and its exited children."""
 
 
 class Run(NamedTuple):
     """One run of one container."""
 
     uid: str
-    """Of its pod."""
+    """The pod's UID."""
     container: str
     attempt: int
 
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """Counters of one moment; they only ever grow."""
+    """A snapshot of cumulative CPU counters."""
 
     at_s: float
     node_cpu_s: float
@@ -51,18 +51,18 @@ class Reading:
 
 
 class Readings:
-    """The latest readings, far enough apart to be compared."""
+    """Recent readings, spaced far enough apart to compute rates."""
 
     def __init__(self) -> None:
         self._kept: deque[Reading] = deque()
 
     def add(self, reading: Reading) -> None:
-        """Keep a reading for those that come."""
+        """Retain a reading, unless the previous one is too recent."""
         if not self._kept or reading.at_s - self._kept[-1].at_s >= APART_S:
             self._kept.append(reading)
 
     def before(self, now_s: float) -> Reading | None:
-        """Return what to compare a reading of now with: the newest one that is old enough."""
+        """Return the baseline for a rate: the newest reading that is old enough."""
         while self._kept and now_s - self._kept[0].at_s > OLD_S:
             self._kept.popleft()
         while len(self._kept) > 1 and now_s - self._kept[1].at_s >= APART_S:
@@ -71,7 +71,7 @@ class Readings:
 
 
 def process_of(stat: str) -> Process:
-    """Read a /proc/PID/stat; the name in it may hold anything."""
+    """Parse /proc/PID/stat, whose command name may contain any character."""
     fields = stat.rpartition(")")[2].split()
     return Process(int(fields[1]), sum(map(int, fields[11:15])))
 
@@ -85,7 +85,7 @@ def families(processes: Mapping[int, Process]) -> Mapping[int, list[int]]:
 
 
 def family(pid: int, children: Mapping[int, list[int]]) -> Iterator[int]:
-    """Yield a process and all that descend from it."""
+    """Yield a process and all its descendants."""
     waiting = [pid]
     while waiting:
         found = waiting.pop()
@@ -94,9 +94,9 @@ def family(pid: int, children: Mapping[int, list[int]]) -> Iterator[int]:
 
 
 def nanocores(now: Reading, then: Reading, run: Run | None = None) -> int:
-    """Return how much processor a run took between two readings; None: the whole node.
+    """Return the CPU rate of a run between two readings; of the node if `run` is None.
 
-    A run that the older reading does not know began after it.
+    A run missing from the older reading started after it.
     """
     if run is None:
         taken_s = now.node_cpu_s - then.node_cpu_s
@@ -106,19 +106,19 @@ def nanocores(now: Reading, then: Reading, run: Run | None = None) -> int:
 
 
 def node_cpu_ticks(stat: str) -> int:
-    """Read from /proc/stat how long all processors together were busy."""
+    """Return the total busy CPU ticks from /proc/stat."""
     user, nice, system, _idle, _waiting, *rest = map(int, stat.splitlines()[0].split()[1:9])
     return user + nice + system + sum(rest)
 
 
 def node_memory_bytes(meminfo: str) -> int:
-    """Read from /proc/meminfo how much memory is not to be had."""
+    """Return the memory in use (total minus available) from /proc/meminfo."""
     memory = memory_of(meminfo)
     return (memory.total_kib - memory.available_kib) << 10
 
 
 def proportional_bytes(rollup: str) -> int:
-    """Read from a /proc/PID/smaps_rollup its share of the memory that it uses with others."""
+    """Return the proportional set size (PSS) from /proc/PID/smaps_rollup."""
     for line in rollup.splitlines():
         if line.startswith("Pss:"):
             return int(line.split()[1]) << 10
@@ -126,7 +126,7 @@ def proportional_bytes(rollup: str) -> int:
 
 
 def resident_bytes(status: str) -> int:
-    """Read from a /proc/PID/status how much memory it has, what it shares with others, too."""
+    """Return the resident set size (RSS) from /proc/PID/status."""
     for line in status.splitlines():
         if line.startswith("VmRSS:"):
             return int(line.split()[1]) << 10

@@ -1,7 +1,7 @@
 """Node admission: rejects bound pods that cannot run, since nodeName bypasses the scheduler.
 
-Source: kubelet, pkg/kubelet/lifecycle/predicate.go, and Admit of eviction_manager.go. Differs: what
-others can change of a node, its labels, taints and extended resources, is not looked at again.
+Source: kubelet, pkg/kubelet/lifecycle/predicate.go, and Admit of eviction_manager.go. Differs: node
+labels, taints and extended resources, which other clients can change, are not rechecked.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -27,7 +27,7 @@ MEMORY_TAINT: Final = Taint(key="node.kubernetes.io/memory-pressure", effect="No
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Why a pod is not admitted."""
+    """The reason and message of an admission rejection."""
 
     reason: str
     message: str
@@ -35,23 +35,23 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Host:
-    """The node, as far as it matters to whom it takes."""
+    """The node state that admission depends on."""
 
     allocatable: Mapping[str, int] | None = None
-    """None: nobody has counted, and everything fits."""
+    """None skips the resource check."""
     under: frozenset[str] = frozenset()
-    """Its conditions that are true, as `MemoryPressure`."""
+    """The pressure conditions that are true, such as `MemoryPressure`."""
     sysctls: Sequence[str] = ()
-    """Kernel settings that its pods may have beside the safe ones."""
+    """Sysctls allowed in addition to the safe ones."""
     keeps_strict_groups: bool = True
-    """As ContainerRuntime has it."""
+    """Whether the runtime supports `supplementalGroupsPolicy: Strict`."""
 
 
 ANY: Final = Host()
 
 
 def refusal(pod: Pod, others: Iterable[Pod], host: Host = ANY) -> Refusal | None:
-    """Return why a new pod may not run beside those that the node has admitted."""
+    """Return why a new pod is rejected, given the admitted pods; None to admit it."""
     beside = [each for each in others if not is_over(each)]
     return (
         _system(pod)
@@ -63,7 +63,7 @@ def refusal(pod: Pod, others: Iterable[Pod], host: Host = ANY) -> Refusal | None
 
 
 def _system(pod: Pod) -> Refusal | None:
-    """Refuse pods of another operating system."""
+    """Reject pods for another operating system."""
     if pod.spec.os is not None and pod.spec.os.name != "linux":
         text = "Failed to admit pod as the OS field doesn't match node OS"
         return Refusal("PodOSNotSupported", text)
@@ -74,7 +74,7 @@ def _system(pod: Pod) -> Refusal | None:
 
 
 def lack(pod: Pod, beside: Sequence[Pod], host: Host) -> Refusal | None:
-    """Return which resource the node has too little of for a pod, beside others."""
+    """Return an OutOf<resource> rejection if the pod does not fit next to the active pods."""
     if host.allocatable is None:
         return None
     wanted = {PODS: 1, **requested(pod.spec)}
@@ -93,7 +93,10 @@ def lack(pod: Pod, beside: Sequence[Pod], host: Host) -> Refusal | None:
 
 
 def _pressure(pod: Pod, host: Host) -> Refusal | None:
-    """Only pods that can take little get in while memory is short; other pressure keeps all out."""
+    """Reject BestEffort pods under memory pressure, and all pods under other pressure.
+
+    Critical pods are exempt.
+    """
     if not host.under or is_critical(pod):
         return None
     if host.under == {MEMORY} and (
@@ -124,22 +127,22 @@ def _ports(pod: Pod, beside: Iterable[Pod]) -> Refusal | None:
 
 
 def is_admitted(pod: Pod) -> bool:
-    """Whether the node has begun with the pod: it tells of its containers then."""
+    """Return whether the node has admitted the pod, as shown by its container statuses."""
     return bool(pod.status.container_statuses)
 
 
 def is_refused(pod: Pod) -> bool:
-    """Whether the node has refused the pod: it failed before it began."""
+    """Return whether the node has rejected the pod: it failed without being admitted."""
     return pod.status.phase == "Failed" and not is_admitted(pod)
 
 
 def is_over(pod: Pod) -> bool:
-    """Whether nothing of the pod will run any more."""
+    """Return whether the pod is in a terminal phase."""
     return pod.status.phase in ("Succeeded", "Failed")
 
 
 def refused(pod: Pod, why: Refusal, now: datetime) -> PodStatus:
-    """Return the status of a pod that is refused."""
+    """Return the status of a rejected pod."""
     return PodStatus(
         phase="Failed",
         reason=why.reason,

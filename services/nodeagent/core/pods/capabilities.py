@@ -19,13 +19,13 @@ AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW
 SETPCAP SETUID SYS_CHROOT
 """
 NAMES = _ALL.split()
-"""In the kernel's order: a capability's place is its number."""
+"""In kernel order: a capability's index is its number."""
 USUAL = frozenset(_USUAL.split())
-"""What Docker and containerd leave to containers that ask for nothing."""
+"""The default capabilities of Docker and containerd."""
 
 
 def capabilities(security: Security) -> frozenset[str]:
-    """Return what a container's root may do. Raises ValueError, which names what nobody knows."""
+    """Return a container's capability set. Raises ValueError for an unknown capability."""
     if security.privileged:
         return frozenset(NAMES)
     added, dropped = _named("add", security.add), _named("drop", security.drop)

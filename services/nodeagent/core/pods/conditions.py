@@ -32,7 +32,7 @@ def conditions(
     inits: Sequence[ContainerStatus],
     mains: Sequence[ContainerStatus],
 ) -> tuple[PodCondition, ...]:
-    """Return ours as they are now, and after them those of others."""
+    """Return the conditions that the agent owns, followed by the pod's other conditions."""
     pod, now = report.seen.pod, report.seen.now
     has_network = report.seen.observed.sandbox is not None and phase not in ("Succeeded", "Failed")
     unready = _unready(pod, phase, inits, mains)
@@ -51,13 +51,13 @@ def conditions(
 
 
 def is_initialised(pod: Pod, status: ContainerStatus) -> bool:
-    """Whether an init container has done its part."""
+    """Return whether an init container has completed, or a sidecar has started."""
     container = next(each for each in pod.spec.init_containers if each.name == status.name)
     return bool(status.started) if is_sidecar(container) else status.ready
 
 
 def has_started(mains: Sequence[ContainerStatus]) -> bool:
-    """Whether any ordinary container ever ran."""
+    """Return whether any regular container has ever run."""
     return any(each.container_id for each in mains)
 
 
@@ -76,7 +76,7 @@ def _unready(
 
 
 def _gates(pod: Pod) -> tuple[bool, str, str] | None:
-    """Return which readiness gates are shut; None when all are open."""
+    """Return why the readiness gates are not satisfied; None if they all are."""
     there = {each.type: each.status for each in pod.status.conditions}
     why = []
     for gate in (each.condition_type for each in pod.spec.readiness_gates):
@@ -101,7 +101,7 @@ def _initialised(
 
 
 def _restarting(report: Report, phase: str) -> Iterator[tuple[str, bool, str, str]]:
-    """Yield whether all containers of a pod that may restart together are doing so."""
+    """Yield the AllContainersRestarting condition if the pod has a RestartAllContainers rule."""
     pod = report.seen.pod
     rules = [
         rule.action
@@ -122,14 +122,14 @@ def _restarting(report: Report, phase: str) -> Iterator[tuple[str, bool, str, st
 
 
 def _disruption(report: Report) -> Iterator[tuple[str, bool, str, str]]:
-    """Yield that the node has ended the pod for its own sake."""
+    """Yield the DisruptionTarget condition if the kubelet terminates the pod."""
     ending = report.plan.ending
     if ending is not None and ending.is_disruption:
         yield "DisruptionTarget", True, "TerminationByKubelet", ending.message
 
 
 def _resizes(report: Report) -> Iterator[PodCondition]:
-    """Yield how a resize goes, while there is one. These conditions are true or absent."""
+    """Yield the conditions of a pending or in-progress resize; they are true or absent."""
     wanted = report.resize
     pod, now = report.seen.pod, report.seen.now
     if wanted.pending:

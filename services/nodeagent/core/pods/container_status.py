@@ -29,21 +29,21 @@ from .resize import Resize
 from .stop_order import is_sidecar
 
 MESSAGES_BYTES_MAX = 12 << 10
-"""All last words of a pod's containers together. Source: MaxPodTerminationMessageLogLength."""
+"""Limit on all termination messages of a pod. Source: MaxPodTerminationMessageLogLength."""
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What a status is made from besides the decision's own inputs."""
+    """The inputs for computing a pod's status."""
 
     seen: Inputs
     plan: Plan
     node_ip: str
     resize: Resize = Resize()
     messages: Mapping[str, str] = field(default_factory=dict)
-    """What containers said last, by the ids of their runs."""
+    """Termination messages, by container ID."""
     users: Mapping[str, ContainerUser] = field(default_factory=dict)
-    """Who their programs are, by the same."""
+    """The users that containers run as, by container ID."""
     devices: Sequence[tuple[str, ResourceStatus]] = ()
     """The health of devices, with the names of their containers."""
 

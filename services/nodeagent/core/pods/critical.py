@@ -10,11 +10,11 @@ from pybernetes.api.core_v1 import Pod
 from .mirrors import MIRROR, SOURCE
 
 PRIORITY: Final = 2_000_000_000
-"""Of the pods that a cluster cannot do without, at least. Source: SystemCriticalPriority."""
+"""The lowest priority of critical pods. Source: SystemCriticalPriority."""
 
 
 def is_critical(pod: Pod) -> bool:
-    """Whether a pod is never evicted: the cluster needs it, or a file of the node wants it."""
+    """Return whether a pod is static, a mirror pod, or has system-critical priority."""
     notes = pod.metadata.annotations
     is_static = notes.get(SOURCE, "api") != "api" or MIRROR in notes
     return is_static or (pod.spec.priority or 0) >= PRIORITY

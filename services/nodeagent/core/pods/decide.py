@@ -1,7 +1,7 @@
 """Computes the next actions for one pod: `decide(...) -> Plan`. Pure.
 
-The plan is made afresh from what is true now; performing a part of it and deciding again leads to
-the same end. Source: kubelet, pkg/kubelet/kuberuntime (computePodActions).
+The plan is recomputed from the current state, so performing part of it and deciding again converges
+on the same result. Source: kubelet, pkg/kubelet/kuberuntime (computePodActions).
 """
 
 from collections.abc import Iterable, Iterator
@@ -24,11 +24,11 @@ from .restarts import Backoff, Reset, reset_of, restarts
 from .stop_order import DEADLINE_EXCEEDED, end, is_sidecar, own_grace_s, probe_grace_s, stops
 
 RESIZE_RETRY = timedelta(seconds=30)
-"""How soon it is looked again whether the node has more left; it is when a pod goes, too."""
+"""Retry interval for a deferred resize, which is also retried when a pod is removed."""
 
 
 def decide(seen: Inputs) -> Plan:
-    """Return the next steps towards what the pod wants."""
+    """Return the next steps towards the pod's desired state."""
     if seen.pod.metadata.deletion_timestamp is not None:
         return end(seen, "")
     if seen.pod.status.phase in ("Succeeded", "Failed"):
@@ -53,7 +53,7 @@ def _deadline(seen: Inputs) -> datetime | None:
 
 
 def _go_on(seen: Inputs) -> Plan:
-    """Bring a pod that is not to end nearer to what it wants."""
+    """Plan the next steps for a pod that is not terminating."""
     observed, reset = seen.observed, reset_of(seen.pod, seen.observed)
     if outcome := _outcome(seen, reset):
         return _over(seen, outcome)
@@ -70,14 +70,14 @@ def _go_on(seen: Inputs) -> Plan:
 
 
 def _current(observed: Observed, reset: Reset | None) -> Observed:
-    """Return what has run since the pod, or its sandbox, began anew."""
+    """Return the runs since the last sandbox creation or RestartAllContainers."""
     kept = observed.since(observed.sandbox.created_at if observed.sandbox else None)
     kept, late = kept.since(reset.at if reset else None), reset.late if reset else ()
     return Observed(kept.sandbox, {name: it for name, it in kept.runs.items() if name not in late})
 
 
 def _outcome(seen: Inputs, reset: Reset | None) -> str:
-    """Return what a pod came to of whose containers none will run again; else nothing."""
+    """Return the terminal phase if no container will run again, otherwise ""."""
     spec, codes = seen.pod.spec, []
     for container in spec.containers:
         run = seen.observed.newest(container.name)
@@ -122,7 +122,7 @@ def _initialise(seen: Inputs, current: Observed) -> Plan | None:
 
 
 def _run(seen: Inputs, reset: Reset | None) -> Plan:
-    """Start, restart and stop ordinary containers and sidecars, each by itself."""
+    """Start, restart and stop regular containers and sidecars independently."""
     spec = seen.pod.spec
     sidecars = [each for each in spec.init_containers if is_sidecar(each)]
     plans = []
@@ -136,7 +136,7 @@ def _run(seen: Inputs, reset: Reset | None) -> Plan:
 
 
 def _keep(seen: Inputs, container: Container, run: ContainerRun) -> Plan:
-    """Restart a container that ended, if it is wanted, and stop one that its probes condemn."""
+    """Restart an exited container if the policy allows; stop one that failed its probes."""
     policy = seen.pod.spec.restart_policy
     if run.phase is Phase.EXITED:
         if restarts(container, policy, run.exit_code):
@@ -158,7 +158,7 @@ def _keep(seen: Inputs, container: Container, run: ContainerRun) -> Plan:
 
 
 def _start(seen: Inputs, name: str) -> Plan:
-    """Start the next run of a container, unless that has just failed."""
+    """Start the next run of a container, unless it is backing off after a failure."""
     failure = seen.failures.get(name)
     if failure is not None and failure.retry_at > seen.now:
         return Plan(recheck_at=failure.retry_at, waiting={name: failure.shown})
@@ -180,7 +180,7 @@ def _restart(seen: Inputs, container: Container, run: ContainerRun) -> Plan:
 
 
 def _over(seen: Inputs, terminal: str) -> Plan:
-    """Stop the sidecars that are left; the pod has ended when they have."""
+    """Stop the remaining sidecars; the pod is terminal once they have exited."""
     return Plan(stops(seen.pod, seen.observed), terminal=terminal)
 
 
@@ -196,7 +196,7 @@ def _debug(seen: Inputs) -> Iterator[Plan]:
 
 
 def _resize(seen: Inputs, plan: Plan) -> Iterator[Plan]:
-    """Change the limits of what runs and goes on running."""
+    """Resize the running containers that the plan does not stop."""
     stopped = {step.name for step in plan.steps if isinstance(step, StopContainer)}
     wanted = resize(seen.pod, seen.observed, seen.lack)
     if wanted.pending:
@@ -215,7 +215,7 @@ def _resize(seen: Inputs, plan: Plan) -> Iterator[Plan]:
 
 
 def _duration(seconds: int) -> str:
-    """Spell a duration as Go does: 10s, 1m20s, 5m0s."""
+    """Format a duration as Go does: 10s, 1m20s, 5m0s."""
     minutes, rest = divmod(seconds, 60)
     return f"{minutes}m{rest}s" if minutes else f"{rest}s"
 

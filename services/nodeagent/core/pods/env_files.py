@@ -1,6 +1,6 @@
 """Parses the env files that a pod's init containers write for the other containers. Pure.
 
-A line is `NAME='value'`; values may go over lines. Source: kubelet, pkg/kubelet/util/env.
+A line is `NAME='value'`; values may span lines. Source: kubelet, pkg/kubelet/util/env.
 """
 
 import re
@@ -10,11 +10,11 @@ _BLANK: Final = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|$)")
 _NAME: Final = re.compile(r"[ \t]*([^=\s]+)([ \t]*)=")
 _VALUE: Final = re.compile(r"'([^']*)'[ \t]*(?:#[^\n]*)?(?:\n|$)")
 _NOTHING: Final = re.compile(r"[ \t][^\n]*(?:\n|$)")
-"""What follows a space after `=` is not the value, which is empty."""
+"""Whitespace after `=` means an empty value; the rest of the line is ignored."""
 
 
 def value_of(text: str, wanted: str) -> str | None:
-    """Return a variable's value, None if the file has none. Raises ValueError for what is wrong."""
+    """Return a variable's value, or None if it is absent. Raises ValueError on bad syntax."""
     at = 0
     while at < len(text):
         if blank := _BLANK.match(text, at):

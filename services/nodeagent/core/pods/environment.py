@@ -32,27 +32,27 @@ REFERENCE = re.compile(r"\$(\$|\(([^()]*)\))")
 SUBSCRIPT = re.compile(r"^metadata\.(labels|annotations)\['(.+)'\]$")
 RESOURCE = re.compile(r"^(limits|requests)\.(cpu|memory|ephemeral-storage|hugepages-.+)$")
 SHARED = ("cpu", "memory", "ephemeral-storage")
-"""Without a limit a container may use all of these that the node can give."""
+"""Resources whose limit defaults to the node's allocatable."""
 EXPANDED_MAX = 128 << 10
 """Characters of one value or argument after expansion. Source: Linux, MAX_ARG_STRLEN."""
 EXPANDED_TOTAL_MAX = 6 << 20
-"""The same for all variables, and for all arguments: the most that Linux passes to a program."""
+"""Limit on all variables, and on all arguments: the maximum that Linux passes to a program."""
 
 
 class ConfigError(Exception):
-    """A container cannot be made as its pod describes it: CreateContainerConfigError."""
+    """A container's configuration is invalid: CreateContainerConfigError."""
 
 
 class NotMounted(ConfigError):
-    """A volume cannot be had, or not yet: the pod's containers are not made before it can."""
+    """A volume cannot be mounted yet; the pod's containers wait for it."""
 
 
 @dataclass(frozen=True, slots=True)
 class TokenKey:
-    """Which token of its service account a pod wants."""
+    """The audience and lifetime of a requested service account token."""
 
     audience: str
-    """Empty: the API server."""
+    """Empty means the API server."""
     lifetime_s: int
 
 
@@ -63,21 +63,21 @@ class References:
     config_maps: Mapping[str, ConfigMap | None] = field(default_factory=dict)
     secrets: Mapping[str, Secret | None] = field(default_factory=dict)
     services: tuple[Service, ...] = ()
-    """Services whose addresses the pod finds in its environment."""
+    """The Services that are exposed as environment variables."""
     tokens: Mapping[TokenKey, str] = field(default_factory=dict)
     """Tokens of the pod's service account."""
     claims: Mapping[str, PersistentVolumeClaim | None] = field(default_factory=dict)
     persistent_volumes: Mapping[str, PersistentVolume | None] = field(default_factory=dict)
     files: Mapping[tuple[str, str], str] = field(default_factory=dict)
-    """Files of variables, by volume and path."""
+    """Contents of env files, by volume and path."""
     allocatable: Mapping[str, str] = field(default_factory=dict)
-    """What the node can give to pods; only there when the pod asks for limits of its own."""
+    """The node's allocatable; set only if the pod has a resourceFieldRef."""
 
 
 def environment(
     pod: Pod, container: Container, references: References, host_ip: str, pod_ip: str
 ) -> dict[str, str]:
-    """Return all variables of a container; ConfigError for a reference that leads nowhere."""
+    """Return a container's environment. Raises ConfigError for an unresolvable reference."""
     found: dict[str, str] = {}
     links = service_variables(references.services, pod.metadata.namespace)
     if pod.spec.enable_service_links is not False:
@@ -161,7 +161,7 @@ def probe_command(container: Container, words: Sequence[str]) -> list[str]:
 
 
 def config_map_data(references: References, name: str, *, optional: bool) -> dict[str, str]:
-    """Return the texts of a ConfigMap; ConfigError when it must exist and does not."""
+    """Return a ConfigMap's data. Raises ConfigError if it is required and missing."""
     found = references.config_maps.get(name)
     if found is None:
         if optional:
@@ -171,7 +171,7 @@ def config_map_data(references: References, name: str, *, optional: bool) -> dic
 
 
 def secret_data(references: References, name: str, *, optional: bool) -> dict[str, bytes]:
-    """Return the values of a Secret, decoded; ConfigError when it must exist and does not."""
+    """Return a Secret's decoded data. Raises ConfigError if it is required and missing."""
     found = references.secrets.get(name)
     if found is None:
         if optional:
@@ -181,7 +181,7 @@ def secret_data(references: References, name: str, *, optional: bool) -> dict[st
 
 
 def field_value(pod: Pod, path: str, host_ip: str, pod_ip: str) -> str:
-    """Return what a fieldRef refers to; ConfigError for a path that is not supported."""
+    """Resolve a fieldRef. Raises ConfigError for an unsupported path."""
     meta = pod.metadata
     simple = {
         "metadata.name": meta.name,
@@ -210,9 +210,9 @@ def resource_value(
     ref: ResourceFieldSelector,
     allocatable: Mapping[str, str],
 ) -> str:
-    """Return what a resourceFieldRef refers to, divided and rounded up.
+    """Resolve a resourceFieldRef, divided by its divisor and rounded up.
 
-    A limit that is not set reads as the pod's, or as all that the node can give.
+    An unset limit defaults to the pod-level limit, or else to the node's allocatable.
     """
     if ref.container_name or container is None:
         named = (*pod.spec.containers, *pod.spec.init_containers)

@@ -23,9 +23,9 @@ class PodEvent:
 
 
 def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
-    """Yield what has begun to keep containers waiting, and why the pod fails.
+    """Yield events for new waiting reasons and for the pod's failure.
 
-    `pod` bears the status that was told last: what is in there is no news.
+    `pod` has the last reported status; reasons already in it produce no event.
     """
     meta, status = pod.metadata, pod.status
     statuses = (*status.init_container_statuses, *status.container_statuses)

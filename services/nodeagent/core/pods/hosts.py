@@ -22,19 +22,19 @@ MANAGED_OF_NODE = "# Kubernetes-managed hosts file (host network).\n"
 
 @dataclass(frozen=True, slots=True)
 class Name:
-    """A pod's own name, and the domain in which its Service makes it known."""
+    """A pod's hostname, and the domain given by its subdomain."""
 
     host: str
     domain: str = ""
 
     @property
     def full(self) -> str:
-        """With the domain, if there is one."""
+        """The FQDN, or only the hostname if there is no domain."""
         return f"{self.host}.{self.domain}" if self.domain else self.host
 
 
 def name_of(pod: Pod, cluster_domain: str) -> Name:
-    """Return what a pod is called."""
+    """Return a pod's hostname and domain."""
     spec = pod.spec
     if spec.hostname_override:
         return Name(_cut(spec.hostname_override))
@@ -43,7 +43,7 @@ def name_of(pod: Pod, cluster_domain: str) -> Name:
 
 
 def kernel_name(pod: Pod, name: Name) -> str:
-    """Return what `hostname` says in the pod. Raises ValueError when the kernel cannot hold it."""
+    """Return the pod's kernel hostname. Raises ValueError if the FQDN is too long."""
     if not pod.spec.set_hostname_as_fqdn:
         return name.host
     if len(name.full) > KERNEL_NAME_MAX:
@@ -56,7 +56,7 @@ def kernel_name(pod: Pod, name: Name) -> str:
 
 
 def hosts(pod: Pod, name: Name, ip: str, of_node: str = "") -> str:
-    """Return a pod's /etc/hosts; `of_node` is the node's own, for a pod on its network."""
+    """Return a pod's /etc/hosts; `node_hosts` is the node's file, for hostNetwork pods."""
     if pod.spec.host_network:
         text = MANAGED_OF_NODE + of_node
     else:

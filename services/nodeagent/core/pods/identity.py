@@ -11,16 +11,16 @@ from pybernetes.machinery.dataclass import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """User and groups of a container's programs; None: its image's."""
+    """The user and groups that a container runs as; None uses the image's."""
 
     user: int | None = None
     group: int | None = None
     groups: Sequence[int] = ()
-    """Further ones."""
+    """Supplemental groups."""
 
 
 def identity_of(pod: Pod, container: Container) -> Identity:
-    """Return who a container is: what it says itself goes before what its pod says."""
+    """Return a container's identity; its securityContext overrides the pod's."""
     own, common = container.security_context, pod.spec.security_context
     given = [each for each in (own, common) if each is not None]
     groups = () if common is None else common.supplemental_groups
@@ -32,24 +32,24 @@ def identity_of(pod: Pod, container: Container) -> Identity:
 
 
 def is_strict(pod: Pod) -> bool:
-    """Say whether a pod's programs are in no group that only their image puts them into."""
+    """Return whether the pod has `supplementalGroupsPolicy: Strict`."""
     context = pod.spec.security_context
     return context is not None and context.supplemental_groups_policy == "Strict"
 
 
 def fs_group(pod: Pod) -> int | None:
-    """Return the group to which the files of a pod's volumes belong."""
+    """Return the pod's fsGroup, which owns the files of its volumes."""
     return pod.spec.security_context.fs_group if pod.spec.security_context else None
 
 
 def fs_group_policy(pod: Pod) -> str:
-    """Return when that group is given all files of a volume: Always, or OnRootMismatch."""
+    """Return the pod's fsGroupChangePolicy: Always or OnRootMismatch."""
     context = pod.spec.security_context
     return (context.fs_group_change_policy if context else None) or "Always"
 
 
 def fs_user(pod: Pod) -> int | None:
-    """Return the one user that all containers of a pod are, if they say so."""
+    """Return the runAsUser of the pod's containers if they all have the same one."""
     users = {
         identity_of(pod, each).user for each in (*pod.spec.init_containers, *pod.spec.containers)
     }

@@ -1,4 +1,4 @@
-"""Selects the parts of a container's log that a request asks for. Pure.
+"""Selects the parts of a container's log that a request specifies. Pure.
 
 Source: kubelet, pkg/kubelet/kuberuntime/logs/logs.go.
 """
@@ -11,17 +11,17 @@ from pybernetes.machinery.dataclass import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """A line, or a part of one that goes on in the next piece."""
+    """A log line, or a partial line that continues in the next piece."""
 
     time: str
     """RFC 3339 with nanoseconds."""
     text: bytes
-    """With its line end, if it is the last of its line."""
+    """Includes the newline if this piece ends a line."""
 
 
 @dataclass(slots=True)
 class Selection:
-    """Passes on what is new enough, and within the size."""
+    """Applies the `sinceTime`, `timestamps` and `limitBytes` log options."""
 
     since: datetime | None = None
     with_times: bool = False
@@ -29,7 +29,7 @@ class Selection:
     _begins_line: bool = True
 
     def take(self, piece: Piece) -> bytes:
-        """Return what to send for a piece; nothing when it is left out."""
+        """Return the bytes to send for a piece; empty if it is filtered out."""
         begins, self._begins_line = self._begins_line, piece.text.endswith(b"\n")
         if self.since is not None and timestamps.parse(piece.time) < self.since:
             return b""
@@ -42,5 +42,5 @@ class Selection:
 
     @property
     def is_full(self) -> bool:
-        """Whether nothing more will be passed on."""
+        """Whether the byte limit has been reached."""
         return self.bytes_left == 0

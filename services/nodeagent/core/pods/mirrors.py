@@ -13,7 +13,7 @@ MIRROR = "kubernetes.io/config.mirror"
 
 
 def mirror_of(pod: Pod, node: Node) -> Json:
-    """Return the object by which the API knows a static pod."""
+    """Return the mirror pod of a static pod."""
     tree: Json = msgspec.to_builtins(pod)
     meta = pod.metadata
     owner = {"apiVersion": "v1", "kind": "Node", "name": node.metadata.name, "controller": True}
@@ -29,16 +29,15 @@ def mirror_of(pod: Pod, node: Node) -> Json:
 
 
 def is_mirror(pod: Pod) -> bool:
-    """Whether a pod of the API only tells of a static one."""
     return MIRROR in pod.metadata.annotations
 
 
 def is_static(pod: Pod) -> bool:
-    """Whether a pod comes from a file of this node."""
+    """Return whether a pod comes from a manifest file on this node."""
     return HASH in pod.metadata.annotations and not is_mirror(pod)
 
 
 def mirrors(mirror: Pod, pod: Pod) -> bool:
-    """Whether a mirror is that of a pod as it is now."""
+    """Return whether a mirror pod matches the current version of a static pod."""
     is_there = mirror.metadata.deletion_timestamp is None
     return is_there and mirror.metadata.annotations.get(MIRROR) == pod.metadata.uid

@@ -11,7 +11,7 @@ START_ERROR, START_ERROR_CODE = "StartError", 128
 
 
 class Phase(Enum):
-    """Where one run of a container is."""
+    """The state of one run of a container."""
 
     RUNNING = "running"
     EXITED = "exited"
@@ -19,12 +19,12 @@ class Phase(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What a container may use; 0: as much as there is."""
+    """A container's resource limits; 0 means unlimited."""
 
     cpu_milli: int = 0
     memory_bytes: int = 0
     cpu_request_milli: int = 0
-    """Its share of the processors when they are all busy."""
+    """Determines its CPU shares under contention."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,22 +33,22 @@ class Image:
 
     id: str
     names: tuple[str, ...]
-    """As `docker.io/library/nginx:1.27` and `docker.io/library/nginx@sha256:…`."""
+    """For example `docker.io/library/nginx:1.27` and `docker.io/library/nginx@sha256:…`."""
     size_bytes: int
     user: str = ""
-    """Who its programs are, as its configuration says: a name or a number, perhaps with a group."""
+    """The user in the image config: a name or UID, optionally with a group."""
     used_at: datetime | None = None
-    """When a container last began to use it, as far as known."""
+    """When a container last started from the image, if known."""
     pinned: bool = False
     """The runtime needs it, so it is never garbage collected."""
 
 
 @dataclass(frozen=True, slots=True)
 class Handler:
-    """A way in which a runtime runs pods, and what pods may ask of it."""
+    """A runtime handler and the features that it supports."""
 
     name: str = ""
-    """As a RuntimeClass names it; the usual one has no name."""
+    """As referenced by a RuntimeClass; empty for the default handler."""
     recursive_read_only_mounts: bool = False
     user_namespaces: bool = False
 
@@ -61,7 +61,7 @@ class ContainerRun:
     attempt: int
     """0 for the first run; the pod's restart count is the newest run's."""
     id: str
-    """Runtime and identity, as `process://...`."""
+    """The container ID with its runtime prefix, such as `process://...`."""
     image: str
     image_id: str
     phase: Phase
@@ -72,34 +72,37 @@ class ContainerRun:
     """Completed, Error, OOMKilled, or why it could not run."""
     message: str = ""
     limits: Limits | None = None
-    """None: the runtime limits nothing."""
+    """None if the runtime enforces no limits."""
     pid: int = 0
-    """Its first process, as this machine counts; 0: it has none, or not here."""
+    """Host PID of the container's first process; 0 if there is none on this host."""
     spec_image: str = ""
-    """Its image as the pod named it; empty: nobody knows any more."""
+    """The image as written in the pod spec; empty if unknown."""
 
     def is_outdated(self, image: str) -> bool:
-        """Whether its pod names another image by now."""
+        """Return whether the pod spec now has a different image."""
         return bool(image and self.spec_image) and self.spec_image != image
 
     def began_before(self, moment: datetime) -> bool:
-        """Whether it is older than something; Docker may say that a short run ended before it."""
+        """Return whether the run predates `moment`.
+
+        Docker may report a short run as finishing before it started, so both times are checked.
+        """
         is_over = self.finished_at is not None and self.finished_at <= moment
         return is_over or self.started_at < moment
 
 
 @dataclass(frozen=True, slots=True)
 class Sandbox:
-    """What a pod's containers share."""
+    """The environment that a pod's containers share."""
 
     ip: str
     created_at: datetime | None = None
-    """Containers that started before belong to another one, which the machine has lost."""
+    """Containers that started earlier belong to a previous sandbox that was lost."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """Everything of one pod that the runtime has."""
+    """The runtime's state of one pod."""
 
     sandbox: Sandbox | None = None
     runs: dict[str, tuple[ContainerRun, ...]] = field(default_factory=dict)
@@ -111,7 +114,7 @@ class Observed:
         return runs[-1] if runs else None
 
     def since(self, begin: datetime | None) -> "Observed":
-        """Return this without the runs that started before `begin`."""
+        """Return a copy without the runs that started before `start`."""
         if begin is None:
             return self
         kept = {
@@ -121,11 +124,11 @@ class Observed:
         return Observed(self.sandbox, {name: runs for name, runs in kept.items() if runs})
 
     def without(self, name: str, attempt: int) -> "Observed":
-        """Return this without one run."""
+        """Return a copy without one run."""
         left = tuple(run for run in self.runs.get(name, ()) if run.attempt != attempt)
         others = {each: runs for each, runs in self.runs.items() if each != name}
         return Observed(self.sandbox, others | ({name: left} if left else {}))
 
     def running(self) -> list[ContainerRun]:
-        """Return every run that goes on."""
+        """Return the runs that are still running."""
         return [runs[-1] for runs in self.runs.values() if runs[-1].phase is Phase.RUNNING]

@@ -14,7 +14,7 @@ from .restarts import Backoff, Failure
 
 @dataclass(frozen=True, slots=True)
 class CreateSandbox:
-    """Make what the pod's containers share: its network and its volumes."""
+    """Create the pod sandbox: its network and its volumes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,18 +27,18 @@ class StartContainer:
 
 @dataclass(frozen=True, slots=True)
 class StopContainer:
-    """End a run: pre-stop hook, SIGTERM, then SIGKILL after the grace."""
+    """Stop a container: preStop hook, SIGTERM, then SIGKILL after the grace period."""
 
     name: str
     grace_s: int
     message: str
     after: tuple[str, ...] = ()
-    """Its SIGTERM waits for the end of these, while there is time."""
+    """Containers that must exit before this one gets SIGTERM, within the grace period."""
 
 
 @dataclass(frozen=True, slots=True)
 class ResizeContainer:
-    """Give a running container other limits."""
+    """Update the limits of a running container."""
 
     name: str
     limits: Limits
@@ -46,12 +46,12 @@ class ResizeContainer:
 
 @dataclass(frozen=True, slots=True)
 class ReleaseNetwork:
-    """Let others have the address of a pod in which nothing will ever run again."""
+    """Release the IP address of a terminal pod."""
 
 
 @dataclass(frozen=True, slots=True)
 class RemoveSandbox:
-    """Remove all that the runtime has of the pod."""
+    """Remove the pod's sandbox and containers from the runtime."""
 
 
 Step = (
@@ -66,26 +66,26 @@ Step = (
 
 @dataclass(frozen=True, slots=True)
 class PodFailure:
-    """Why a pod fails though its containers might go on."""
+    """A pod-level failure, such as an eviction or an exceeded deadline."""
 
     reason: str
     message: str
     grace_s: int | None = None
-    """How long its containers may take to stop, at most; None: as long as the pod says."""
+    """Upper bound on the grace period; None uses the pod's own."""
     is_disruption: bool = False
-    """The node is to blame, not the pod: whoever counts failures need not count this one."""
+    """The node caused the failure, so the pod gets the DisruptionTarget condition."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to do now, and when to look again if nothing happens before."""
+    """The steps to perform now, and when to sync again at the latest."""
 
     steps: tuple[Step, ...] = ()
     recheck_at: datetime | None = None
     waiting: Mapping[str, tuple[str, str]] = field(default_factory=dict)
-    """Reason and message of each container that is kept from starting."""
+    """The waiting reason and message of each container that cannot start."""
     finished: bool = False
-    """The pod is deleted and nothing of it runs: remove what is left, and forget it."""
+    """The pod is deleted and no container is running, so it can be cleaned up."""
     terminal: str = ""
     """Succeeded or Failed, once no container will ever run again."""
     ending: PodFailure | None = None
@@ -93,7 +93,7 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Inputs:
-    """What a decision rests on."""
+    """The inputs of `decide`."""
 
     pod: Pod
     observed: Observed
@@ -101,8 +101,8 @@ class Inputs:
     backoffs: Mapping[str, Backoff]
     now: datetime
     failures: Mapping[str, Failure] = field(default_factory=dict)
-    """What could not be started, by container; by "", the sandbox."""
+    """Start failures by container name; the key "" is the sandbox."""
     ending: PodFailure | None = None
-    """Why the node ends the pod: it is short of something, say."""
+    """Set if the node terminates the pod, for example by eviction."""
     lack: str = ""
-    """What the node has too little of for the resources that the pod wants now."""
+    """Describes the resource that the node lacks for the pod's resize; empty if it fits."""

@@ -11,7 +11,7 @@ from pybernetes.machinery.dataclass import dataclass
 
 
 class Kind(Enum):
-    """What a probe decides about."""
+    """The type of a probe."""
 
     STARTUP = "Startup"
     READINESS = "Readiness"
@@ -20,15 +20,15 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What the results of one probe amount to so far."""
+    """The accumulated results of one probe."""
 
     good: bool
-    """Before the first result: readiness and startup are not, liveness is."""
+    """Initially False for readiness and startup probes, True for liveness probes."""
     successes: int = 0
     failures: int = 0
 
     def seen(self, probe: Probe, *, success: bool) -> "Verdict":
-        """Return the verdict after one more result; it turns only at a threshold."""
+        """Return the verdict after one more result; it changes only at a threshold."""
         if success:
             successes = self.successes + 1
             good = self.good or successes >= max(1, probe.success_threshold)
@@ -38,7 +38,7 @@ class Verdict:
         return replace(self, good=good, successes=0, failures=failures)
 
     def has_failed(self, probe: Probe) -> bool:
-        """Say whether failures have reached the threshold, good before or not."""
+        """Return whether the failureThreshold is reached, whatever the previous verdict."""
         return self.failures >= max(1, probe.failure_threshold)
 
 
@@ -59,16 +59,16 @@ def of(container: Container) -> dict[Kind, Probe]:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """What probes say of one run of a container."""
+    """The probe state of one run of a container."""
 
     started: bool
     ready: bool
     failed: Kind | None = None
-    """Liveness or startup, when it has failed for good."""
+    """The liveness or startup probe that has reached its failureThreshold."""
 
 
 def health(container: Container, verdicts: dict[Kind, Verdict]) -> Health:
-    """Combine the verdicts of a running container; a probe that is not there is passed."""
+    """Combine a running container's verdicts; an undefined probe counts as passed."""
     probes = of(container)
 
     def verdict(kind: Kind) -> Verdict:

@@ -6,7 +6,7 @@ from ..volumes.ephemeral import every
 
 
 def asks_for_resources(pod: Pod) -> bool:
-    """Say whether a pod wants to know what it may use."""
+    """Return whether a pod has a resourceFieldRef in its environment or volumes."""
     sources = [
         each.value_from
         for container in every(pod)
