@@ -21,7 +21,7 @@ from pybernetes.machinery import host_restrictions
 from ..config import Config
 from ..core.node.report import memory_of
 from ..core.node.settings import Settings
-from ..core.pods.admission import is_over
+from ..core.pods.admission import is_terminal
 from ..core.pods.observed import ContainerRun, Limits
 from ..core.pods.resize import held, is_pending
 from ..core.resources.allocatable import reserved
@@ -69,7 +69,7 @@ class PodGroups:
     ) -> None:
         """`lock_fd` holds the lock that stops other agents from removing the root cgroup."""
         self._hierarchy = hierarchy
-        self._held = lock_fd
+        self._lock_fd = lock_fd
         self._root = root
         self._period_us = round(settings.cpu_quota_period * _MICROS)
         self._pids = max(0, settings.pod_pids_limit)
@@ -170,9 +170,9 @@ class PodGroups:
             self.remove_all()
 
     def _unlock(self) -> None:
-        if self._held is not None:
-            os.close(self._held)
-            self._held = None
+        if self._lock_fd is not None:
+            os.close(self._lock_fd)
+            self._lock_fd = None
 
     def uids(self) -> set[str]:
         """Return the UIDs of all pods that have a cgroup."""
@@ -185,7 +185,7 @@ class PodGroups:
     async def run(self, pods: Callable[[], Iterable[Pod]]) -> None:
         """Keep the pods' cgroups up to date until cancelled."""
         while not self.disabled_reason and self._hierarchy is not None:
-            await in_thread(self._sync_all, [each for each in pods() if not is_over(each)])
+            await in_thread(self._sync_all, [each for each in pods() if not is_terminal(each)])
             await asyncio.sleep(SYNC_INTERVAL_S)
 
     def _sync_all(self, pods: Sequence[Pod]) -> None:

@@ -17,9 +17,9 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.pod_resources import amounts
 
 from ..config import Config
-from ..core.node.report import room_of
+from ..core.node.report import capacity_of
 from ..core.node.settings import Settings
-from ..core.pods.admission import Host, is_over
+from ..core.pods.admission import Host, is_terminal
 from ..core.pods.plan import PodFailure
 from ..core.resources import eviction, pressure
 from ..core.resources.eviction import Eviction
@@ -64,7 +64,7 @@ class Evictions:
         self._workers = workers
         self._recorder = recorder
         self._clock = clock
-        self._allocatable = amounts(room_of(measure(config.data_dir), settings).allocatable)
+        self._allocatable = amounts(capacity_of(measure(config.data_dir), settings).allocatable)
         self._pressure = Pressure()
         self._files_at_s = 0.0
         self._reclaim_at_s = 0.0
@@ -191,4 +191,4 @@ class Evictions:
 
 def _runs(worker: PodWorker) -> bool:
     """Whether anything of a pod still takes something."""
-    return not (is_over(worker.pod) or worker.refusal)
+    return not (is_terminal(worker.pod) or worker.refusal)

@@ -194,7 +194,7 @@ class Heartbeat:
 
     async def _status(self, machine: Machine, node: Node) -> Json:
         config, runtime = self._config, self._runtime
-        room = report.with_devices(report.room_of(machine, self._settings), self.devices())
+        room = report.with_devices(report.capacity_of(machine, self._settings), self.devices())
         said = report.status(
             machine,
             report.with_extended(room, node),

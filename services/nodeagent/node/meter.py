@@ -88,7 +88,7 @@ class Meter:
             then = self._readings.before(self._clock.monotonic_s())
             if then is None:
                 then = (await self._read()).reading
-            young_s = usage.SHORTEST_S - (self._clock.monotonic_s() - then.at_s)
+            young_s = usage.WINDOW_MIN_S - (self._clock.monotonic_s() - then.at_s)
             if young_s > 0:
                 await asyncio.sleep(young_s)
             seen = await self._read()
@@ -128,10 +128,10 @@ class Meter:
         families: dict[Run, list[int]] = {}
         if len(counted) < len(runs):
             processes = dict(_processes())
-            children = usage.families(processes)
+            children = usage.children_by_parent(processes)
             for run in runs.keys() - counted.keys():
                 if runs[run].pid in processes:
-                    pids = families[run] = list(usage.family(runs[run].pid, children))
+                    pids = families[run] = list(usage.process_tree(runs[run].pid, children))
                     cpu_s[run] = sum(processes[pid].ticks for pid in pids) / TICKS_PER_S
         node_cpu_s = usage.node_cpu_ticks((PROC / "stat").read_text()) / TICKS_PER_S
         reading = Reading(self._clock.monotonic_s(), node_cpu_s, cpu_s)

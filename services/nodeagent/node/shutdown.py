@@ -17,8 +17,8 @@ from pybernetes.component.logs import get_logger
 
 from ..config import Config
 from ..core.node.settings import Settings
-from ..core.node.shutdown import FAULT, REFUSAL, ending, groups, periods
-from ..core.pods.admission import is_over
+from ..core.node.shutdown import FAULT, REJECTION, groups, periods, pod_failure
+from ..core.pods.admission import is_terminal
 from ..pods.manager import PodManager
 from ..uninterrupted import in_thread
 from .heartbeat import Heartbeat
@@ -61,15 +61,17 @@ class Shutdown:
         log.info("the host is shutting down", seconds=self.longest_s)
         text = "Shutdown manager detected shutdown event"
         self._recorder.event(self._heartbeat.itself, "Normal", "Shutdown", text)
-        self._pods.refusal = REFUSAL
+        self._pods.refusal = REJECTION
         self._heartbeat.not_ready(FAULT)
         workers = {
-            each.pod.metadata.uid: each for each in self._pods.workers() if not is_over(each.pod)
+            each.pod.metadata.uid: each
+            for each in self._pods.workers()
+            if not is_terminal(each.pod)
         }
         for group in groups(self._periods, [each.pod for each in workers.values()]):
             members = [workers[pod.metadata.uid] for pod in group.pods]
             for worker in members:
-                worker.fail(ending(group.seconds))
+                worker.fail(pod_failure(group.seconds))
             with suppress(TimeoutError):
                 async with asyncio.timeout(group.seconds + KILLED_S):
                     for worker in members:

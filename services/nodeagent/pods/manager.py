@@ -233,7 +233,9 @@ class PodManager:
     def _is_leaving(self, uid: str) -> bool:
         worker = self._workers.get(uid)
         pod = worker.pod if worker else None
-        return pod is None or pod.metadata.deletion_timestamp is not None or admission.is_over(pod)
+        return (
+            pod is None or pod.metadata.deletion_timestamp is not None or admission.is_terminal(pod)
+        )
 
     def _lack(self, pod: Pod) -> str:
         """Say what there is too little of for the resources that a running pod wants now."""

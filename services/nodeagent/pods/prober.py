@@ -131,7 +131,7 @@ async def probe_for_ever(
             tell(kind, verdict, None if good else said)
             if good and said and probe.http_get is not None:
                 warn(kind, said)
-            if kind is Kind.STARTUP and verdict.good:
+            if kind is Kind.STARTUP and verdict.passing:
                 return
             await asyncio.sleep(probe.period_seconds or 10)
     finally:

@@ -100,7 +100,7 @@ class PodProbes:
             return known  # as the kubelet: a pod that ends is not probed
 
         def tell(kind: Kind, verdict: Verdict, said: str | None) -> None:
-            turned = verdict.good != known.verdicts.get(kind, initial(kind)).good
+            turned = verdict.passing != known.verdicts.get(kind, initial(kind)).passing
             known.verdicts[kind] = verdict
             probe = of(container)[kind]
             if said is not None:
@@ -131,11 +131,11 @@ class PodProbes:
         """Probe for ever; liveness and readiness begin once startup has passed."""
         if kind is not Kind.STARTUP and container.startup_probe is not None:
             startup = next((t for t in known.tasks if t.get_name().startswith("Startup")), None)
-            if startup is not None and not known.verdicts.get(Kind.STARTUP, Verdict(False)).good:
+            if startup is not None and not known.verdicts.get(Kind.STARTUP, Verdict(False)).passing:
                 await asyncio.wait([startup])
         probe = of(container)[kind]
         verdict = known.verdicts.get(kind, initial(kind))
-        if kind is Kind.STARTUP and verdict.good:
+        if kind is Kind.STARTUP and verdict.passing:
             return
 
         def warn(kind: Kind, said: str) -> None:
@@ -151,7 +151,7 @@ def _needs_startup_check(
     if container in pod.spec.init_containers and not is_sidecar(container):
         return False
     has_probe = container.readiness_probe is not None or container.startup_probe is not None
-    was_ready = known.verdicts.get(Kind.READINESS, initial(Kind.READINESS)).good
+    was_ready = known.verdicts.get(Kind.READINESS, initial(Kind.READINESS)).passing
     return bool(run.pid) and not (has_probe or was_ready)
 
 
@@ -161,8 +161,8 @@ def _before(pod: Pod, container: Container, run_id: str) -> dict[Kind, Verdict]:
     for each in every:
         if each.name == container.name and each.container_id == run_id:
             return {
-                Kind.READINESS: Verdict(good=each.ready),
-                Kind.STARTUP: Verdict(good=bool(each.started)),
-                Kind.LIVENESS: Verdict(good=True),
+                Kind.READINESS: Verdict(passing=each.ready),
+                Kind.STARTUP: Verdict(passing=bool(each.started)),
+                Kind.LIVENESS: Verdict(passing=True),
             }
     return {}

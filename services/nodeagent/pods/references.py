@@ -19,7 +19,7 @@ from pybernetes.machinery import volumes
 from pybernetes.machinery.errors import NotFound
 
 from ..core.pods.environment import References
-from ..core.pods.referred import asks_for_resources, wanted
+from ..core.pods.referred import has_resource_field_ref, referenced_names
 from ..volumes.sources import Followed, Key, Sources
 from .tokens import Tokens
 
@@ -43,7 +43,7 @@ class ReferenceReader:
         From now on the pod is told when its ConfigMaps and Secrets change, and unless they have to
         be `fresh` they are as it was told.
         """
-        maps, secrets = wanted(pod)
+        maps, secrets = referenced_names(pod)
         namespace = pod.metadata.namespace
         followed: list[Key] = [(ConfigMap, namespace, name) for name in sorted(maps)]
         followed += [(Secret, namespace, name) for name in sorted(secrets)]
@@ -77,7 +77,7 @@ class ReferenceReader:
         self._sources.forget(uid)
 
     async def _allocatable(self, pod: Pod) -> Mapping[str, str]:
-        if not asks_for_resources(pod):
+        if not has_resource_field_ref(pod):
             return {}
         return (await self._client.get(Node, pod.spec.node_name)).status.allocatable
 

@@ -19,7 +19,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.backoff import doubled_s
 from pybernetes.machinery.errors import ApiError, Conflict
 
-from ..core.pods.admission import Refusal, is_admitted, is_over, is_refused, refused
+from ..core.pods.admission import Refusal, is_admitted, is_rejected, is_terminal, rejected_status
 from ..core.pods.decide import decide
 from ..core.pods.events import events_of
 from ..core.pods.mirrors import is_static
@@ -253,7 +253,7 @@ class PodWorker:
             self._converging = None
 
     async def _pass(self) -> Plan | None:
-        if self.refusal is not None and not (is_over(self._pod) or _grace(self._pod)[0]):
+        if self.refusal is not None and not (is_terminal(self._pod) or _grace(self._pod)[0]):
             await self._refuse(self.refusal)
             return Plan()
         seen = await self._look()
@@ -264,7 +264,7 @@ class PodWorker:
                     await self._poked.wait()
             return None
         resting = not plan.steps or any(isinstance(step, RemoveSandbox) for step in plan.steps)
-        if resting and not (plan.finished and (is_over(self._pod) or self._vanished)):
+        if resting and not (plan.finished and (is_terminal(self._pod) or self._vanished)):
             await self._report(seen, plan)
         if plan.steps:
             await self._perform_and_tell(plan, seen.observed)
@@ -399,7 +399,7 @@ class PodWorker:
 
     async def _report(self, seen: Inputs, plan: Plan) -> None:
         """Write the status if it changed, and tell of what is being waited for."""
-        if self._vanished or is_refused(self._pod):
+        if self._vanished or is_rejected(self._pod):
             return
         for each in events_of(self._pod, plan):
             self._actions.event(self._pod, each.container, each.type, each.reason, each.message)
@@ -407,7 +407,7 @@ class PodWorker:
 
     async def _refuse(self, why: Refusal) -> None:
         """Let the pod fail before it begins."""
-        status = refused(self._pod, why, self._clock.now())
+        status = rejected_status(self._pod, why, self._clock.now())
         self._know(await self._reporter.tell(self._pod, status))
         self._actions.event(self._pod, "", "Warning", why.reason, why.message)
 
@@ -423,7 +423,7 @@ class PodWorker:
             if _wanted(written) != _wanted(self._pod):
                 self._poked.set()  # `update` will drop the watch event of this change as older
             self._pod = written
-        if is_over(self._pod):
+        if is_terminal(self._pod):
             self.over.set()
 
 

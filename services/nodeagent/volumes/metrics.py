@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.metrics import Timings, labelled, labelled_histogram
 
-from ..core.pods.admission import is_over
+from ..core.pods.admission import is_terminal
 from ..core.volumes.contents import used_volumes
 from ..core.volumes.kinds import Content
 from ..core.volumes.plugins import CSI, plugin_of
@@ -77,7 +77,7 @@ class VolumeMetrics:
         totals: Counter[tuple[str, str]] = Counter()
         for pod in pods:
             known = self._plugins.get(pod.metadata.uid, {})
-            for volume in () if is_over(pod) else used_volumes(pod):
+            for volume in () if is_terminal(pod) else used_volumes(pod):
                 if plugin := known.get(volume.name) or plugin_of(volume):
                     totals[plugin, DESIRED] += 1
                     totals[plugin, ACTUAL] += 0

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.host_ports import ANY_IP, Claim
 
-from ..pods.admission import is_over
+from ..pods.admission import is_terminal
 
 
 def claims(
@@ -18,7 +18,7 @@ def claims(
     """
     for pod in pods:
         address = addresses.get(pod.metadata.uid)
-        if address is None or pod.spec.host_network or is_over(pod):
+        if address is None or pod.spec.host_network or is_terminal(pod):
             continue
         for container in (*pod.spec.containers, *pod.spec.init_containers):
             for port in container.ports:

@@ -24,7 +24,7 @@ from .conditions import Health, find_condition
 from .settings import Settings
 
 VERSION = "v1.36.0"
-REPORT_S = 60.0
+REPORT_INTERVAL_S = 60.0
 """An unchanged status is rewritten at this interval to refresh its heartbeat times."""
 IMAGE_NAMES_MAX: Final = 5
 
@@ -69,7 +69,7 @@ def memory_of(meminfo: str) -> Memory:
     return Memory(kib["MemTotal"], available, kib.get("SwapTotal", 0))
 
 
-def room_of(machine: Machine, settings: Settings) -> NodeCapacity:
+def capacity_of(machine: Machine, settings: Settings) -> NodeCapacity:
     """Compute the node's capacity and allocatable."""
     capacity = {
         "cpu": str(machine.cpus),
@@ -84,33 +84,35 @@ def room_of(machine: Machine, settings: Settings) -> NodeCapacity:
     return NodeCapacity(capacity, allocatable(capacity, settings))
 
 
-def health_of(under: Container[str], faults: Iterable[str] = ()) -> Health:
+def health_of(pressures: Container[str], faults: Iterable[str] = ()) -> Health:
     """Return the node's health, given its active pressure conditions."""
     return Health(
-        memory_pressure=MEMORY in under,
-        disk_pressure=DISK in under,
-        pid_pressure=PIDS in under,
+        memory_pressure=MEMORY in pressures,
+        disk_pressure=DISK in pressures,
+        pid_pressure=PIDS in pressures,
         faults=tuple(faults),
     )
 
 
-def with_devices(room: NodeCapacity, counts: Mapping[str, tuple[int, int]]) -> NodeCapacity:
+def with_devices(resources: NodeCapacity, counts: Mapping[str, tuple[int, int]]) -> NodeCapacity:
     """Add device plugin resources; `counts` holds (total, healthy) devices per resource."""
     return NodeCapacity(
-        {**room.capacity, **{name: str(each[0]) for name, each in counts.items()}},
-        {**room.allocatable, **{name: str(each[1]) for name, each in counts.items()}},
+        {**resources.capacity, **{name: str(each[0]) for name, each in counts.items()}},
+        {**resources.allocatable, **{name: str(each[1]) for name, each in counts.items()}},
     )
 
 
-def with_extended(room: NodeCapacity, node: Node) -> NodeCapacity:
+def with_extended(resources: NodeCapacity, node: Node) -> NodeCapacity:
     """Keep the extended resources advertised on the Node; they are fully allocatable."""
-    others = {
-        name: amount for name, amount in node.status.capacity.items() if name not in room.capacity
+    extended = {
+        name: amount
+        for name, amount in node.status.capacity.items()
+        if name not in resources.capacity
     }
-    return NodeCapacity({**room.capacity, **others}, {**room.allocatable, **others})
+    return NodeCapacity({**resources.capacity, **extended}, {**resources.allocatable, **extended})
 
 
-def images_of(images: Iterable[Image], most: int) -> list[Json]:
+def images_of(images: Iterable[Image], limit: int) -> list[Json]:
     """Return the `limit` largest images (-1 for all) for the Node's status, digests first."""
     ordered = sorted(images, key=lambda image: (-image.size_bytes, image.id))
     return [
@@ -118,7 +120,7 @@ def images_of(images: Iterable[Image], most: int) -> list[Json]:
             "names": sorted(image.names, key=lambda name: "@" not in name)[:IMAGE_NAMES_MAX],
             "sizeBytes": image.size_bytes,
         }
-        for image in (ordered if most < 0 else ordered[:most])
+        for image in (ordered if limit < 0 else ordered[:limit])
     ]
 
 
@@ -138,7 +140,7 @@ def handlers_of(handlers: Iterable[Handler]) -> list[Json]:
 
 def status(
     machine: Machine,
-    room: NodeCapacity,
+    resources: NodeCapacity,
     *,
     node_name: str,
     node_ip: str,
@@ -149,8 +151,8 @@ def status(
     """Return the Node's status without conditions, images and runtime features."""
     swap = {"swap": {"capacity": machine.swap_kib << 10}} if machine.swap_kib else {}
     return {
-        "capacity": dict(room.capacity),
-        "allocatable": dict(room.allocatable),
+        "capacity": dict(resources.capacity),
+        "allocatable": dict(resources.allocatable),
         "addresses": [
             {"type": "InternalIP", "address": node_ip},
             *([{"type": "ExternalIP", "address": external_ip}] if external_ip else []),
@@ -175,48 +177,52 @@ def status(
 
 def needs_report(
     node: Node,
-    wanted: Json,
-    judged: Sequence[Json],
+    desired: Json,
+    conditions: Sequence[Json],
     reported_at: datetime | None,
     now: datetime,
 ) -> bool:
     """Return whether the Node's status is out of date, or a heartbeat is due."""
-    if reported_at is None or (now - reported_at).total_seconds() >= REPORT_S:
+    if reported_at is None or (now - reported_at).total_seconds() >= REPORT_INTERVAL_S:
         return True
-    for each in judged:
-        there = find_condition(node, each["type"])
-        if there is None or (there.status, there.reason, there.message) != (
+    for each in conditions:
+        current = find_condition(node, each["type"])
+        if current is None or (current.status, current.reason, current.message) != (
             each["status"],
             each["reason"],
             each["message"],
         ):
             return True
-    ours = msgspec.convert(wanted, NodeStatus)
-    if "addresses" in wanted and node.status.addresses != ours.addresses:
+    desired_status = msgspec.convert(desired, NodeStatus)
+    if "addresses" in desired and node.status.addresses != desired_status.addresses:
         return True
-    return _comparable(node.status) != _comparable(ours)
+    return _comparable(node.status) != _comparable(desired_status)
 
 
-def patch(node: Node, wanted: Json, judged: Sequence[Json]) -> Json:
+def patch(node: Node, desired: Json, conditions: Sequence[Json]) -> Json:
     """Return the strategic merge patch that updates the Node's status."""
-    gone = {name: None for name in node.status.allocatable if name not in wanted["allocatable"]}
-    status = {**wanted, "allocatable": {**wanted["allocatable"], **gone}, "conditions": judged}
+    removed = {name: None for name in node.status.allocatable if name not in desired["allocatable"]}
+    status = {
+        **desired,
+        "allocatable": {**desired["allocatable"], **removed},
+        "conditions": conditions,
+    }
     return {"metadata": {"uid": node.metadata.uid}, "status": status}
 
 
-def _comparable(said: NodeStatus) -> tuple[object, ...]:
+def _comparable(node_status: NodeStatus) -> tuple[object, ...]:
     """Return the status fields that the agent owns, with quantities normalized."""
     return (
-        _amounts(said.capacity),
-        _amounts(said.allocatable),
-        said.daemon_endpoints,
-        said.node_info,
-        said.images,
-        said.runtime_handlers,
-        said.features,
-        said.volumes_in_use,
+        _amounts(node_status.capacity),
+        _amounts(node_status.allocatable),
+        node_status.daemon_endpoints,
+        node_status.node_info,
+        node_status.images,
+        node_status.runtime_handlers,
+        node_status.features,
+        node_status.volumes_in_use,
     )
 
 
-def _amounts(room: Mapping[str, str]) -> dict[str, Decimal]:
-    return {name: quantity.parse(amount) for name, amount in room.items()}
+def _amounts(resources: Mapping[str, str]) -> dict[str, Decimal]:
+    return {name: quantity.parse(amount) for name, amount in resources.items()}

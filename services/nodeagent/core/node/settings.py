@@ -26,7 +26,7 @@ _RESTART_PERIOD_MAX_S: Final = 300
 _LOG_FILES_MIN: Final = 2
 _RESERVABLE: Final = ("cpu", "memory", "ephemeral-storage", "pid")
 
-_WITHOUT_EFFECT: Final = """
+_IGNORED_FIELDS: Final = """
 address authentication authorization cgroupDriver cgroupsPerQOS clusterDNS
 clusterDomain configMapAndSecretChangeDetectionStrategy containerLogMaxFiles containerLogMaxSize
 containerLogMaxWorkers containerLogMonitorInterval containerRuntimeEndpoint contentType
@@ -136,8 +136,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         self._check_shutdown()
         for name in ("kube_reserved", "system_reserved"):
             _check_reserved(_camel(name), getattr(self, name))
-        for name, least in (("max_pods", 0), ("eviction_max_pod_grace_period", 0)):
-            if getattr(self, name) < least:
+        for name, minimum in (("max_pods", 0), ("eviction_max_pod_grace_period", 0)):
+            if getattr(self, name) < minimum:
                 raise ValueError(f"{_camel(name)}: must not be a negative number")
         if self.container_log_max_files < _LOG_FILES_MIN:
             raise ValueError("containerLogMaxFiles: must be greater than 1")
@@ -152,7 +152,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         taints = None
         if self.register_with_taints is not None:
             taints = tuple(f"{t.key}={t.value}:{t.effect}" for t in self.register_with_taints)
-        told = {
+        values = {
             "register_node": self.register_node,
             "register_with_taints": taints,
             "provider_id": self.provider_id,
@@ -161,7 +161,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
             "cluster_domain": self.cluster_domain or None,
             "dns_address": self.cluster_dns[0] if self.cluster_dns else None,
         }
-        return {name: value for name, value in told.items() if value is not None}
+        return {name: value for name, value in values.items() if value is not None}
 
     def thresholds(self) -> tuple[Threshold, ...]:
         """Return the eviction thresholds. Raises ValueError."""
@@ -173,14 +173,14 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         )
 
     def _check_shutdown(self) -> None:
-        whole, critical = self.shutdown_grace_period, self.shutdown_grace_period_critical_pods
-        if critical > whole:
+        total, critical = self.shutdown_grace_period, self.shutdown_grace_period_critical_pods
+        if critical > total:
             text = "must be <= shutdownGracePeriod"
             raise ValueError(f"shutdownGracePeriodCriticalPods: {text}")
         for name in ("shutdown_grace_period", "shutdown_grace_period_critical_pods"):
             if getattr(self, name) and getattr(self, name) < 1:
                 raise ValueError(f"{_camel(name)}: must be either zero or otherwise >= 1 sec")
-        if whole and self.shutdown_grace_period_by_pod_priority:
+        if total and self.shutdown_grace_period_by_pod_priority:
             text = "cannot be specified together with shutdownGracePeriod"
             raise ValueError(f"shutdownGracePeriodByPodPriority: {text}")
 
@@ -192,21 +192,21 @@ def settings_of(tree: object) -> tuple[Settings, tuple[str, ...]]:
     """
     if not isinstance(tree, dict):
         raise ValueError(f"expected a {KIND}, got {type(tree).__name__}")
-    wanted = {"apiVersion": API_VERSION, "kind": KIND}
-    for name, value in wanted.items():
+    type_meta = {"apiVersion": API_VERSION, "kind": KIND}
+    for name, value in type_meta.items():
         if tree.get(name) != value:
             raise ValueError(f"{name}: must be {value}, got {tree.get(name)!r}")
-    ours = {field.encode_name for field in msgspec.structs.fields(Settings)}
-    given = tree.keys() - wanted.keys()
-    if unknown := given - ours - set(_WITHOUT_EFFECT.split()):
+    supported = {field.encode_name for field in msgspec.structs.fields(Settings)}
+    present = tree.keys() - type_meta.keys()
+    if unknown := present - supported - set(_IGNORED_FIELDS.split()):
         raise ValueError(f"{min(unknown, key=str)}: unknown field")
-    known = {name: tree[name] for name in given & ours if tree[name] is not None}
+    values = {name: tree[name] for name in present & supported if tree[name] is not None}
     try:
-        settings = msgspec.convert(known, Settings, dec_hook=_convert)
+        settings = msgspec.convert(values, Settings, dec_hook=_convert)
     except msgspec.ValidationError as error:
         text, _, path = str(error).partition(" - at `$.")
         raise ValueError(f"{path.rstrip('`')}: {text}" if path else text) from error
-    return settings, tuple(sorted(given - ours))
+    return settings, tuple(sorted(present - supported))
 
 
 def _convert(type_: type, value: Any) -> Any:
@@ -219,8 +219,8 @@ def _convert(type_: type, value: Any) -> Any:
     raise NotImplementedError(type_)
 
 
-def _check_reserved(field: str, given: Mapping[str, str]) -> None:
-    for name, amount in given.items():
+def _check_reserved(field: str, reserved: Mapping[str, str]) -> None:
+    for name, amount in reserved.items():
         if name not in _RESERVABLE:
             raise ValueError(f"{field}: cannot reserve {name!r}, only {', '.join(_RESERVABLE)}")
         if quantity.parse(amount) < 0:

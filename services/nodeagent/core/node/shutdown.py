@@ -16,7 +16,7 @@ from .settings import Settings
 CRITICAL: Final = 2_000_000_000
 """The lowest priority of critical pods. Source: SystemCriticalPriority."""
 FAULT: Final = "node is shutting down"
-REFUSAL: Final = Refusal("NodeShutdown", "Pod was rejected as the node is shutting down.")
+REJECTION: Final = Refusal("NodeShutdown", "Pod was rejected as the node is shutting down.")
 
 
 class Period(NamedTuple):
@@ -35,28 +35,34 @@ class Group(NamedTuple):
 
 def periods(settings: Settings) -> tuple[Period, ...]:
     """Return the grace periods, lowest priority first; empty if graceful shutdown is off."""
-    given = settings.shutdown_grace_period_by_pod_priority
-    if given:
+    by_priority = settings.shutdown_grace_period_by_pod_priority
+    if by_priority:
         return tuple(
-            sorted(Period(each.priority, each.shutdown_grace_period_seconds) for each in given)
+            sorted(
+                Period(each.priority, each.shutdown_grace_period_seconds) for each in by_priority
+            )
         )
-    whole = int(settings.shutdown_grace_period)
-    if not whole:
+    total = int(settings.shutdown_grace_period)
+    if not total:
         return ()
     critical = int(settings.shutdown_grace_period_critical_pods)
-    return Period(0, whole - critical), Period(CRITICAL, critical)
+    return Period(0, total - critical), Period(CRITICAL, critical)
 
 
-def groups(wanted: Sequence[Period], pods: Iterable[Pod]) -> list[Group]:
+def groups(grace_periods: Sequence[Period], pods: Iterable[Pod]) -> list[Group]:
     """Group pods by grace period in shutdown order, omitting empty groups."""
-    found: list[list[Pod]] = [[] for _ in wanted]
-    priorities = [period.priority for period in wanted]
+    found: list[list[Pod]] = [[] for _ in grace_periods]
+    priorities = [period.priority for period in grace_periods]
     for pod in pods:
         found[max(0, bisect_right(priorities, pod.spec.priority or 0) - 1)].append(pod)
-    return [Group(period.seconds, pods) for period, pods in zip(wanted, found, strict=True) if pods]
+    return [
+        Group(period.seconds, pods)
+        for period, pods in zip(grace_periods, found, strict=True)
+        if pods
+    ]
 
 
-def ending(seconds: int) -> PodFailure:
+def pod_failure(seconds: int) -> PodFailure:
     """Return the failure that is reported for a pod terminated by node shutdown."""
     text = "Pod was terminated in response to imminent node shutdown."
     return PodFailure("Terminated", text, seconds, is_disruption=True)

@@ -12,13 +12,13 @@ from pybernetes.machinery.dataclass import dataclass
 
 from .report import memory_of
 
-APART_S: Final = 10.0
+INTERVAL_S: Final = 10.0
 """Minimum interval between retained readings."""
 
-OLD_S: Final = 60.0
+AGE_MAX_S: Final = 60.0
 """Older readings are discarded."""
 
-SHORTEST_S: Final = 1.0
+WINDOW_MIN_S: Final = 1.0
 """A shorter window would be too noisy."""
 
 NANOS: Final = 1_000_000_000
@@ -54,20 +54,20 @@ class Readings:
     """Recent readings, spaced far enough apart to compute rates."""
 
     def __init__(self) -> None:
-        self._kept: deque[Reading] = deque()
+        self._readings: deque[Reading] = deque()
 
     def add(self, reading: Reading) -> None:
         """Retain a reading, unless the previous one is too recent."""
-        if not self._kept or reading.at_s - self._kept[-1].at_s >= APART_S:
-            self._kept.append(reading)
+        if not self._readings or reading.at_s - self._readings[-1].at_s >= INTERVAL_S:
+            self._readings.append(reading)
 
     def before(self, now_s: float) -> Reading | None:
         """Return the baseline for a rate: the newest reading that is old enough."""
-        while self._kept and now_s - self._kept[0].at_s > OLD_S:
-            self._kept.popleft()
-        while len(self._kept) > 1 and now_s - self._kept[1].at_s >= APART_S:
-            self._kept.popleft()
-        return self._kept[0] if self._kept else None
+        while self._readings and now_s - self._readings[0].at_s > AGE_MAX_S:
+            self._readings.popleft()
+        while len(self._readings) > 1 and now_s - self._readings[1].at_s >= INTERVAL_S:
+            self._readings.popleft()
+        return self._readings[0] if self._readings else None
 
 
 def process_of(stat: str) -> Process:
@@ -76,7 +76,7 @@ def process_of(stat: str) -> Process:
     return Process(int(fields[1]), sum(map(int, fields[11:15])))
 
 
-def families(processes: Mapping[int, Process]) -> Mapping[int, list[int]]:
+def children_by_parent(processes: Mapping[int, Process]) -> Mapping[int, list[int]]:
     """Return the children of each process that has any."""
     children: dict[int, list[int]] = {}
     for pid, process in processes.items():
@@ -84,30 +84,30 @@ def families(processes: Mapping[int, Process]) -> Mapping[int, list[int]]:
     return children
 
 
-def family(pid: int, children: Mapping[int, list[int]]) -> Iterator[int]:
+def process_tree(pid: int, children: Mapping[int, list[int]]) -> Iterator[int]:
     """Yield a process and all its descendants."""
-    waiting = [pid]
-    while waiting:
-        found = waiting.pop()
+    stack = [pid]
+    while stack:
+        found = stack.pop()
         yield found
-        waiting += children.get(found, ())
+        stack += children.get(found, ())
 
 
-def nanocores(now: Reading, then: Reading, run: Run | None = None) -> int:
+def nanocores(current: Reading, previous: Reading, run: Run | None = None) -> int:
     """Return the CPU rate of a run between two readings; of the node if `run` is None.
 
     A run missing from the older reading started after it.
     """
     if run is None:
-        taken_s = now.node_cpu_s - then.node_cpu_s
+        used_s = current.node_cpu_s - previous.node_cpu_s
     else:
-        taken_s = now.cpu_s[run] - then.cpu_s.get(run, 0.0)
-    return max(0, round(taken_s / (now.at_s - then.at_s) * NANOS))
+        used_s = current.cpu_s[run] - previous.cpu_s.get(run, 0.0)
+    return max(0, round(used_s / (current.at_s - previous.at_s) * NANOS))
 
 
 def node_cpu_ticks(stat: str) -> int:
     """Return the total busy CPU ticks from /proc/stat."""
-    user, nice, system, _idle, _waiting, *rest = map(int, stat.splitlines()[0].split()[1:9])
+    user, nice, system, _idle, _iowait, *rest = map(int, stat.splitlines()[0].split()[1:9])
     return user + nice + system + sum(rest)
 
 

@@ -52,17 +52,17 @@ ANY: Final = Host()
 
 def refusal(pod: Pod, others: Iterable[Pod], host: Host = ANY) -> Refusal | None:
     """Return why a new pod is rejected, given the admitted pods; None to admit it."""
-    beside = [each for each in others if not is_over(each)]
+    active = [each for each in others if not is_terminal(each)]
     return (
-        _system(pod)
-        or _pressure(pod, host)
-        or _security(pod, host)
-        or lack(pod, beside, host)
-        or _ports(pod, beside)
+        _check_os(pod)
+        or _check_pressure(pod, host)
+        or _check_security(pod, host)
+        or insufficient_resource(pod, active, host)
+        or _check_ports(pod, active)
     )
 
 
-def _system(pod: Pod) -> Refusal | None:
+def _check_os(pod: Pod) -> Refusal | None:
     """Reject pods for another operating system."""
     if pod.spec.os is not None and pod.spec.os.name != "linux":
         text = "Failed to admit pod as the OS field doesn't match node OS"
@@ -73,26 +73,26 @@ def _system(pod: Pod) -> Refusal | None:
     return None
 
 
-def lack(pod: Pod, beside: Sequence[Pod], host: Host) -> Refusal | None:
+def insufficient_resource(pod: Pod, active: Sequence[Pod], host: Host) -> Refusal | None:
     """Return an OutOf<resource> rejection if the pod does not fit next to the active pods."""
     if host.allocatable is None:
         return None
-    wanted = {PODS: 1, **requested(pod.spec)}
-    taken = {PODS: len(beside)}
-    if len(wanted) > 1:
-        for each in beside:
-            taken = plus(taken, requested(given(each).spec))
-    for name, amount in wanted.items():
+    requests = {PODS: 1, **requested(pod.spec)}
+    used_total = {PODS: len(active)}
+    if len(requests) > 1:
+        for each in active:
+            used_total = plus(used_total, requested(given(each).spec))
+    for name, amount in requests.items():
         if "/" in name:
             continue
-        used, there = taken.get(name, 0), host.allocatable.get(name, 0)
-        if 0 < amount > there - used:
-            text = f"{name}, requested: {amount}, used: {used}, capacity: {there}"
+        used, capacity = used_total.get(name, 0), host.allocatable.get(name, 0)
+        if 0 < amount > capacity - used:
+            text = f"{name}, requested: {amount}, used: {used}, capacity: {capacity}"
             return Refusal(f"OutOf{name}", f"Node didn't have enough resource: {text}")
     return None
 
 
-def _pressure(pod: Pod, host: Host) -> Refusal | None:
+def _check_pressure(pod: Pod, host: Host) -> Refusal | None:
     """Reject BestEffort pods under memory pressure, and all pods under other pressure.
 
     Critical pods are exempt.
@@ -107,22 +107,20 @@ def _pressure(pod: Pod, host: Host) -> Refusal | None:
     return Refusal("Evicted", f"The node had condition: [{names}]. ")
 
 
-def _security(pod: Pod, host: Host) -> Refusal | None:
-    if why := forbidden(pod, host.sysctls):
-        return Refusal("SysctlForbidden", why)
+def _check_security(pod: Pod, host: Host) -> Refusal | None:
+    if message := forbidden(pod, host.sysctls):
+        return Refusal("SysctlForbidden", message)
     if is_strict(pod) and not host.keeps_strict_groups:
         text = "SupplementalGroupsPolicy=Strict is not supported in this node"
         return Refusal("SupplementalGroupsPolicyNotSupported", text)
     return None
 
 
-def _ports(pod: Pod, beside: Iterable[Pod]) -> Refusal | None:
-    wanted = _host_ports(pod)
-    if wanted and host_ports.collide(
-        wanted, (port for each in beside for port in _host_ports(each))
-    ):
-        why = "node(s) didn't have free ports for the requested pod ports"
-        return Refusal("NodePorts", f"Predicate NodePorts failed: {why}")
+def _check_ports(pod: Pod, active: Iterable[Pod]) -> Refusal | None:
+    ports = _host_ports(pod)
+    if ports and host_ports.collide(ports, (port for each in active for port in _host_ports(each))):
+        message = "node(s) didn't have free ports for the requested pod ports"
+        return Refusal("NodePorts", f"Predicate NodePorts failed: {message}")
     return None
 
 
@@ -131,22 +129,22 @@ def is_admitted(pod: Pod) -> bool:
     return bool(pod.status.container_statuses)
 
 
-def is_refused(pod: Pod) -> bool:
+def is_rejected(pod: Pod) -> bool:
     """Return whether the node has rejected the pod: it failed without being admitted."""
     return pod.status.phase == "Failed" and not is_admitted(pod)
 
 
-def is_over(pod: Pod) -> bool:
+def is_terminal(pod: Pod) -> bool:
     """Return whether the pod is in a terminal phase."""
     return pod.status.phase in ("Succeeded", "Failed")
 
 
-def refused(pod: Pod, why: Refusal, now: datetime) -> PodStatus:
+def rejected_status(pod: Pod, rejection: Refusal, now: datetime) -> PodStatus:
     """Return the status of a rejected pod."""
     return PodStatus(
         phase="Failed",
-        reason=why.reason,
-        message=f"Pod was rejected: {why.message}",
+        reason=rejection.reason,
+        message=f"Pod was rejected: {rejection.message}",
         observed_generation=pod.metadata.generation,
         start_time=now,
         qos_class=qos_class(pod),

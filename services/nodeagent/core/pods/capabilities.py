@@ -14,13 +14,13 @@ SYS_PTRACE SYS_PACCT SYS_ADMIN SYS_BOOT SYS_NICE SYS_RESOURCE SYS_TIME SYS_TTY_C
 AUDIT_WRITE AUDIT_CONTROL SETFCAP MAC_OVERRIDE MAC_ADMIN SYSLOG WAKE_ALARM BLOCK_SUSPEND AUDIT_READ
 PERFMON BPF CHECKPOINT_RESTORE
 """
-_USUAL = """
+_DEFAULT = """
 AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP SETGID
 SETPCAP SETUID SYS_CHROOT
 """
 NAMES = _ALL.split()
 """In kernel order: a capability's index is its number."""
-USUAL = frozenset(_USUAL.split())
+DEFAULT = frozenset(_DEFAULT.split())
 """The default capabilities of Docker and containerd."""
 
 
@@ -28,10 +28,10 @@ def capabilities(security: Security) -> frozenset[str]:
     """Return a container's capability set. Raises ValueError for an unknown capability."""
     if security.privileged:
         return frozenset(NAMES)
-    added, dropped = _named("add", security.add), _named("drop", security.drop)
-    left = frozenset(NAMES) if "ALL" in added else USUAL
-    left = frozenset() if "ALL" in dropped else left
-    return (left | added) - dropped - {"ALL"}
+    added, dropped = _normalize("add", security.add), _normalize("drop", security.drop)
+    base = frozenset(NAMES) if "ALL" in added else DEFAULT
+    base = frozenset() if "ALL" in dropped else base
+    return (base | added) - dropped - {"ALL"}
 
 
 def numbers(names: Iterable[str]) -> list[int]:
@@ -39,8 +39,8 @@ def numbers(names: Iterable[str]) -> list[int]:
     return sorted(map(NAMES.index, names))
 
 
-def _named(field: str, given: Iterable[str]) -> frozenset[str]:
-    found = frozenset(each.upper().removeprefix("CAP_") for each in given)
+def _normalize(field: str, names: Iterable[str]) -> frozenset[str]:
+    found = frozenset(each.upper().removeprefix("CAP_") for each in names)
     if unknown := found - {"ALL", *NAMES}:
         text = f'securityContext.capabilities.{field}: unknown capability "{min(unknown)}"'
         raise ValueError(text)

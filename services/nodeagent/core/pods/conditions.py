@@ -15,7 +15,7 @@ from .container_status import Report
 from .restarts import RESTART_ALL, reset_of
 from .stop_order import is_sidecar
 
-OURS = (
+OWNED = (
     "PodReadyToStartContainers",
     "Initialized",
     "Ready",
@@ -36,7 +36,7 @@ def conditions(
     pod, now = report.seen.pod, report.seen.now
     has_network = report.seen.observed.sandbox is not None and phase not in ("Succeeded", "Failed")
     unready = _unready(pod, phase, inits, mains)
-    wanted = [
+    computed = [
         ("PodReadyToStartContainers", has_network, "", ""),
         _initialised(pod, phase, inits, mains),
         ("Ready", *(unready or _gates(pod) or (True, "", ""))),
@@ -45,9 +45,9 @@ def conditions(
         *_restarting(report, phase),
         *_disruption(report),
     ]
-    ours = {*OURS, *(name for name, *_ in wanted)}
-    kept = [each for each in pod.status.conditions if each.type not in ours]
-    return (*(_condition(pod, now, *each) for each in wanted), *_resizes(report), *kept)
+    owned = {*OWNED, *(name for name, *_ in computed)}
+    others = [each for each in pod.status.conditions if each.type not in owned]
+    return (*(_condition(pod, now, *each) for each in computed), *_resizes(report), *others)
 
 
 def is_initialised(pod: Pod, status: ContainerStatus) -> bool:
@@ -68,8 +68,8 @@ def _unready(
     if phase in ("Succeeded", "Failed"):
         return False, "PodCompleted" if phase == "Succeeded" else "PodFailed", ""
     sidecars = [each.name for each in pod.spec.init_containers if is_sidecar(each)]
-    counted = [*(each for each in inits if each.name in sidecars), *mains]
-    names = " ".join(each.name for each in counted if not each.ready)
+    relevant = [*(each for each in inits if each.name in sidecars), *mains]
+    names = " ".join(each.name for each in relevant if not each.ready)
     if not names:
         return None
     return False, "ContainersNotReady", f"containers with unready status: [{names}]"
@@ -77,15 +77,17 @@ def _unready(
 
 def _gates(pod: Pod) -> tuple[bool, str, str] | None:
     """Return why the readiness gates are not satisfied; None if they all are."""
-    there = {each.type: each.status for each in pod.status.conditions}
-    why = []
+    statuses = {each.type: each.status for each in pod.status.conditions}
+    messages = []
     for gate in (each.condition_type for each in pod.spec.readiness_gates):
-        if gate not in there:
-            why.append(f'corresponding condition of pod readiness gate "{gate}" does not exist.')
-        elif there[gate] != "True":
-            what = f'the status of pod readiness gate "{gate}" is not "True"'
-            why.append(f"{what}, but {there[gate]}")
-    return (False, "ReadinessGatesNotReady", ", ".join(why)) if why else None
+        if gate not in statuses:
+            messages.append(
+                f'corresponding condition of pod readiness gate "{gate}" does not exist.'
+            )
+        elif statuses[gate] != "True":
+            prefix = f'the status of pod readiness gate "{gate}" is not "True"'
+            messages.append(f"{prefix}, but {statuses[gate]}")
+    return (False, "ReadinessGatesNotReady", ", ".join(messages)) if messages else None
 
 
 def _initialised(
@@ -116,36 +118,36 @@ def _restarting(report: Report, phase: str) -> Iterator[tuple[str, bool, str, st
         return
     reset = reset_of(pod, report.seen.observed)
     newest = [report.seen.observed.newest(each.name) for each in pod.spec.containers]
-    is_so = reset is not None and any(run and reset.is_earlier(run) for run in newest)
-    why = ("RestartAllContainersStarted", "container exited with restart policy rule")
-    yield (name, is_so, *(why if is_so else ("", "")))
+    is_restarting = reset is not None and any(run and reset.is_earlier(run) for run in newest)
+    cause = ("RestartAllContainersStarted", "container exited with restart policy rule")
+    yield (name, is_restarting, *(cause if is_restarting else ("", "")))
 
 
 def _disruption(report: Report) -> Iterator[tuple[str, bool, str, str]]:
     """Yield the DisruptionTarget condition if the kubelet terminates the pod."""
-    ending = report.plan.ending
-    if ending is not None and ending.is_disruption:
-        yield "DisruptionTarget", True, "TerminationByKubelet", ending.message
+    failure = report.plan.ending
+    if failure is not None and failure.is_disruption:
+        yield "DisruptionTarget", True, "TerminationByKubelet", failure.message
 
 
 def _resizes(report: Report) -> Iterator[PodCondition]:
     """Yield the conditions of a pending or in-progress resize; they are true or absent."""
-    wanted = report.resize
+    resize = report.resize
     pod, now = report.seen.pod, report.seen.now
-    if wanted.pending:
-        yield _condition(pod, now, resizing.PENDING, True, *wanted.pending)
-    elif wanted.changes:
-        failures = (report.seen.failures.get(each.name) for each in wanted.changes)
-        why = next((("Error", each.message) for each in failures if each), ("", ""))
-        yield _condition(pod, now, resizing.IN_PROGRESS, True, *why)
+    if resize.pending:
+        yield _condition(pod, now, resizing.PENDING, True, *resize.pending)
+    elif resize.changes:
+        failures = (report.seen.failures.get(each.name) for each in resize.changes)
+        cause = next((("Error", each.message) for each in failures if each), ("", ""))
+        yield _condition(pod, now, resizing.IN_PROGRESS, True, *cause)
 
 
 def _condition(
-    pod: Pod, now: datetime, name: str, good: bool, reason: str, message: str
+    pod: Pod, now: datetime, name: str, is_true: bool, reason: str, message: str
 ) -> PodCondition:
-    value = "True" if good else "False"
+    value = "True" if is_true else "False"
     before = next((each for each in pod.status.conditions if each.type == name), None)
-    wanted = PodCondition(
+    condition = PodCondition(
         type=name,
         status=value,
         reason=reason,
@@ -154,5 +156,5 @@ def _condition(
         last_transition_time=now,
     )
     if before is None or before.status != value:
-        return wanted
-    return msgspec.structs.replace(wanted, last_transition_time=before.last_transition_time)
+        return condition
+    return msgspec.structs.replace(condition, last_transition_time=before.last_transition_time)

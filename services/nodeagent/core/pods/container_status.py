@@ -22,7 +22,7 @@ from pybernetes.api.core_v1 import (
 )
 from pybernetes.machinery.dataclass import dataclass
 
-from .admission import is_over
+from .admission import is_terminal
 from .observed import ContainerRun, Phase
 from .plan import Inputs, Plan
 from .resize import Resize
@@ -65,11 +65,13 @@ def container_status(report: Report, container: Container, *, init: bool) -> Con
     if newest is None and (last_reported := _final_status(report.seen.pod, container.name)):
         return last_reported
     if newest is None:
-        return msgspec.structs.replace(common, state=ContainerState(waiting=_why(report, waiting)))
+        return msgspec.structs.replace(
+            common, state=ContainerState(waiting=_waiting_state(report, waiting))
+        )
     state = _state(report, newest)
     last = _state(report, runs[-2]) if len(runs) > 1 else ContainerState()
     if newest.phase is Phase.EXITED and waiting is not None:
-        state, last = ContainerState(waiting=_why(report, waiting)), state
+        state, last = ContainerState(waiting=_waiting_state(report, waiting)), state
     running = newest.phase is Phase.RUNNING
     health = report.seen.health.get(container.name)
     started = running and (health is None or health.started)
@@ -104,10 +106,10 @@ def _final_status(pod: Pod, name: str) -> ContainerStatus | None:
         *status.ephemeral_container_statuses,
     )
     found = (each for each in reported if each.name == name and each.state.terminated)
-    return next(found, None) if is_over(pod) else None
+    return next(found, None) if is_terminal(pod) else None
 
 
-def _why(report: Report, waiting: tuple[str, str] | None) -> ContainerStateWaiting:
+def _waiting_state(report: Report, waiting: tuple[str, str] | None) -> ContainerStateWaiting:
     if waiting is not None:
         return ContainerStateWaiting(reason=waiting[0], message=waiting[1])
     has_inits = bool(report.seen.pod.spec.init_containers)
@@ -119,12 +121,12 @@ def _state(report: Report, run: ContainerRun) -> ContainerState:
         return ContainerState(running=ContainerStateRunning(started_at=run.started_at))
     spec = report.seen.pod.spec
     count = len(spec.containers) + len(spec.init_containers) + len(spec.ephemeral_containers)
-    said = ": ".join(filter(None, (run.message, report.messages.get(run.id))))
+    message = ": ".join(filter(None, (run.message, report.messages.get(run.id))))
     return ContainerState(
         terminated=ContainerStateTerminated(
             exit_code=run.exit_code,
             reason=run.reason or ("Error" if run.exit_code else "Completed"),
-            message=said.encode()[: MESSAGES_BYTES_MAX // count].decode(errors="ignore"),
+            message=message.encode()[: MESSAGES_BYTES_MAX // count].decode(errors="ignore"),
             started_at=run.started_at,
             finished_at=run.finished_at,
             container_id=run.id,
@@ -134,10 +136,12 @@ def _state(report: Report, run: ContainerRun) -> ContainerState:
 
 def _mounts(container: Container) -> Iterable[VolumeMountStatus]:
     for each in container.volume_mounts:
-        is_all = each.recursive_read_only in ("Enabled", "IfPossible")
+        is_recursive = each.recursive_read_only in ("Enabled", "IfPossible")
         yield VolumeMountStatus(
             name=each.name,
             mount_path=each.mount_path,
             read_only=each.read_only,
-            recursive_read_only=("Enabled" if is_all else "Disabled") if each.read_only else None,
+            recursive_read_only=("Enabled" if is_recursive else "Disabled")
+            if each.read_only
+            else None,
         )

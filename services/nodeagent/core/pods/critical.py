@@ -15,6 +15,6 @@ PRIORITY: Final = 2_000_000_000
 
 def is_critical(pod: Pod) -> bool:
     """Return whether a pod is static, a mirror pod, or has system-critical priority."""
-    notes = pod.metadata.annotations
-    is_static = notes.get(SOURCE, "api") != "api" or MIRROR in notes
+    annotations = pod.metadata.annotations
+    is_static = annotations.get(SOURCE, "api") != "api" or MIRROR in annotations
     return is_static or (pod.spec.priority or 0) >= PRIORITY

@@ -27,60 +27,64 @@ RESIZE_RETRY = timedelta(seconds=30)
 """Retry interval for a deferred resize, which is also retried when a pod is removed."""
 
 
-def decide(seen: Inputs) -> Plan:
+def decide(inputs: Inputs) -> Plan:
     """Return the next steps towards the pod's desired state."""
-    if seen.pod.metadata.deletion_timestamp is not None:
-        return end(seen, "")
-    if seen.pod.status.phase in ("Succeeded", "Failed"):
-        return end(seen, seen.pod.status.phase)
-    over_at = _deadline(seen)
-    ending = seen.ending
-    if ending is None and over_at is not None and over_at <= seen.now:
-        ending = DEADLINE_EXCEEDED
-    if ending is not None:
-        return replace(end(seen, "Failed"), terminal="Failed", ending=ending)
-    plan = _go_on(seen)
-    if over_at is not None:
-        plan = replace(plan, recheck_at=min(filter(None, (plan.recheck_at, over_at))))
+    if inputs.pod.metadata.deletion_timestamp is not None:
+        return end(inputs, "")
+    if inputs.pod.status.phase in ("Succeeded", "Failed"):
+        return end(inputs, inputs.pod.status.phase)
+    deadline = _deadline(inputs)
+    failure = inputs.ending
+    if failure is None and deadline is not None and deadline <= inputs.now:
+        failure = DEADLINE_EXCEEDED
+    if failure is not None:
+        return replace(end(inputs, "Failed"), terminal="Failed", ending=failure)
+    plan = _sync(inputs)
+    if deadline is not None:
+        plan = replace(plan, recheck_at=min(filter(None, (plan.recheck_at, deadline))))
     return plan
 
 
-def _deadline(seen: Inputs) -> datetime | None:
-    deadline_s, start = seen.pod.spec.active_deadline_seconds, seen.pod.status.start_time
+def _deadline(inputs: Inputs) -> datetime | None:
+    deadline_s, start = inputs.pod.spec.active_deadline_seconds, inputs.pod.status.start_time
     if deadline_s is None or start is None:
         return None
     return start + timedelta(seconds=deadline_s)
 
 
-def _go_on(seen: Inputs) -> Plan:
+def _sync(inputs: Inputs) -> Plan:
     """Plan the next steps for a pod that is not terminating."""
-    observed, reset = seen.observed, reset_of(seen.pod, seen.observed)
-    if outcome := _outcome(seen, reset):
-        return _over(seen, outcome)
+    observed, reset = inputs.observed, reset_of(inputs.pod, inputs.observed)
+    if outcome := _outcome(inputs, reset):
+        return _finish(inputs, outcome)
     if observed.sandbox is None:
-        failure = seen.failures.get("")
-        if failure is not None and failure.retry_at > seen.now:
+        failure = inputs.failures.get("")
+        if failure is not None and failure.retry_at > inputs.now:
             return Plan(recheck_at=failure.retry_at)
         return Plan((CreateSandbox(),))
-    left = [run.name for run in observed.running() if _is_earlier(run, reset)]
-    if left:
-        return Plan(tuple(StopContainer(name, 0, "killing") for name in left))
-    plan = _initialise(seen, _current(observed, reset)) or _run(seen, reset)
-    return plan if plan.terminal else _merge((plan, *_debug(seen), *_resize(seen, plan)))
+    stale = [run.name for run in observed.running() if _is_earlier(run, reset)]
+    if stale:
+        return Plan(tuple(StopContainer(name, 0, "killing") for name in stale))
+    plan = _initialise(inputs, _current(observed, reset)) or _run(inputs, reset)
+    return (
+        plan if plan.terminal else _merge((plan, *_start_ephemeral(inputs), *_resize(inputs, plan)))
+    )
 
 
 def _current(observed: Observed, reset: Reset | None) -> Observed:
     """Return the runs since the last sandbox creation or RestartAllContainers."""
-    kept = observed.since(observed.sandbox.created_at if observed.sandbox else None)
-    kept, late = kept.since(reset.at if reset else None), reset.late if reset else ()
-    return Observed(kept.sandbox, {name: it for name, it in kept.runs.items() if name not in late})
+    current = observed.since(observed.sandbox.created_at if observed.sandbox else None)
+    current, late = current.since(reset.at if reset else None), reset.late if reset else ()
+    return Observed(
+        current.sandbox, {name: runs for name, runs in current.runs.items() if name not in late}
+    )
 
 
-def _outcome(seen: Inputs, reset: Reset | None) -> str:
+def _outcome(inputs: Inputs, reset: Reset | None) -> str:
     """Return the terminal phase if no container will run again, otherwise ""."""
-    spec, codes = seen.pod.spec, []
+    spec, codes = inputs.pod.spec, []
     for container in spec.containers:
-        run = seen.observed.newest(container.name)
+        run = inputs.observed.newest(container.name)
         if run is None or run.phase is not Phase.EXITED or _is_earlier(run, reset):
             return ""
         if restarts(container, spec.restart_policy, run.exit_code):
@@ -93,85 +97,89 @@ def _is_earlier(run: ContainerRun, reset: Reset | None) -> bool:
     return reset is not None and reset.is_earlier(run)
 
 
-def _initialise(seen: Inputs, current: Observed) -> Plan | None:
+def _initialise(inputs: Inputs, current: Observed) -> Plan | None:
     """Run init containers one after the other; None once they are done."""
-    spec = seen.pod.spec
+    spec = inputs.pod.spec
     if not spec.init_containers or any(current.newest(each.name) for each in spec.containers):
         return None
     runs = [(each, current.newest(each.name)) for each in spec.init_containers]
-    begun = [(each, run) for each, run in runs if run is not None]
-    if not begun:
-        return _start(seen, spec.init_containers[0].name)
-    last, run = begun[-1]
-    plans = [_keep(seen, each, its) for each, its in begun if is_sidecar(each)]
+    started = [(each, run) for each, run in runs if run is not None]
+    if not started:
+        return _start(inputs, spec.init_containers[0].name)
+    last, run = started[-1]
+    plans = [
+        _sync_container(inputs, each, sidecar_run)
+        for each, sidecar_run in started
+        if is_sidecar(each)
+    ]
     if is_sidecar(last):
-        health = seen.health.get(last.name)
+        health = inputs.health.get(last.name)
         is_done = run.phase is Phase.RUNNING and (health is None or health.started)
     else:
         is_done = run.phase is Phase.EXITED and run.exit_code == 0
         if run.phase is Phase.EXITED and not is_done:
             if not restarts(last, spec.restart_policy, run.exit_code):
-                return _over(seen, "Failed")
-            plans.append(_restart(seen, last, run))
+                return _finish(inputs, "Failed")
+            plans.append(_restart(inputs, last, run))
     if is_done and last is spec.init_containers[-1]:
         return None
     if is_done:
         following = spec.init_containers[spec.init_containers.index(last) + 1]
-        plans.append(_start(seen, following.name))
+        plans.append(_start(inputs, following.name))
     return _merge(plans)
 
 
-def _run(seen: Inputs, reset: Reset | None) -> Plan:
+def _run(inputs: Inputs, reset: Reset | None) -> Plan:
     """Start, restart and stop regular containers and sidecars independently."""
-    spec = seen.pod.spec
+    spec = inputs.pod.spec
     sidecars = [each for each in spec.init_containers if is_sidecar(each)]
     plans = []
     for container in (*sidecars, *spec.containers):
-        run = seen.observed.newest(container.name)
+        run = inputs.observed.newest(container.name)
         if run is None or _is_earlier(run, reset):
-            plans.append(_start(seen, container.name))
+            plans.append(_start(inputs, container.name))
         else:
-            plans.append(_keep(seen, container, run))
+            plans.append(_sync_container(inputs, container, run))
     return _merge(plans)
 
 
-def _keep(seen: Inputs, container: Container, run: ContainerRun) -> Plan:
+def _sync_container(inputs: Inputs, container: Container, run: ContainerRun) -> Plan:
     """Restart an exited container if the policy allows; stop one that failed its probes."""
-    policy = seen.pod.spec.restart_policy
+    policy = inputs.pod.spec.restart_policy
     if run.phase is Phase.EXITED:
         if restarts(container, policy, run.exit_code):
-            return _restart(seen, container, run)
+            return _restart(inputs, container, run)
         return Plan()
-    what = "Init container" if is_sidecar(container) else "Container"
+    kind = "Init container" if is_sidecar(container) else "Container"
     if run.is_outdated(container.image):
-        why = f"{what} {container.name} definition changed, will be restarted"
-        stop = StopContainer(container.name, own_grace_s(seen.pod), why)
+        message = f"{kind} {container.name} definition changed, will be restarted"
+        stop = StopContainer(container.name, own_grace_s(inputs.pod), message)
         return Plan((stop, StartContainer(container.name, run.attempt + 1)))
-    health = seen.health.get(container.name)
+    health = inputs.health.get(container.name)
     if health is None or health.failed is None:
         return Plan()
-    why = f"{what} {container.name} failed {health.failed.value.lower()} probe"
+    message = f"{kind} {container.name} failed {health.failed.value.lower()} probe"
     if (container.restart_policy or policy) != "Never":
-        why += ", will be restarted"
-    grace_s = probe_grace_s(seen.pod, container, health.failed)
-    return Plan((StopContainer(container.name, grace_s, why),))
+        message += ", will be restarted"
+    grace_s = probe_grace_s(inputs.pod, container, health.failed)
+    return Plan((StopContainer(container.name, grace_s, message),))
 
 
-def _start(seen: Inputs, name: str) -> Plan:
+def _start(inputs: Inputs, name: str) -> Plan:
     """Start the next run of a container, unless it is backing off after a failure."""
-    failure = seen.failures.get(name)
-    if failure is not None and failure.retry_at > seen.now:
+    failure = inputs.failures.get(name)
+    if failure is not None and failure.retry_at > inputs.now:
         return Plan(recheck_at=failure.retry_at, waiting={name: failure.shown})
-    before = seen.observed.newest(name)
+    before = inputs.observed.newest(name)
     return Plan((StartContainer(name, before.attempt + 1 if before else 0),))
 
 
-def _restart(seen: Inputs, container: Container, run: ContainerRun) -> Plan:
-    backoff = seen.backoffs.get(container.name, Backoff())
+def _restart(inputs: Inputs, container: Container, run: ContainerRun) -> Plan:
+    backoff = inputs.backoffs.get(container.name, Backoff())
     until = backoff.until(run)
-    if until <= seen.now or run.is_outdated(container.image):
-        return _start(seen, container.name)
-    pod = seen.pod.metadata
+    if until <= inputs.now or run.is_outdated(container.image):
+        return _start(inputs, container.name)
+    pod = inputs.pod.metadata
     message = (
         f"back-off {_duration(backoff.delay_s)} restarting failed container={container.name}"
         f" pod={pod.name}_{pod.namespace}({pod.uid})"
@@ -179,37 +187,37 @@ def _restart(seen: Inputs, container: Container, run: ContainerRun) -> Plan:
     return Plan(recheck_at=until, waiting={container.name: ("CrashLoopBackOff", message)})
 
 
-def _over(seen: Inputs, terminal: str) -> Plan:
+def _finish(inputs: Inputs, terminal: str) -> Plan:
     """Stop the remaining sidecars; the pod is terminal once they have exited."""
-    return Plan(stops(seen.pod, seen.observed), terminal=terminal)
+    return Plan(stops(inputs.pod, inputs.observed), terminal=terminal)
 
 
-def _debug(seen: Inputs) -> Iterator[Plan]:
+def _start_ephemeral(inputs: Inputs) -> Iterator[Plan]:
     """Start ephemeral containers, each once."""
-    for each in seen.pod.spec.ephemeral_containers:
-        target = seen.observed.newest(each.target_container_name)
+    for each in inputs.pod.spec.ephemeral_containers:
+        target = inputs.observed.newest(each.target_container_name)
         is_waiting = each.target_container_name and (
             target is None or target.phase is not Phase.RUNNING
         )
-        if seen.observed.newest(each.name) is None and not is_waiting:
-            yield _start(seen, each.name)
+        if inputs.observed.newest(each.name) is None and not is_waiting:
+            yield _start(inputs, each.name)
 
 
-def _resize(seen: Inputs, plan: Plan) -> Iterator[Plan]:
+def _resize(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
     """Resize the running containers that the plan does not stop."""
     stopped = {step.name for step in plan.steps if isinstance(step, StopContainer)}
-    wanted = resize(seen.pod, seen.observed, seen.lack)
-    if wanted.pending:
-        yield Plan(recheck_at=seen.now + RESIZE_RETRY)
-    for change in wanted.changes:
+    resize_plan = resize(inputs.pod, inputs.observed, inputs.lack)
+    if resize_plan.pending:
+        yield Plan(recheck_at=inputs.now + RESIZE_RETRY)
+    for change in resize_plan.changes:
         if change.name in stopped:
             continue
-        failure = seen.failures.get(change.name)
-        if failure is not None and failure.retry_at > seen.now:
+        failure = inputs.failures.get(change.name)
+        if failure is not None and failure.retry_at > inputs.now:
             yield Plan(recheck_at=failure.retry_at)
         elif change.restarts:
             text = f"Container {change.name} resize requires restart"
-            yield Plan((StopContainer(change.name, own_grace_s(seen.pod), text),))
+            yield Plan((StopContainer(change.name, own_grace_s(inputs.pod), text),))
         else:
             yield Plan((ResizeContainer(change.name, change.limits),))
 
@@ -226,5 +234,5 @@ def _merge(plans: Iterable[Plan]) -> Plan:
     return Plan(
         steps=tuple(step for plan in plans for step in plan.steps),
         recheck_at=min(rechecks, default=None),
-        waiting={name: why for plan in plans for name, why in plan.waiting.items()},
+        waiting={name: message for plan in plans for name, message in plan.waiting.items()},
     )

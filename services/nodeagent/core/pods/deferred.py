@@ -9,7 +9,7 @@ import msgspec
 
 from pybernetes.api.core_v1 import Pod, PodStatus
 
-from .admission import Host, is_over, lack
+from .admission import Host, insufficient_resource, is_terminal
 from .qos import qos_class
 from .resize import wants_more
 
@@ -30,11 +30,11 @@ def deferral(pod: Pod, others: Iterable[Pod], host: Host, queue: Sequence[str]) 
         place = places.get(each.metadata.uid, len(queue))
         return -(each.spec.priority or 0), qos_class(each) != "Guaranteed", place
 
-    beside = {each.metadata.uid: each for each in others if not is_over(each)}
+    beside = {each.metadata.uid: each for each in others if not is_terminal(each)}
     waiting = (each for each in beside.values() if not each.metadata.deletion_timestamp)
     for each in sorted(filter(wants_more, waiting), key=rank):
         rest = [pod, *(other for other in beside.values() if other is not each)]
-        if rank(each) < rank(pod) and lack(each, rest, host) is None:
+        if rank(each) < rank(pod) and insufficient_resource(each, rest, host) is None:
             beside[each.metadata.uid] = granted(each)
-    found = lack(pod, [*beside.values()], host)
+    found = insufficient_resource(pod, [*beside.values()], host)
     return found.message if found else ""

@@ -31,7 +31,7 @@ from .service_links import service_variables
 REFERENCE = re.compile(r"\$(\$|\(([^()]*)\))")
 SUBSCRIPT = re.compile(r"^metadata\.(labels|annotations)\['(.+)'\]$")
 RESOURCE = re.compile(r"^(limits|requests)\.(cpu|memory|ephemeral-storage|hugepages-.+)$")
-SHARED = ("cpu", "memory", "ephemeral-storage")
+DEFAULTED_LIMITS = ("cpu", "memory", "ephemeral-storage")
 """Resources whose limit defaults to the node's allocatable."""
 EXPANDED_MAX = 128 << 10
 """Characters of one value or argument after expansion. Source: Linux, MAX_ARG_STRLEN."""
@@ -105,8 +105,8 @@ def environment(
         if value is not None:
             found[variable.name] = value
             total = _within_total(total + len(value), "environment variables")
-    if broken := next((name for name, value in found.items() if "\0" in name + value), None):
-        raise ConfigError(f"environment variable {broken!r} holds a NUL byte")
+    if invalid := next((name for name, value in found.items() if "\0" in name + value), None):
+        raise ConfigError(f"environment variable {invalid!r} holds a NUL byte")
     return found
 
 
@@ -156,8 +156,8 @@ def command(container: Container, variables: Mapping[str, str]) -> tuple[list[st
 
 def probe_command(container: Container, words: Sequence[str]) -> list[str]:
     """Return the command of a probe, expanded with literal values only. Raises ConfigError."""
-    given = {each.name: each.value for each in container.env}
-    return _expand_words(words, given, "command")
+    literals = {each.name: each.value for each in container.env}
+    return _expand_words(words, literals, "command")
 
 
 def config_map_data(references: References, name: str, *, optional: bool) -> dict[str, str]:
@@ -215,20 +215,20 @@ def resource_value(
     An unset limit defaults to the pod-level limit, or else to the node's allocatable.
     """
     if ref.container_name or container is None:
-        named = (*pod.spec.containers, *pod.spec.init_containers)
-        container = next((each for each in named if each.name == ref.container_name), None)
+        containers = (*pod.spec.containers, *pod.spec.init_containers)
+        container = next((each for each in containers if each.name == ref.container_name), None)
     if container is None:
         raise ConfigError(f"container {ref.container_name} not found")
     match = RESOURCE.match(ref.resource)
     if match is None:
         raise ConfigError(f"unsupported container resource : {ref.resource}")
-    given = container.resources.requests if match[1] == "requests" else container.resources.limits
-    amount = quantity.parse(given.get(match[2], "0"))
-    if not amount and match[1] == "limits" and match[2] in SHARED:
-        common = pod.spec.resources.limits if pod.spec.resources else {}
-        amount = quantity.parse(common.get(match[2]) or allocatable.get(match[2], "0"))
-    by = quantity.parse(ref.divisor or "1") or quantity.parse("1")
-    return str(math.ceil(amount / by))
+    amounts = container.resources.requests if match[1] == "requests" else container.resources.limits
+    amount = quantity.parse(amounts.get(match[2], "0"))
+    if not amount and match[1] == "limits" and match[2] in DEFAULTED_LIMITS:
+        pod_limits = pod.spec.resources.limits if pod.spec.resources else {}
+        amount = quantity.parse(pod_limits.get(match[2]) or allocatable.get(match[2], "0"))
+    divisor = quantity.parse(ref.divisor or "1") or quantity.parse("1")
+    return str(math.ceil(amount / divisor))
 
 
 def _value(
@@ -248,27 +248,30 @@ def _value(
         ref = source.resource_field_ref
         return resource_value(pod, container, ref, references.allocatable)
     if source.config_map_key_ref is not None:
-        of = source.config_map_key_ref
-        texts = config_map_data(references, of.name, optional=bool(of.optional))
+        map_ref = source.config_map_key_ref
+        texts = config_map_data(references, map_ref.name, optional=bool(map_ref.optional))
         return _key(
-            texts, of.key, bool(of.optional), f"ConfigMap {pod.metadata.namespace}/{of.name}"
+            texts,
+            map_ref.key,
+            bool(map_ref.optional),
+            f"ConfigMap {pod.metadata.namespace}/{map_ref.name}",
         )
     if source.secret_key_ref is not None:
-        ref_ = source.secret_key_ref
+        secret_ref = source.secret_key_ref
         values = {
             key: value.decode(errors="surrogateescape")
             for key, value in secret_data(
-                references, ref_.name, optional=bool(ref_.optional)
+                references, secret_ref.name, optional=bool(secret_ref.optional)
             ).items()
         }
-        where = f"Secret {pod.metadata.namespace}/{ref_.name}"
-        return _key(values, ref_.key, bool(ref_.optional), where)
+        where = f"Secret {pod.metadata.namespace}/{secret_ref.name}"
+        return _key(values, secret_ref.key, bool(secret_ref.optional), where)
     if source.file_key_ref is not None:
-        return _of_file(source.file_key_ref, references)
+        return _file_value(source.file_key_ref, references)
     raise ConfigError(f"environment variable {variable.name}: unsupported source")
 
 
-def _of_file(ref: FileKeySelector, references: References) -> str | None:
+def _file_value(ref: FileKeySelector, references: References) -> str | None:
     text = references.files.get((ref.volume_name, ref.path))
     try:
         value = None if text is None else value_of(text, ref.key)

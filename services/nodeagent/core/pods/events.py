@@ -6,7 +6,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
 
 from ..volumes.ephemeral import every
-from .admission import is_over
+from .admission import is_terminal
 from .plan import Plan
 from .restarts import PULL_HELD
 from .stop_order import DEADLINE_EXCEEDED
@@ -29,18 +29,18 @@ def events_of(pod: Pod, plan: Plan) -> Iterator[PodEvent]:
     """
     meta, status = pod.metadata, pod.status
     statuses = (*status.init_container_statuses, *status.container_statuses)
-    told = {each.name: each.state.waiting.reason for each in statuses if each.state.waiting}
+    reported = {each.name: each.state.waiting.reason for each in statuses if each.state.waiting}
     images = {each.name: each.image for each in every(pod)}
     for name, (reason, _) in plan.waiting.items():
-        if told.get(name) == reason:
+        if reported.get(name) == reason:
             continue
         if reason == "CrashLoopBackOff":
-            where = f"{meta.name}_{meta.namespace}({meta.uid})"
-            text = f"Back-off restarting failed container {name} in pod {where}"
+            pod_ref = f"{meta.name}_{meta.namespace}({meta.uid})"
+            text = f"Back-off restarting failed container {name} in pod {pod_ref}"
             yield PodEvent(name, "Warning", "BackOff", text)
         elif reason == PULL_HELD:
             text = f'Back-off pulling image "{images[name]}"'
             yield PodEvent(name, "Normal", "BackOff", text)
             yield PodEvent(name, "Warning", "Failed", f"Error: {PULL_HELD}")
-    if plan.ending == DEADLINE_EXCEEDED and not is_over(pod):
+    if plan.ending == DEADLINE_EXCEEDED and not is_terminal(pod):
         yield PodEvent("", "Normal", plan.ending.reason, plan.ending.message)

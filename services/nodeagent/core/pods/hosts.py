@@ -17,7 +17,7 @@ fe00::0\tip6-mcastprefix
 fe00::1\tip6-allnodes
 fe00::2\tip6-allrouters
 """
-MANAGED_OF_NODE = "# Kubernetes-managed hosts file (host network).\n"
+MANAGED_HOST_NETWORK = "# Kubernetes-managed hosts file (host network).\n"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,9 +37,9 @@ def name_of(pod: Pod, cluster_domain: str) -> Name:
     """Return a pod's hostname and domain."""
     spec = pod.spec
     if spec.hostname_override:
-        return Name(_cut(spec.hostname_override))
+        return Name(_truncate(spec.hostname_override))
     domain = f"{spec.subdomain}.{pod.metadata.namespace}.svc.{cluster_domain}"
-    return Name(_cut(spec.hostname or pod.metadata.name), domain if spec.subdomain else "")
+    return Name(_truncate(spec.hostname or pod.metadata.name), domain if spec.subdomain else "")
 
 
 def kernel_name(pod: Pod, name: Name) -> str:
@@ -55,10 +55,10 @@ def kernel_name(pod: Pod, name: Name) -> str:
     return name.full
 
 
-def hosts(pod: Pod, name: Name, ip: str, of_node: str = "") -> str:
+def hosts(pod: Pod, name: Name, ip: str, node_hosts: str = "") -> str:
     """Return a pod's /etc/hosts; `node_hosts` is the node's file, for hostNetwork pods."""
     if pod.spec.host_network:
-        text = MANAGED_OF_NODE + of_node
+        text = MANAGED_HOST_NETWORK + node_hosts
     else:
         names = f"{name.full}\t{name.host}" if name.domain else name.host
         text = f"{MANAGED}{ip}\t{names}\n"
@@ -68,5 +68,5 @@ def hosts(pod: Pod, name: Name, ip: str, of_node: str = "") -> str:
     return text + "".join("\t".join((each.ip, *each.hostnames)) + "\n" for each in aliases)
 
 
-def _cut(name: str) -> str:
+def _truncate(name: str) -> str:
     return name if len(name) <= HOSTNAME_MAX else name[:HOSTNAME_MAX].rstrip("-.")

@@ -21,13 +21,13 @@ class Identity:
 
 def identity_of(pod: Pod, container: Container) -> Identity:
     """Return a container's identity; its securityContext overrides the pod's."""
-    own, common = container.security_context, pod.spec.security_context
-    given = [each for each in (own, common) if each is not None]
-    groups = () if common is None else common.supplemental_groups
+    container_context, pod_context = container.security_context, pod.spec.security_context
+    contexts = [each for each in (container_context, pod_context) if each is not None]
+    groups = () if pod_context is None else pod_context.supplemental_groups
     return Identity(
-        user=next((each.run_as_user for each in given if each.run_as_user is not None), None),
-        group=next((each.run_as_group for each in given if each.run_as_group is not None), None),
-        groups=groups if (shared := fs_group(pod)) is None else (*groups, shared),
+        user=next((each.run_as_user for each in contexts if each.run_as_user is not None), None),
+        group=next((each.run_as_group for each in contexts if each.run_as_group is not None), None),
+        groups=groups if (volume_group := fs_group(pod)) is None else (*groups, volume_group),
     )
 
 

@@ -30,10 +30,10 @@ class Selection:
 
     def take(self, piece: Piece) -> bytes:
         """Return the bytes to send for a piece; empty if it is filtered out."""
-        begins, self._begins_line = self._begins_line, piece.text.endswith(b"\n")
+        at_line_start, self._begins_line = self._begins_line, piece.text.endswith(b"\n")
         if self.since is not None and timestamps.parse(piece.time) < self.since:
             return b""
-        head = f"{piece.time} ".encode() if self.with_times and begins else b""
+        head = f"{piece.time} ".encode() if self.with_times and at_line_start else b""
         data = head + piece.text
         if self.bytes_left is not None:
             data = data[: self.bytes_left]

@@ -39,5 +39,5 @@ def is_static(pod: Pod) -> bool:
 
 def mirrors(mirror: Pod, pod: Pod) -> bool:
     """Return whether a mirror pod matches the current version of a static pod."""
-    is_there = mirror.metadata.deletion_timestamp is None
-    return is_there and mirror.metadata.annotations.get(MIRROR) == pod.metadata.uid
+    is_live = mirror.metadata.deletion_timestamp is None
+    return is_live and mirror.metadata.annotations.get(MIRROR) == pod.metadata.uid

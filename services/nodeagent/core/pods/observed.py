@@ -82,13 +82,13 @@ class ContainerRun:
         """Return whether the pod spec now has a different image."""
         return bool(image and self.spec_image) and self.spec_image != image
 
-    def began_before(self, moment: datetime) -> bool:
+    def started_before(self, moment: datetime) -> bool:
         """Return whether the run predates `moment`.
 
         Docker may report a short run as finishing before it started, so both times are checked.
         """
-        is_over = self.finished_at is not None and self.finished_at <= moment
-        return is_over or self.started_at < moment
+        has_finished = self.finished_at is not None and self.finished_at <= moment
+        return has_finished or self.started_at < moment
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,21 +113,21 @@ class Observed:
         runs = self.runs.get(name)
         return runs[-1] if runs else None
 
-    def since(self, begin: datetime | None) -> "Observed":
+    def since(self, start: datetime | None) -> "Observed":
         """Return a copy without the runs that started before `start`."""
-        if begin is None:
+        if start is None:
             return self
-        kept = {
-            name: tuple(run for run in runs if not run.began_before(begin))
+        recent = {
+            name: tuple(run for run in runs if not run.started_before(start))
             for name, runs in self.runs.items()
         }
-        return Observed(self.sandbox, {name: runs for name, runs in kept.items() if runs})
+        return Observed(self.sandbox, {name: runs for name, runs in recent.items() if runs})
 
     def without(self, name: str, attempt: int) -> "Observed":
         """Return a copy without one run."""
-        left = tuple(run for run in self.runs.get(name, ()) if run.attempt != attempt)
+        remaining = tuple(run for run in self.runs.get(name, ()) if run.attempt != attempt)
         others = {each: runs for each, runs in self.runs.items() if each != name}
-        return Observed(self.sandbox, others | ({name: left} if left else {}))
+        return Observed(self.sandbox, others | ({name: remaining} if remaining else {}))
 
     def running(self) -> list[ContainerRun]:
         """Return the runs that are still running."""

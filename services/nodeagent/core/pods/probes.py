@@ -22,7 +22,7 @@ class Kind(Enum):
 class Verdict:
     """The accumulated results of one probe."""
 
-    good: bool
+    passing: bool
     """Initially False for readiness and startup probes, True for liveness probes."""
     successes: int = 0
     failures: int = 0
@@ -31,11 +31,11 @@ class Verdict:
         """Return the verdict after one more result; it changes only at a threshold."""
         if success:
             successes = self.successes + 1
-            good = self.good or successes >= max(1, probe.success_threshold)
-            return replace(self, good=good, successes=successes, failures=0)
+            passing = self.passing or successes >= max(1, probe.success_threshold)
+            return replace(self, passing=passing, successes=successes, failures=0)
         failures = self.failures + 1
-        good = self.good and failures < max(1, probe.failure_threshold)
-        return replace(self, good=good, successes=0, failures=failures)
+        passing = self.passing and failures < max(1, probe.failure_threshold)
+        return replace(self, passing=passing, successes=0, failures=failures)
 
     def has_failed(self, probe: Probe) -> bool:
         """Return whether the failureThreshold is reached, whatever the previous verdict."""
@@ -44,7 +44,7 @@ class Verdict:
 
 def initial(kind: Kind) -> Verdict:
     """Return the verdict before any result."""
-    return Verdict(good=kind is Kind.LIVENESS)
+    return Verdict(passing=kind is Kind.LIVENESS)
 
 
 def of(container: Container) -> dict[Kind, Probe]:
@@ -75,11 +75,11 @@ def health(container: Container, verdicts: dict[Kind, Verdict]) -> Health:
         return verdicts.get(kind, initial(kind))
 
     startup = probes.get(Kind.STARTUP)
-    started = startup is None or verdict(Kind.STARTUP).good
-    ready = started and (Kind.READINESS not in probes or verdict(Kind.READINESS).good)
+    started = startup is None or verdict(Kind.STARTUP).passing
+    ready = started and (Kind.READINESS not in probes or verdict(Kind.READINESS).passing)
     failed = None
     if startup is not None and not started and verdict(Kind.STARTUP).has_failed(startup):
         failed = Kind.STARTUP
-    elif started and Kind.LIVENESS in probes and not verdict(Kind.LIVENESS).good:
+    elif started and Kind.LIVENESS in probes and not verdict(Kind.LIVENESS).passing:
         failed = Kind.LIVENESS
     return Health(started=started, ready=ready, failed=failed)

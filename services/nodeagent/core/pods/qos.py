@@ -6,20 +6,20 @@ Source: Kubernetes, pkg/apis/core/v1/helper/qos.
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import quantity
 
-COUNTED = ("cpu", "memory")
+QOS_RESOURCES = ("cpu", "memory")
 
 
 def qos_class(pod: Pod) -> str:
     """Return Guaranteed, Burstable or BestEffort."""
     if pod.status.qos_class:  # immutable, so a running pod keeps its cgroup across an upgrade
         return pod.status.qos_class
-    counted = [each.resources for each in (*pod.spec.init_containers, *pod.spec.containers)]
+    requirements = [each.resources for each in (*pod.spec.init_containers, *pod.spec.containers)]
     if (pod_level := pod.spec.resources) and (pod_level.requests or pod_level.limits):
-        counted = [pod_level]
+        requirements = [pod_level]
     guaranteed, any_set = True, False
-    for resources in counted:
+    for resources in requirements:
         requests, limits = resources.requests, resources.limits
-        for name in COUNTED:
+        for name in QOS_RESOURCES:
             request = quantity.parse(requests[name]) if name in requests else None
             limit = quantity.parse(limits[name]) if name in limits else None
             any_set = any_set or bool(request) or bool(limit)

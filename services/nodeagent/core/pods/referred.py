@@ -5,7 +5,7 @@ from pybernetes.api.core_v1 import DownwardAPIVolumeFile, Pod
 from ..volumes.ephemeral import every
 
 
-def asks_for_resources(pod: Pod) -> bool:
+def has_resource_field_ref(pod: Pod) -> bool:
     """Return whether a pod has a resourceFieldRef in its environment or volumes."""
     sources = [
         each.value_from
@@ -22,7 +22,7 @@ def asks_for_resources(pod: Pod) -> bool:
     return any([*refs, *(each.resource_field_ref for each in items)])
 
 
-def wanted(pod: Pod) -> tuple[set[str], set[str]]:
+def referenced_names(pod: Pod) -> tuple[set[str], set[str]]:
     """Return the names of the ConfigMaps and of the Secrets that a pod refers to."""
     maps: set[str] = set()
     secrets: set[str] = set()
@@ -31,11 +31,11 @@ def wanted(pod: Pod) -> tuple[set[str], set[str]]:
             maps |= {source.config_map_ref.name} if source.config_map_ref else set()
             secrets |= {source.secret_ref.name} if source.secret_ref else set()
         for variable in container.env:
-            of = variable.value_from
-            if of is not None and of.config_map_key_ref is not None:
-                maps.add(of.config_map_key_ref.name)
-            if of is not None and of.secret_key_ref is not None:
-                secrets.add(of.secret_key_ref.name)
+            value_from = variable.value_from
+            if value_from is not None and value_from.config_map_key_ref is not None:
+                maps.add(value_from.config_map_key_ref.name)
+            if value_from is not None and value_from.secret_key_ref is not None:
+                secrets.add(value_from.secret_key_ref.name)
     for volume in pod.spec.volumes:
         maps |= {volume.config_map.name} if volume.config_map else set()
         secrets |= {volume.secret.secret_name} if volume.secret else set()

@@ -90,7 +90,7 @@ class Reset:
 
     def is_earlier(self, run: ContainerRun) -> bool:
         """Whether a container's newest run belongs to the life before."""
-        return run.name in self.late or run.began_before(self.at)
+        return run.name in self.late or run.started_before(self.at)
 
 
 def reset_of(pod: Pod, observed: Observed) -> Reset | None:
@@ -115,7 +115,7 @@ def reset_of(pod: Pod, observed: Observed) -> Reset | None:
 def _is_late(observed: Observed, name: str, at: datetime) -> bool:
     """Whether a container has begun since, but was not ended for it: each one that ran is."""
     *before, newest = observed.runs.get(name) or (None,)
-    if newest is None or newest.began_before(at):
+    if newest is None or newest.started_before(at):
         return False
     last = before[-1] if before else None
     return last is None or last.finished_at is None or last.finished_at < at

@@ -15,7 +15,7 @@ from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
 
 from .mirrors import HASH, SOURCE
-from .referred import wanted
+from .referred import referenced_names
 
 UID_DIGITS = 32
 
@@ -49,7 +49,7 @@ def static_pod(tree: Json, file: str, node_name: str) -> Pod:
 
 def _references(pod: Pod) -> Iterator[str]:
     """Yield what a pod wants of the API, without which a static pod has to live."""
-    maps, secrets = wanted(pod)
+    maps, secrets = referenced_names(pod)
     if pod.spec.service_account_name:
         yield "serviceaccounts"
     if secrets:

@@ -21,7 +21,7 @@ from pybernetes.machinery.pod_resources import CPU, requested
 from pybernetes.machinery.resource import Json
 
 from ..volumes.ephemeral import ephemeral
-from .admission import is_over
+from .admission import is_terminal
 from .conditions import conditions
 from .container_status import Report, container_status
 from .qos import qos_class
@@ -40,7 +40,7 @@ def status(report: Report) -> PodStatus:
         container_status(report, each, init=False)
         for each in sorted(pod.spec.containers, key=lambda each: each.name)
     )
-    phase = pod.status.phase if is_over(pod) else plan.terminal or _phase(pod, mains)
+    phase = pod.status.phase if is_terminal(pod) else plan.terminal or _phase(pod, mains)
     ip = seen.observed.sandbox.ip if seen.observed.sandbox else pod.status.pod_ip
     is_resizing = report.resize.pending or report.resize.changes
     return PodStatus(

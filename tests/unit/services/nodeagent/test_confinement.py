@@ -11,8 +11,8 @@ import pytest
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.services.nodeagent.core.pods.capabilities import (
+    DEFAULT,
     NAMES,
-    USUAL,
     capabilities,
     numbers,
 )
@@ -26,8 +26,8 @@ from tests.support.builders import pod_tree
 @pytest.mark.parametrize(
     ("security", "left"),
     [
-        (Security(), USUAL),
-        (Security(add=("NET_ADMIN",), drop=("KILL",)), USUAL - {"KILL"} | {"NET_ADMIN"}),
+        (Security(), DEFAULT),
+        (Security(add=("NET_ADMIN",), drop=("KILL",)), DEFAULT - {"KILL"} | {"NET_ADMIN"}),
         (Security(add=("CAP_SYS_TIME",), drop=("all",)), {"SYS_TIME"}),
         (Security(add=("ALL",), drop=("CHOWN",)), set(NAMES) - {"CHOWN"}),
         (Security(privileged=True, drop=("ALL",)), set(NAMES)),

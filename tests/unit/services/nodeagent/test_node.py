@@ -40,7 +40,7 @@ def machine(**values: Any) -> Machine:
 
 
 def said(it: Machine, node: Node | None = None, settings: Settings = ALL) -> Json:
-    room = report.with_extended(report.room_of(it, settings), node or Node())
+    room = report.with_extended(report.capacity_of(it, settings), node or Node())
     status = report.status(
         it, room, node_name="n", node_ip="10.0.0.1", port=10250, runtime_version="fake://1"
     )

@@ -67,11 +67,11 @@ def test_a_container_may_have_its_own_restart_policy_and_rules() -> None:
 
 def test_a_verdict_turns_only_at_its_threshold() -> None:
     probe = Probe(failure_threshold=3, success_threshold=1)
-    verdict = Verdict(good=True)
+    verdict = Verdict(passing=True)
     turned = []
     for success in (False, False, True, False, False, False):
         verdict = verdict.seen(probe, success=success)
-        turned.append(verdict.good)
+        turned.append(verdict.passing)
     assert turned == [True, True, True, True, True, False]
 
 
@@ -84,8 +84,8 @@ def test_a_container_is_unready_until_its_probe_has_passed() -> None:
 
 def test_liveness_does_not_count_before_startup_has_passed() -> None:
     container = Container(name="main", startup_probe=Probe(), liveness_probe=Probe())
-    dead = Verdict(good=False)
+    dead = Verdict(passing=False)
     starting = health(container, {Kind.LIVENESS: dead})
     assert (starting.started, starting.failed) == (False, None)
-    verdicts = {Kind.STARTUP: Verdict(good=True), Kind.LIVENESS: dead}
+    verdicts = {Kind.STARTUP: Verdict(passing=True), Kind.LIVENESS: dead}
     assert health(container, verdicts).failed is Kind.LIVENESS

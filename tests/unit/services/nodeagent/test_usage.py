@@ -19,8 +19,10 @@ def test_a_process_is_read_whatever_its_name() -> None:
 
 def test_a_container_is_its_first_process_and_all_that_descend_from_it() -> None:
     parents = {1: 0, 10: 1, 11: 10, 12: 11, 13: 10, 20: 1}
-    children = usage.families({pid: Process(parent, 0) for pid, parent in parents.items()})
-    assert sorted(usage.family(10, children)) == [10, 11, 12, 13]
+    children = usage.children_by_parent(
+        {pid: Process(parent, 0) for pid, parent in parents.items()}
+    )
+    assert sorted(usage.process_tree(10, children)) == [10, 11, 12, 13]
 
 
 def test_processor_time_is_averaged_between_readings() -> None:
