@@ -19,7 +19,7 @@ from pybernetes.machinery import volumes
 from pybernetes.machinery.errors import NotFound
 
 from ..core.pods.environment import References
-from ..core.pods.referred import has_resource_field_ref, referenced_names
+from ..core.pods.references import has_resource_field_ref, referenced_names
 from ..volumes.sources import Followed, Key, Sources
 from .tokens import Tokens
 

@@ -15,7 +15,7 @@ from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
 
 from .mirrors import HASH, SOURCE
-from .referred import referenced_names
+from .references import referenced_names
 
 UID_DIGITS = 32
 
