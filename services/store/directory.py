@@ -11,21 +11,21 @@ import msgspec
 from .disk import Disk
 
 FORMAT = 2
-"""Raise it when an older version of the store could not read what we write."""
+"""Increment when an older version of the store could not read the data."""
 
 FILE = "member.json"
 
 
 ETCD_WAL = Path("member", "wal")
-"""Where etcd has its log: beside it we would begin empty, and nobody would see why."""
+"""etcd's WAL directory. If it were ignored, the store would silently start empty."""
 
 
 class WrongDirectory(Exception):
-    """The directory is not ours to use. The text says why."""
+    """The data directory cannot be used by this member. The message gives the reason."""
 
 
 class Owner(msgspec.Struct, frozen=True):
-    """What member.json says: all that a member must know before it reads the rest."""
+    """The contents of member.json: the identity that is needed before reading other files."""
 
     format: int
     cluster: str
@@ -36,7 +36,7 @@ class Owner(msgspec.Struct, frozen=True):
 
 @contextmanager
 def locked_directory(path: Path) -> Iterator[Path]:
-    """Yield the directory, locked; made if absent. Raises WrongDirectory while another has it."""
+    """Create the directory if absent, lock it and yield it; raise WrongDirectory if in use."""
     if (path / ETCD_WAL).is_dir():
         raise WrongDirectory(f"{path} holds the data of etcd, which this store cannot read")
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -52,11 +52,11 @@ def locked_directory(path: Path) -> Iterator[Path]:
 
 
 def read_owner(disk: Disk, path: Path, name: str) -> Owner | None:
-    """Return whose directory it is; None for a new one. Raises WrongDirectory for another's."""
+    """Read member.json; return None if absent, raise WrongDirectory for another member's."""
     file = path / FILE
     if file not in disk.files(path, FILE):
         return None
-    disk.sync_directory(path)  # a killed process may have left that to us
+    disk.sync_directory(path)  # a killed process may not have synced it
     try:
         found = msgspec.json.decode(disk.read(file))
         if isinstance(found, dict) and found.get("format") != FORMAT:
@@ -81,7 +81,7 @@ def read_owner(disk: Disk, path: Path, name: str) -> Owner | None:
 
 
 def write_owner(disk: Disk, path: Path, owner: Owner) -> None:
-    """Say whose directory it is, durably: the file is there whole, or as it was."""
+    """Write member.json atomically and durably."""
     scratch = path / f"{FILE}.new"
     file = disk.create(scratch)
     try:

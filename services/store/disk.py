@@ -1,7 +1,7 @@
 """The store's disk interface, so that tests can substitute a disk that loses unsynced data.
 
-What is written is lost in a crash unless it was synced; a name that was given, changed or taken
-away may be as before unless its directory was synced. Everything here blocks, but for `run`.
+A crash loses written data unless the file was synced, and may undo a create, rename or unlink
+unless the directory was synced. Every method blocks, except `run`.
 """
 
 import asyncio
@@ -25,23 +25,23 @@ T = TypeVar("T")
 FULL = (errno.ENOSPC, errno.EDQUOT)
 
 QUICK_S = 0.001
-"""Faster syncs are done on the event loop: the trip to a thread would add a third or more."""
+"""Faster syncs run on the event loop: the thread handoff would add a third or more."""
 
 FORGET = 0.5
-"""What is left of a slow sync after each later one."""
+"""Factor by which the latency estimate decays with each sync."""
 
 
 DAMAGE_ADVICE = (
     "Remove the member, delete its data directory and add it again: it then replicates from the"
     " other members. If there are none, restore a backup"
 )
-"""To whoever has files that are not as they were written."""
+"""Appended to errors about corrupt files."""
 
 
 class DiskFailed(Fatal):
-    """The disk did not take what must be kept: nobody knows what it holds, so the process ends.
+    """A write or sync failed. The disk's contents are now unknown, so the process exits.
 
-    Not an OSError: nobody may take it for a connection that broke.
+    Not an OSError, so that no handler mistakes it for a broken connection.
     """
 
     @property
@@ -63,94 +63,94 @@ class File(Protocol):
     """A file that is being written."""
 
     def write(self, data: bytes) -> None:
-        """Add all of this at the end."""
+        """Append all of `data`."""
 
     def reserve(self, size: int) -> None:
-        """Put so many zeros after the end, which will be written over; fewer on a full disk."""
+        """Preallocate `size` zero bytes after the end; fewer if the disk is full."""
 
     def cut(self, size: int) -> None:
-        """Go on after so many bytes; what followed is durably gone."""
+        """Durably truncate to `size` bytes and continue writing there."""
 
     def sync(self) -> None:
-        """Make what was written durable."""
+        """Make the written data durable."""
 
     def close(self) -> None:
-        """Let go of it; not durable for that."""
+        """Close the file without syncing it."""
 
 
 class Thread(Protocol):
-    """Where blocking work is done, in order."""
+    """A worker thread that runs blocking jobs in order."""
 
     def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
-        """Do it beside the loop."""
+        """Run a job in the thread."""
         ...
 
     def wait(self, work: Callable[..., T], *args: object) -> T:
-        """Do it after what is under way, while the loop waits."""
+        """Run a job after the queued ones, blocking the event loop until it finishes."""
         ...
 
     @property
     def is_quick(self) -> bool:
-        """What is done there lately takes less time than to go there and come back."""
+        """Whether recent jobs took less time than a round trip to the thread."""
         ...
 
     def here(self, work: Callable[..., T], *args: object) -> T:
-        """Do it now, on the loop; nothing may be under way."""
+        """Run a job on the event loop; the thread must be idle."""
         ...
 
     def close(self) -> None:
-        """Finish what is under way."""
+        """Finish the queued jobs and stop the thread."""
 
 
 class Disk(Protocol):
     """Files and directories."""
 
     def make_directory(self, path: Path) -> None:
-        """Make it if absent; durable on return."""
+        """Durably create a directory if it is absent."""
 
     def files(self, directory: Path, suffix: str) -> list[Path]:
-        """Return the files whose names end so, in order of their names."""
+        """Return the files with the given suffix, sorted by name."""
         ...
 
     def read(self, path: Path, offset: int = 0, size: int = -1) -> bytes:
-        """Return what a file holds, or a piece of it."""
+        """Read a whole file, or `size` bytes from `offset`."""
         ...
 
     def size(self, path: Path) -> int:
-        """Return how many bytes a file holds."""
+        """Return a file's size in bytes."""
         ...
 
     def create(self, path: Path) -> File:
-        """Begin a file anew, empty."""
+        """Create an empty file, truncating any existing one."""
         ...
 
     def extend(self, path: Path, size: int) -> File:
-        """Go on after so many bytes of a file; what followed is durably gone."""
+        """Open a file for appending, after durably truncating it to `size` bytes."""
         ...
 
     def sync(self, path: Path) -> None:
-        """Make durable what a file holds."""
+        """Make a file's contents durable."""
 
     def replace(self, path: Path, final: Path) -> None:
-        """Give a file another name, at which there may be one."""
+        """Rename, replacing the target."""
 
     def unlink(self, path: Path) -> None:
-        """Take a file away."""
+        """Delete a file."""
 
     def sync_directory(self, directory: Path) -> None:
-        """Make names that were given, changed or taken away durable."""
+        """Make the directory's creates, renames and unlinks durable."""
 
     def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
-        """Do what takes long in any thread, in any order."""
+        """Run a slow job in a thread pool, with no ordering guarantee."""
         ...
 
     def thread(self, name: str) -> Thread:
-        """Return a thread of one's own; `close` it in the end."""
+        """Start a dedicated worker thread; the caller must `close` it."""
         ...
 
 
 class SystemFile:
-    """A file of the operating system."""
+    """A `File` backed by a file descriptor."""
 
     def __init__(self, path: Path, flags: int, space: Space | None = None) -> None:
         """With `space`, the file may use the reserve when the disk is full."""
@@ -166,14 +166,12 @@ class SystemFile:
                     raise
 
     def cut(self, size: int) -> None:
-        """Go on after so many bytes; what followed is durably gone."""
         if os.fstat(self._fd).st_size != size:
             os.ftruncate(self._fd, size)
             os.fsync(self._fd)
         os.lseek(self._fd, size, os.SEEK_SET)
 
     def write(self, data: bytes) -> None:
-        """Add all of this at the end."""
         written = self._insist(os.write, self._fd, data)
         if written < len(data):  # a signal, or the disk is nearly full
             view = memoryview(data)[written:]
@@ -181,7 +179,6 @@ class SystemFile:
                 view = view[self._insist(os.write, self._fd, view) :]
 
     def reserve(self, size: int) -> None:
-        """Put so many zeros after the end, which will be written over; fewer on a full disk."""
         try:
             os.pwrite(self._fd, bytes(size), os.lseek(self._fd, 0, os.SEEK_CUR))
         except OSError as error:
@@ -189,18 +186,16 @@ class SystemFile:
                 raise
 
     def sync(self) -> None:
-        """Make what was written durable."""
         os.fdatasync(self._fd)
 
     def close(self) -> None:
-        """Let go of it; not durable for that."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1
 
 
 class SystemThread:
-    """A thread of the operating system. An executor's would take twice as long to come and go."""
+    """A `Thread` backed by an OS thread. An executor's round trip would take twice as long."""
 
     def __init__(self, name: str) -> None:
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
@@ -209,7 +204,6 @@ class SystemThread:
         self._thread.start()
 
     def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
-        """Do it beside the loop."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
 
@@ -221,7 +215,6 @@ class SystemThread:
         return future
 
     def wait(self, work: Callable[..., T], *args: object) -> T:
-        """Do it after what is under way, while the loop waits."""
         done: SimpleQueue[tuple[T | None, BaseException | None]] = SimpleQueue()
         self._jobs.put(lambda: done.put(_outcome(work, args)))
         result, error = done.get()
@@ -231,11 +224,9 @@ class SystemThread:
 
     @property
     def is_quick(self) -> bool:
-        """What is done there lately takes less time than to go there and come back."""
         return self._typical_s < QUICK_S
 
     def here(self, work: Callable[..., T], *args: object) -> T:
-        """Do it now, on the loop; nothing may be under way."""
         result, error = self._timed(work, args)
         if error is not None:
             raise error
@@ -247,12 +238,11 @@ class SystemThread:
         began_s = time.perf_counter()
         outcome = _outcome(work, args)
         took_s = time.perf_counter() - began_s
-        # One slow sync counts at once, and is forgotten after some quick ones.
+        # One slow sync raises the estimate at once; it decays over the following fast ones.
         self._typical_s = max(took_s, self._typical_s * FORGET)
         return outcome
 
     def close(self) -> None:
-        """Finish what is under way."""
         self._jobs.put(None)
         self._thread.join()
 
@@ -266,12 +256,12 @@ def _outcome(
 ) -> tuple[T | None, BaseException | None]:
     try:
         return work(*args), None
-    except BaseException as error:  # whoever waits gets it, whatever it is
+    except BaseException as error:  # any exception is passed to the waiter
         return None, error
 
 
 def _finish(future: asyncio.Future[T], result: T | None, error: BaseException | None) -> None:
-    """On the loop."""
+    """Complete a job's future; runs on the event loop."""
     if future.cancelled():
         return
     if error is not None:
@@ -281,92 +271,78 @@ def _finish(future: asyncio.Future[T], result: T | None, error: BaseException | 
 
 
 class SystemDisk:
-    """The disk of the operating system."""
+    """A `Disk` backed by the real file system."""
 
     def __init__(self, space: Space | None = None) -> None:
-        """Files that are extended, which is the log, may use the reserve of `space`."""
+        """Files opened with `extend` (the WAL) may use the reserve of `space`."""
         self._space = space
 
     def make_directory(self, path: Path) -> None:
-        """Make it if absent; durable on return."""
         path.mkdir(mode=0o700, exist_ok=True)
         self.sync_directory(path.parent)
 
     def files(self, directory: Path, suffix: str) -> list[Path]:
-        """Return the files whose names end so, in order of their names."""
         if not directory.exists():
             return []
         return sorted(path for path in directory.iterdir() if path.name.endswith(suffix))
 
     def read(self, path: Path, offset: int = 0, size: int = -1) -> bytes:
-        """Return what a file holds, or a piece of it."""
         with path.open("rb", buffering=0) as file:
             file.seek(offset)
             return file.read(size) or b""
 
     def size(self, path: Path) -> int:
-        """Return how many bytes a file holds."""
         return path.stat().st_size
 
     def create(self, path: Path) -> SystemFile:
-        """Begin a file anew, empty."""
         return SystemFile(path, os.O_TRUNC)
 
     def extend(self, path: Path, size: int) -> SystemFile:
-        """Go on after so many bytes of a file; what followed is durably gone."""
         file = SystemFile(path, 0, self._space)
         file.cut(size)
         return file
 
     def sync(self, path: Path) -> None:
-        """Make durable what a file holds."""
         with path.open("rb", 0) as file:
             os.fsync(file.fileno())
 
     def replace(self, path: Path, final: Path) -> None:
-        """Give a file another name, at which there may be one."""
         path.replace(final)
 
     def unlink(self, path: Path) -> None:
-        """Take a file away."""
         path.unlink()
 
     def sync_directory(self, directory: Path) -> None:
-        """Make names that were given, changed or taken away durable."""
         sync_directory(directory)
 
     def run(self, work: Callable[..., T], *args: object) -> asyncio.Future[T]:
-        """Do what takes long in any thread, in any order."""
         return asyncio.get_running_loop().run_in_executor(None, work, *args)
 
     def thread(self, name: str) -> SystemThread:
-        """Return a thread of one's own; `close` it in the end."""
         return SystemThread(name)
 
 
 class HastyFile(SystemFile):
-    """A file that is durable when the operating system likes."""
+    """A file whose `sync` is a no-op; the kernel decides when to write it back."""
 
     def sync(self) -> None:
-        """Wait for nothing."""
+        """Skip the fsync."""
 
 
 class HastyDisk(SystemDisk):
-    """The same disk without waiting for it: a crash of the machine loses what was written last."""
+    """The disk for --unsafe-no-fsync: a host crash loses the most recent writes."""
 
     def create(self, path: Path) -> HastyFile:
-        """Begin a file anew, empty."""
         return HastyFile(path, os.O_TRUNC)
 
     def extend(self, path: Path, size: int) -> HastyFile:
-        """Go on after so many bytes of a file."""
         file = HastyFile(path, 0, self._space)
         file.cut(size)
         return file
 
     def sync(self, path: Path) -> None:
-        """Wait for nothing; the file must be there."""
+        """Skip the fsync, but still fail if the file is missing."""
         path.stat()
 
     def sync_directory(self, directory: Path) -> None:
-        """Wait for nothing."""
+        """Skip the fsync."""

@@ -8,14 +8,14 @@ from .core.errors import StoreError
 from .store import Store
 
 ROUND_S = 0.5
-"""How late a lease may expire."""
+"""Interval of the leader's tasks, which bounds how late a lease expires."""
 
 EXPIRE_MAX = 500
-"""Leases of one command: their keys go at once."""
+"""Maximum leases expired by one command, which deletes all their keys at once."""
 
 
 class LeaderTasks:
-    """What the leader does every ROUND_S; followers only look on."""
+    """Periodic tasks of the leader; followers only record revisions for compaction."""
 
     def __init__(self, store: Store, compaction: Compaction) -> None:
         self._store = store
@@ -23,7 +23,7 @@ class LeaderTasks:
         self._restarted_in = 0
 
     async def run(self) -> None:
-        """Go round, for ever."""
+        """Run the tasks every ROUND_S, until cancelled."""
         while True:
             await asyncio.sleep(ROUND_S)
             node, mvcc = self._store.node, self._store.machine.state.mvcc
@@ -32,7 +32,7 @@ class LeaderTasks:
                 try:
                     await self._round()
                 except StoreError:
-                    continue  # no longer the leader, or too busy: the next round will do
+                    continue  # no longer the leader, or overloaded: retry in the next round
 
     async def _round(self) -> None:
         node, state = self._store.node, self._store.machine.state

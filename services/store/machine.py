@@ -9,7 +9,7 @@ from .core.members import Member
 from .core.state import Applied, State
 
 SWEEP_WRITES = 500
-"""Forgotten at once: about half a millisecond."""
+"""Compacted writes freed per step: about half a millisecond."""
 
 
 class Machine:
@@ -25,15 +25,15 @@ class Machine:
         self._swept = asyncio.Event()
 
     def apply(self, command: bytes, now_ms: int) -> Applied:
-        """Do a committed command; UnknownFormat for one of another version of the store."""
+        """Apply a committed command; raise UnknownFormat for another format version."""
         return self.state.apply(decode(command), now_ms)
 
     def members(self) -> tuple[Member, ...]:
-        """Return who belongs to the store; the same object as long as nothing changes."""
+        """Return the cluster's members; the same object until the membership changes."""
         return self.state.members.all()
 
     def settle(self) -> None:
-        """Tell watchers what was written since the last time."""
+        """Notify watchers of the writes since the last call."""
         mvcc = self.state.mvcc
         if mvcc.revision > self._settled:
             records = list(mvcc.since(self._settled + 1))
@@ -43,24 +43,24 @@ class Machine:
             self._compacted.set()
 
     def replace(self, state: State) -> None:
-        """Go on from a snapshot."""
+        """Replace the state with one restored from a snapshot."""
         self.state = state
         before, self._settled = self._settled, state.mvcc.revision
         self.on_replaced(before)
 
     @property
     def settled_revision(self) -> int:
-        """Watchers were told of every write up to here."""
+        """The revision up to which watchers have been notified."""
         return self._settled
 
     async def swept(self) -> None:
-        """Return when everything that compaction let go is forgotten."""
+        """Wait until all compacted history has been freed."""
         while self.state.mvcc.is_compacting:
             self._swept.clear()
             await self._swept.wait()
 
     async def run(self) -> None:
-        """Forget what is compacted, a little at a time, for ever."""
+        """Free compacted history in small steps, until cancelled."""
         while True:
             await self._compacted.wait()
             self._compacted.clear()

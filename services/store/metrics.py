@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class StoreMetrics:
-    """One member's figures, read when asked for."""
+    """One member's metrics, collected on each scrape."""
 
     def __init__(self, store: Store, hub: Hub, journal: Journal, rpc: RpcServer) -> None:
         self._store = store

@@ -5,20 +5,20 @@ import hmac
 import os
 
 COST = 1 << 14
-"""Some fifty milliseconds and 16 MiB for each guess."""
+"""The scrypt cost: about 50 ms and 16 MiB per attempt."""
 
 SALT_BYTES = 16
 _BLOCK, _LANES, _KEY_BYTES = 8, 1, 32
 
 
 def hashed(password: str) -> bytes:
-    """Return what to store."""
+    """Return a random salt followed by the password's scrypt hash."""
     salt = os.urandom(SALT_BYTES)
     return salt + _derive(password, salt)
 
 
 def matches(password: str, stored: bytes) -> bool:
-    """Say whether a password is the one that was stored."""
+    """Return whether a password matches a stored hash."""
     salt, key = stored[:SALT_BYTES], stored[SALT_BYTES:]
     return hmac.compare_digest(_derive(password, salt), key)
 

@@ -1,8 +1,7 @@
 """Serialises and restores the replicated state in slices, so that nothing blocks for long.
 
-A snapshot is a sequence of frames, each with its own checksum: one head, then slices of records
-(the base, then the history), then an end that says how many there were. A snapshot without its
-end is no snapshot.
+A snapshot is a sequence of checksummed frames: a header, slices of records (the base, then the
+history), and an end marker with the record count. A snapshot without its end marker is invalid.
 """
 
 import zlib
@@ -23,20 +22,20 @@ from .state import State
 MAGIC = b"pybernetes-store snapshot 3\n"
 SLICE_RECORDS = 200
 SLICE_BYTES = 64 << 10
-"""A frame has no more of either, but for its last record: a tenth of a millisecond of work."""
+"""Limits per frame, exceeded by at most one record: about 0.1 ms of work."""
 
 FRAME_BYTES_MAX = 256 << 20
-"""More than that is no frame of ours: the head has all leases, a slice one record too many."""
+"""A larger frame is corrupt. The header holds all leases; a slice may overshoot by one record."""
 
 _FRAME = Struct("<II")  # payload bytes, crc32
 
 
 class CorruptSnapshot(Exception):
-    """The bytes are not what was written."""
+    """The snapshot is truncated or fails its checksum."""
 
 
 class Head(msgspec.Struct, frozen=True, array_like=True, tag="head"):
-    """Where in the log a snapshot stands, and all of the state that is small."""
+    """The snapshot header: its log position and all state except the keys."""
 
     index: int
     term: int
@@ -45,22 +44,22 @@ class Head(msgspec.Struct, frozen=True, array_like=True, tag="head"):
     leases: tuple[tuple[int, int, int], ...]
     """ID, time to live in seconds, deadline in milliseconds."""
     alarms: tuple[tuple[int, int], ...] = ()
-    """Member, and etcd's number of the alarm."""
+    """Pairs of member ID and etcd alarm type."""
     auth: AuthData = AuthData()
     members: tuple[Member, ...] = ()
     removed: tuple[int, ...] = ()
-    """IDs of members that are no more."""
+    """IDs of removed members."""
 
 
 class Slice(msgspec.Struct, frozen=True, array_like=True, tag="slice"):
-    """Some records."""
+    """A batch of records from the base or the history."""
 
     kind: Literal["base", "history"]
     records: tuple[KeyValue, ...]
 
 
 class End(msgspec.Struct, frozen=True, array_like=True, tag="end"):
-    """Nothing is missing."""
+    """The end marker, with the total record count."""
 
     records: int
 
@@ -70,9 +69,9 @@ _decoder: msgspec.msgpack.Decoder[Head | Slice | End] = msgspec.msgpack.Decoder(
 
 
 def encode(state: State, index: int, term: int) -> Generator[bytes, None, None]:
-    """Yield the pieces of a snapshot of the state as it is when the first piece is asked for.
+    """Yield the chunks of a snapshot of the state as of the first iteration.
 
-    The state may move on meanwhile; it forgets nothing until the last piece, or `close`.
+    Writes may continue meanwhile; compaction frees nothing until the last chunk or `close`.
     """
     leases = tuple((lease.id, lease.ttl_s, lease.deadline_ms) for lease in state.leases.all())
     mvcc = state.mvcc
@@ -123,7 +122,7 @@ def _frame(content: Head | Slice | End) -> bytes:
 
 
 def decode(data: bytes | memoryview) -> tuple[Head, State]:
-    """Rebuild the state; CorruptSnapshot when anything is not as it was written."""
+    """Rebuild the state; raise CorruptSnapshot if the data is damaged."""
     frames = _frames(memoryview(data))
     head = next(frames, None)
     if not isinstance(head, Head):
@@ -141,7 +140,7 @@ def decode(data: bytes | memoryview) -> tuple[Head, State]:
 
 
 def read_head(data: bytes | memoryview) -> Head:
-    """Return what a snapshot says of itself, without reading it all."""
+    """Decode only the snapshot's header."""
     head = next(_frames(memoryview(data)), None)
     if not isinstance(head, Head):
         raise CorruptSnapshot("the header is missing")

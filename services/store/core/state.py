@@ -1,7 +1,7 @@
-"""The replicated state: what each command does to the key space and the leases. Pure.
+"""The replicated state: the effect of each command on the key space and the leases. Pure.
 
-`apply` never raises for what a client asked: a refusal is a result like any other, the same on
-every member. Whatever can refuse is checked before the first write.
+`apply` never raises for a bad request: the error is returned as the result, the same on every
+member. All checks run before the first write.
 """
 
 import operator
@@ -57,7 +57,7 @@ C = TypeVar("C")
 
 @dataclass(frozen=True, slots=True)
 class RangeResult:
-    """What a Range found."""
+    """The result of a Range."""
 
     kvs: list[KeyValue]
     count: int
@@ -66,7 +66,7 @@ class RangeResult:
 
 @dataclass(frozen=True, slots=True)
 class PutResult:
-    """A Put was done."""
+    """The result of a Put."""
 
     previous: KeyValue | None
 
@@ -76,7 +76,7 @@ _DONE = PutResult(None)
 
 @dataclass(frozen=True, slots=True)
 class DeleteResult:
-    """A DeleteRange was done."""
+    """The result of a DeleteRange."""
 
     deleted: int
     previous: list[KeyValue]
@@ -84,7 +84,7 @@ class DeleteResult:
 
 @dataclass(frozen=True, slots=True)
 class TxnResult:
-    """A transaction was done."""
+    """The result of a Txn."""
 
     succeeded: bool
     responses: list["OperationResult"]
@@ -92,7 +92,7 @@ class TxnResult:
 
 @dataclass(frozen=True, slots=True)
 class LeaseResult:
-    """How a lease stands."""
+    """A lease's granted and remaining TTL."""
 
     id: int
     ttl_s: int
@@ -102,7 +102,7 @@ class LeaseResult:
 
 @dataclass(frozen=True, slots=True)
 class AlarmResult:
-    """The alarms that a command is about."""
+    """The alarms listed or changed by a command."""
 
     alarms: tuple[RaisedAlarm, ...]
 
@@ -119,7 +119,7 @@ class Applied(msgspec.Struct, frozen=True, gc=False):
 
 
 class State:
-    """Everything that is replicated."""
+    """The complete replicated state."""
 
     def __init__(
         self,
@@ -134,11 +134,11 @@ class State:
         self.alarms = alarms or Alarms()
         self.auth = auth or Auth()
         self.members = members or Members()
-        self.ranges = self.txns = 0  # since this copy was made
+        self.ranges = self.txns = 0  # since this instance was created
         self._rearrange()
 
     def apply(self, command: Command, now_ms: int) -> Applied:
-        """Do what a command says, by the leader's clock."""
+        """Apply a command; `now_ms` is the leader's clock."""
         handler = self._handlers[type(command)]
         try:
             result = handler(self, command, now_ms)
@@ -149,7 +149,7 @@ class State:
     # Reading.
 
     def range(self, request: Range) -> RangeResult:
-        """Read keys; also outside of commands, on any member that is up to date."""
+        """Read a range; also called outside `apply`, on any up-to-date member."""
         self.ranges += 1
         mvcc = self.mvcc
         mvcc.check(request.revision)
@@ -185,7 +185,7 @@ class State:
         return self._do_delete(request, records)
 
     def _txn(self, request: Txn, now_ms: int) -> TxnResult:
-        """Decide every comparison first, nested ones too, then check, then do: as etcd does."""
+        """Evaluate all comparisons, nested ones too, then validate, then execute, as etcd does."""
         self.txns += 1
         path = self._path(request)
         operations = list(_chosen(request, iter(path)))
@@ -211,14 +211,14 @@ class State:
         self._rearrange()
 
     def _as(self, request: As, now_ms: int) -> Result:
-        """Look at what the caller may do now, not at what it could when it called."""
+        """Check the caller's permissions at apply time, not at request time."""
         command = request.command
         if self.auth.is_enabled:
             Caller(self.auth, self.leases, request.user, request.auth_revision).check(command)
         return self._permitted[type(command)](self, command, now_ms)
 
     def _rearrange(self) -> None:
-        """Let alarms and users change what commands do; without any, nothing is in the way."""
+        """Rebuild the handler table for the current alarms and auth setting."""
         self._permitted = self._handlers = _handlers(self.alarms.severity)
         if self.auth.is_enabled:
             self._handlers = {kind: _of_nobody(kind) for kind in self._permitted}
@@ -240,7 +240,7 @@ class State:
         self._end(request.id)
 
     def _lease_expire(self, request: LeaseExpire, now_ms: int) -> None:
-        for id in request.ids:  # it may have been renewed or revoked since it was proposed
+        for id in request.ids:  # a lease may have been renewed or revoked since the proposal
             if id in self.leases and self.leases.get(id).deadline_ms <= now_ms:
                 self._end(id)
 
@@ -266,7 +266,7 @@ class State:
     def _member_publish(self, request: MemberPublish, now_ms: int) -> None:
         self.members.publish(request.id, request.name, request.client_urls)
 
-    # Operations, within a revision that has begun.
+    # Operations within an open revision.
 
     def _do_put(self, request: Put) -> PutResult:
         previous = self.mvcc.get(request.key)
@@ -306,10 +306,10 @@ class State:
             case Txn():
                 return self._do_txn(operation, path)
 
-    # Deciding and checking.
+    # Comparisons and validation.
 
     def _path(self, request: Txn) -> list[bool]:
-        """Say how every transaction of a tree will go, in the order in which they are done."""
+        """Return the branch taken by each nested transaction, in execution order."""
         succeeded = all(self._holds(comparison) for comparison in request.compare)
         path = [succeeded]
         for operation in request.success if succeeded else request.failure:
@@ -355,7 +355,7 @@ class State:
 
 
 def _chosen(request: Txn, path: Iterator[bool]) -> Iterator[Operation]:
-    """Yield the operations of a tree of transactions that will be done."""
+    """Yield the operations on the taken branches of a nested transaction."""
     for operation in request.success if next(path) else request.failure:
         if isinstance(operation, Txn):
             yield from _chosen(operation, path)
@@ -364,7 +364,7 @@ def _chosen(request: Txn, path: Iterator[bool]) -> Iterator[Operation]:
 
 
 def _is_in_order(request: Range) -> bool:
-    """Say whether a range is answered by its first keys, as they come."""
+    """Return whether a range needs no sorting or filtering, so that its first keys suffice."""
     return (
         request.sort_target is SortTarget.KEY
         and request.sort_order is not SortOrder.DESCEND
@@ -400,7 +400,7 @@ _SORT_KEYS: dict[SortTarget, Callable[[KeyValue], Any]] = {
 def _sort(found: list[KeyValue], request: Range) -> None:
     order = request.sort_order
     if request.sort_target is not SortTarget.KEY and order is SortOrder.NONE:
-        order = SortOrder.ASCEND  # as etcd: only keys are in order by themselves
+        order = SortOrder.ASCEND  # as in etcd: other targets default to ascending
     if order is SortOrder.NONE:
         return
     found.sort(key=_SORT_KEYS[request.sort_target], reverse=order is SortOrder.DESCEND)
@@ -461,15 +461,15 @@ _HANDLERS: dict[type, Handler] = {
 
 
 def _handlers(severity: Severity) -> dict[type, Handler]:
-    """Return what does each command: with alarms, some are refused first."""
+    """Return the handler for each command type, with alarm checks if alarms are active."""
     if severity is Severity.NORMAL:
         return _HANDLERS
     guarded = {kind: _guarded(handler, severity) for kind, handler in _HANDLERS.items()}
-    return guarded | {As: State._as}  # what is within comes back here
+    return guarded | {As: State._as}  # the wrapped command is guarded when dispatched
 
 
 def _of_nobody(kind: type) -> Handler:
-    """Let through only what nobody needs a permission for."""
+    """Return a handler that runs a command as the anonymous user."""
     if kind is As:
         return State._as
 

@@ -1,8 +1,8 @@
 """Matches writes to watchers. Pure: the shell delivers the results to the clients.
 
-A watcher is *synced* when it has seen everything so far: new writes are then matched once for
-all watchers of a range. Otherwise it lags, and reads the history in slices until it is level.
-A synced watcher that cannot take more in becomes a lagging one: nothing is queued for it.
+A watcher is *synced* when it has received every event so far; new writes are then matched once for
+all watchers of a range. An unsynced watcher reads the history in slices until it catches up. A
+synced watcher whose stream is full becomes unsynced, so no events are queued for it.
 """
 
 from collections.abc import Iterable
@@ -17,7 +17,7 @@ from .key_value import KeyValue
 from .mvcc import ALL_FROM, Mvcc, covers
 
 SCAN_RECORDS = 2_000
-"""How much history one slice looks at: well below a millisecond or two."""
+"""History records scanned per slice; takes less than a millisecond or two."""
 
 SLICE_BYTES = 1 << 20
 """A slice ends with the revision that reaches this size."""
@@ -25,13 +25,13 @@ SLICE_BYTES = 1 << 20
 
 @dataclass(slots=True, eq=False)
 class Watcher:
-    """One client's interest in one range."""
+    """One client's watch on a key range."""
 
     id: int
     key: bytes
     end: bytes
     next_revision: int
-    """The first revision it has not seen."""
+    """The first revision not yet delivered."""
     want_puts: bool = True
     want_deletes: bool = True
     with_previous: bool = False
@@ -39,14 +39,14 @@ class Watcher:
     may_fragment: bool = False
 
     takes_all: bool = field(init=False)
-    """It takes what all others of its range take, as it comes."""
+    """No filters and no prev_kv, so it can share encoded events with its range's other watchers."""
 
     def __post_init__(self) -> None:
-        """Decide once what is asked for every write."""
+        """Precompute `is_unfiltered`, which is read for every write."""
         self.takes_all = self.want_puts and self.want_deletes and not self.with_previous
 
     def wants(self, record: KeyValue) -> bool:
-        """Say whether it is told of a write in its range."""
+        """Return whether a write in the watcher's range should be delivered to it."""
         wanted = self.want_puts if record.version else self.want_deletes
         return wanted and record.mod_revision >= self.next_revision
 
@@ -63,8 +63,8 @@ class Group:
 class Watchers:
     """All synced watchers, by range.
 
-    The borders of all ranges cut the key space into segments; who watches a segment is looked up
-    once, and remembered until a range comes or goes.
+    The boundaries of all ranges divide the key space into segments. The watchers of a segment are
+    looked up once and cached until a range is added or removed.
     """
 
     def __init__(self) -> None:
@@ -74,7 +74,7 @@ class Watchers:
         self._segments: dict[int, tuple[Group, ...]] = {}
 
     def join(self, watcher: Watcher) -> None:
-        """Count a watcher as synced."""
+        """Add a watcher to the synced set."""
         if not watcher.end:
             group = self._keys.setdefault(watcher.key, Group(watcher.key, b""))
         else:
@@ -88,7 +88,7 @@ class Watchers:
         group.watchers[watcher] = None
 
     def leave(self, watcher: Watcher) -> None:
-        """Forget a watcher; nothing if it is not synced."""
+        """Remove a watcher from the synced set, if present."""
         range = (watcher.key, watcher.end)
         group = self._ranges.get(range) if watcher.end else self._keys.get(watcher.key)
         if group is None or watcher not in group.watchers:
@@ -105,14 +105,14 @@ class Watchers:
         self._segments.clear()
 
     def drain(self) -> list[Watcher]:
-        """Forget all watchers and return them: what they have seen is no longer known."""
+        """Remove and return all watchers, which must then be treated as unsynced."""
         groups = (*self._keys.values(), *self._ranges.values())
         self._keys, self._ranges, self._segments = {}, {}, {}
         self._borders.clear()
         return [watcher for group in groups for watcher in group.watchers]
 
     def match(self, records: Iterable[KeyValue]) -> list[tuple[Group, list[KeyValue]]]:
-        """Return who is to be told of new writes, and of which."""
+        """Return each group of watchers that matches new writes, with those writes."""
         if not self._keys and not self._ranges:
             return []
         found: dict[Group, list[KeyValue]] = {}
@@ -135,10 +135,10 @@ def _borders(start: bytes, end: bytes) -> tuple[bytes, ...]:
 
 
 def catch_up(mvcc: Mvcc, watcher: Watcher) -> list[KeyValue]:
-    """Read one slice of history for a lagging watcher, and move it on; whole revisions only.
+    """Read one slice of history for an unsynced watcher and advance it, by whole revisions.
 
-    It is level when its next revision lies ahead of the store's. Raises Compacted when what it
-    should see next is forgotten.
+    The watcher has caught up when its next revision exceeds the store's. Raises Compacted if its
+    next revision has been compacted.
     """
     if watcher.next_revision > mvcc.revision:
         return []

@@ -18,7 +18,7 @@ from .messages import Ack, Append, Heard, Message, RequestVote, Send, StandNow, 
 from .replication import batch_end, conflict_hint, without_known_entries
 
 IDLE_S = 1.0
-"""Between ticks of a learner or a single member."""
+"""Tick interval of a learner or a single-member cluster."""
 
 TICK_MIN_S = 0.001
 """pysyncobj acts after a deadline, not at it."""
@@ -47,40 +47,41 @@ class Engine(Library):
         self._announced: tuple[str, int] | None = None  # the leader and its term
         self._votes: set[str] = set()
         self._has_yielded = False  # to another member's PreVote, until our next one
-        self._campaign: str | None = None  # why an election may start: "PreVote" or "transfer"
+        # the reason for the election being started: "PreVote" or "transfer"
+        self._campaign: str | None = None
         self._leader_heard_s = -math.inf
         self._leader_round = self._echoed_round = (0, 0)  # a term, and a ReadIndex round in it
-        self._held: tuple[str, Ack] | None = None  # waits for the disk
+        self._held: tuple[str, Ack] | None = None  # an acknowledgement waiting for fsync
         self._last_ack: Ack | None = None
         self._pipelined: set[str] = set()  # the other followers are probed, one message at a time
         self._told_commit: dict[str, int] = {}
-        self._round = self._confirmed_round = 0  # of ReadIndex, as the leader; they only grow
+        self._round = self._confirmed_round = 0  # the leader's ReadIndex rounds; monotonic
         self._round_of: dict[str, int] = {}
         self._transfer_until_s = 0.0
         super().__init__(name, journal, host, applied, now_s, rng)
         self.configure((name, *peers), ())
 
     def configure(self, voters: Iterable[str], learners: Iterable[str]) -> None:
-        """Set the voters and the learners; we may be either, or neither."""
+        """Set the voters and the learners; this member may be in either set, or neither."""
         before, self._voters, learners = self._voters, tuple(voters), tuple(learners)
         self._peers = tuple(it for it in (*self._voters, *learners) if it != self.name)
         self.is_voter, self.is_alone = self.name in self._voters, self._voters == (self.name,)
         self._pipelined.intersection_update(self._peers)
         self._set_members(self._voters, learners)
         if self.is_leader and not self.is_voter:
-            self._heartbeat()  # perhaps only we know that the change is committed
+            self._heartbeat()  # the followers may not yet know that the change is committed
             self._step_down(self.term)
         elif self.is_leader:
             self._tick()  # the quorum may be smaller now
         elif before != self._voters:
             if self.is_candidate:
-                self._step_down(self.term)  # pysyncobj counts votes without their voters
+                self._step_down(self.term)  # pysyncobj counts votes without tracking who cast them
             if self.is_alone or before in ((), (self.name,)):
                 self._reset_election_timer(is_due=self.is_alone)
 
     @property
     def has_followers(self) -> bool:
-        """We lead, and replicate to at least one member."""
+        """Whether this member is the leader and replicates to at least one follower."""
         return bool(self._pipelined)
 
     def lag_of(self, peer: str) -> int:
@@ -90,7 +91,7 @@ class Engine(Library):
     # Inputs.
 
     def tick(self) -> float:
-        """Do what is due; return the seconds until the next tick."""
+        """Run expired timers; return the seconds until the next tick."""
         if not self.is_voter:
             return IDLE_S
         if self._now_s() >= self._transfer_until_s:
@@ -119,7 +120,7 @@ class Engine(Library):
         self._announce_leader()
 
     def on_connected(self, peer: str) -> None:
-        """Probe a follower again, and answer a leader's probe: messages in flight may be lost."""
+        """Probe a follower again, or re-acknowledge a leader: in-flight messages may be lost."""
         self._last_ack = None
         if self.is_leader and peer in self._peers:
             self._pipelined.discard(peer)
@@ -127,7 +128,7 @@ class Engine(Library):
             self._replicate(peer, is_heartbeat=True)
 
     def on_synced(self) -> None:
-        """More of the log is durable."""
+        """Handle an advance of the log's durable index."""
         if not self.is_leader:
             self._release_ack()
         elif self.is_alone or any(self._progress(it)[0] > self.commit_index for it in self._peers):
@@ -166,10 +167,10 @@ class Engine(Library):
         self._send(peer, message)
 
     def _reject_stale(self, peer: str) -> None:
-        """Tell a member of an earlier term about ours."""
+        """Reject a message from an earlier term, replying with the current term."""
         self._send(peer, Ack(self.term, 0, is_success=False, read_round=0))
 
-    # Elections. PreVote comes first, so that a member that cannot win raises nobody's term.
+    # Elections. PreVote comes first, so that a member that cannot win does not raise the term.
 
     def _may_campaign(self) -> bool:
         self._votes, self._has_yielded = {self.name}, False
@@ -196,7 +197,7 @@ class Engine(Library):
         if request.term < self.term + request.is_trial:
             self._reject_stale(peer)
         elif self.may_have_forgotten and index == FIRST_INDEX and request.last_term > 0:
-            return  # our log may have been deleted: a leader must fill it first
+            return  # our log may have been wiped: do not vote until a leader has refilled it
         elif not request.is_trial:
             self._receive(peer, request)
         elif (request.last_term, request.last_index) >= (term, index):
@@ -227,10 +228,10 @@ class Engine(Library):
         repeated = Ack(append.term, append.previous_index + 1, True, append.read_round)
         self._follow(peer, append)
         if is_notice and self.commit_index == append.commit_index and repeated == self._last_ack:
-            self._held = None  # it only brought a commit index: the leader needs no answer
+            self._held = None  # only a commit index update: the leader needs no response
         self._release_ack()
         if self._held and (not append.entries or self._echoed_round < self._leader_round):
-            self._echoed_round = self._leader_round  # reads and the quorum check need no disk
+            self._echoed_round = self._leader_round  # reads and the quorum check need no fsync
             self._send(peer, Heard(append.term, append.read_round))
 
     def _follow(self, peer: str, append: Append) -> None:
@@ -240,7 +241,7 @@ class Engine(Library):
         self._receive(peer, without_known_entries(append, self._journal, self.commit_index))
 
     def _release_ack(self) -> None:
-        """Send the held acknowledgement once its entries are durable, unless its term is over."""
+        """Send the held acknowledgement once its entries are durable, unless its term has ended."""
         if self._held is None or self._held[1].next_index > self._journal.synced_index + 1:
             return
         (leader, ack), self._held = self._held, None
@@ -264,7 +265,7 @@ class Engine(Library):
         return index
 
     def tell_commit(self, *peers: str) -> None:
-        """Send the commit index to those of these followers, or of all, that lack it."""
+        """Send the commit index to the given followers (default: all) that lack it."""
         for peer in peers or self._peers:
             if peer in self._pipelined and self._told_commit.get(peer, 0) < self.commit_index:
                 self._replicate(peer, is_heartbeat=True)
@@ -274,7 +275,7 @@ class Engine(Library):
             self._replicate(peer, is_heartbeat=True)
 
     def _replicate(self, peer: str, *, is_heartbeat: bool) -> None:
-        """Let pysyncobj send a follower what fits into its window; a heartbeat even if nothing."""
+        """Send a follower the entries that fit its window; a heartbeat is sent even if empty."""
         journal, (matched, following) = self._journal, self._progress(peer)
         sent = following - 1
         if sent < journal.first_index:
@@ -287,7 +288,7 @@ class Engine(Library):
                 sent, is_heartbeat = end, False
         elif is_heartbeat:
             self._send_entries(peer, sent, batch_end(journal, sent, sent))
-            self._set_progress(peer, matched, following)  # a probe is repeated until it is answered
+            self._set_progress(peer, matched, following)  # a probe is repeated until acknowledged
 
     def _on_ack(self, peer: str, ack: Ack) -> None:
         if ack.term > self.term:
@@ -309,18 +310,18 @@ class Engine(Library):
         elif ack.next_index and (peer in self._pipelined or ack.next_index < following):
             self._pipelined.discard(peer)
             if ack.next_index <= matched:
-                self._set_progress(peer, 0, following)  # it has lost its data
+                self._set_progress(peer, 0, following)  # the follower has lost its data
             self._receive(peer, ack)
             self._replicate(peer, is_heartbeat=True)
         else:
-            self._receive(peer, replace(ack, next_index=0))  # only a sign of life
+            self._receive(peer, replace(ack, next_index=0))  # counts only as a heartbeat response
         if ack.read_round > self._confirmed_round:
             self._count_round(peer, ack.read_round)
 
-    # ReadIndex: every AppendEntries carries the newest round, and the answer echoes it.
+    # ReadIndex: every AppendEntries carries the newest round, and the response echoes it.
 
     def start_round(self) -> int:
-        """Ask the followers whether we still lead; `on_round` reports when a quorum agrees."""
+        """Start a ReadIndex round; `on_round` is called when a quorum confirms the leadership."""
         self._round = self._round_of[self.name] = self._round + 1
         self._heartbeat()
         return self._round
@@ -339,7 +340,7 @@ class Engine(Library):
         return min(others, key=self.lag_of, default=None)
 
     def transfer(self, peer: str) -> None:
-        """Let a follower lead once it has caught up; give up after an election timeout."""
+        """Transfer leadership once the follower has caught up; abort after an election timeout."""
         assert self.is_leader
         self.transferee = peer
         self._transfer_until_s = self._now_s() + ELECTION_MAX_S
@@ -348,30 +349,30 @@ class Engine(Library):
     # Applying, and snapshots.
 
     def take_committed(self) -> Entry | None:
-        """Return the next committed entry, if there is one; it counts as applied."""
+        """Return the next committed entry, if any, and mark it as applied."""
         if self.applied_index >= self.commit_index:
             return None
         self.applied_index += 1
         return self._journal.entries(self.applied_index, 1)[0]
 
     def hear_leader(self, peer: str, term: int) -> None:
-        """Follow the leader that sends us a snapshot."""
+        """Become a follower of the leader that is sending a snapshot."""
         self._follow(peer, Append(term, 0, 0, [], 0, 0))
         self._held = None
         self._announce_leader()
 
     def install(self, peer: str, index: int, term: int) -> None:
-        """Continue from the leader's snapshot, which is durable and is our state."""
+        """Reset the log to the leader's snapshot, which is already durable and loaded."""
         self._journal.reset(index, term)
         self.applied_index, self._held = index, None
         self._set_commit(index)
         self._acknowledge(peer, index)
 
     def know_committed(self, peer: str, index: int) -> None:
-        """A snapshot shows that an entry in our log is committed: apply it from the log."""
+        """Commit up to a snapshot's index that is already in the log, and apply from the log."""
         self._on_commit(index)
         self.acknowledge_committed(peer)
 
     def acknowledge_committed(self, peer: str) -> None:
-        """Tell a leader that offers a snapshot that we do not need it."""
+        """Acknowledge the committed entries, so that the leader stops offering its snapshot."""
         self._acknowledge(peer, min(self.commit_index, self._journal.synced_index))

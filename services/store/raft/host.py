@@ -10,54 +10,57 @@ Made = TypeVar("Made", covariant=True)
 
 
 class Host(Protocol):
-    """Who runs a member, and is told what happens."""
+    """Callbacks from the Raft engine to the node that runs it."""
 
     def on_leader(self) -> None:
-        """There is another leader, or none; or another term."""
+        """Handle a change of leader or term."""
 
     def on_commit(self) -> None:
-        """More entries are committed: apply them."""
+        """Apply the newly committed entries."""
 
     def on_round(self, round: int) -> None:
-        """A majority has heard us in this read round."""
+        """Handle a quorum's confirmation of a ReadIndex round."""
 
     def on_snapshot_needed(self, peer: str) -> None:
-        """The log no longer reaches back to where a peer stands."""
+        """Handle a peer that needs entries which have been compacted from the log."""
 
     def on_stored(self, entries: list[Entry]) -> None:
-        """These entries of our leader, or our own no-op, are in our log now."""
+        """Handle entries added to the log: the leader's entries, or this member's own no-op."""
 
 
 class Peers(Protocol):
-    """The other members, as far as they can be reached."""
+    """The connections to the other members."""
 
     def send(self, peer: str, message: Message) -> bool:
-        """Send if connected; say whether it was. Sent does not mean received."""
+        """Send if connected, and return whether the peer was connected.
+
+        Delivery is not guaranteed.
+        """
         ...
 
 
 class Machine(Protocol[Made]):
-    """What is replicated."""
+    """The replicated state machine."""
 
     def apply(self, command: bytes, now_ms: int) -> Made:
-        """Do a committed command; never raises for what a client did."""
+        """Apply a committed command; never raises for a bad request."""
 
     def settle(self) -> None:
-        """Some commands were applied: tell whoever watches."""
+        """Notify watchers after a batch of commands has been applied."""
 
     def members(self) -> tuple[Member, ...]:
-        """Return who belongs to the store; the same object as long as nothing changes."""
+        """Return the cluster's members; the same object until the membership changes."""
         ...
 
 
 class Snapshots(Protocol):
-    """Takes snapshots, and moves them between members."""
+    """Takes snapshots and transfers them between members."""
 
     def applied(self, size_bytes: int) -> None:
-        """Some entries were applied; they are so long."""
+        """Record the size of newly applied entries."""
 
     def needed(self, peer: str) -> None:
-        """A peer cannot be helped with the log."""
+        """Start a transfer to a peer that is too far behind for the log."""
 
     def on_message(self, peer: str, message: SnapshotChunk | SnapshotWanted) -> None:
-        """A peer sends or asks for a piece."""
+        """Handle a peer's snapshot chunk or chunk request."""

@@ -1,8 +1,8 @@
-"""The Raft log: in memory for the protocol, on disk for the truth.
+"""The Raft log: in memory for the protocol, and on disk in the WAL for durability.
 
-Entries are readable at once and durable later: everything added while the disk is busy goes to
-it in one write. Terms and votes are durable on return. The first entry in memory is a mark: the
-position up to which a snapshot speaks; its command is empty.
+Entries are readable at once and durable later: everything added while the disk is busy is written
+in one batch. Terms and votes are durable on return. The first entry in memory is a sentinel with an
+empty command: the last position covered by a snapshot.
 """
 
 import asyncio
@@ -18,16 +18,19 @@ from ..limits import LOG_LIMITS, LogLimits
 from ..wal import CorruptLog, Kind, Record, Wal
 
 Entry = tuple[bytes, int, int]
-"""Command, index, term: as pysyncobj orders them."""
+"""(command, index, term), in pysyncobj's order."""
 
 FSYNC_BUCKETS_S = tuple(0.001 * 2**power for power in range(14))
-"""As etcd's."""
+"""The same buckets as etcd's."""
 
 HERE_BYTES = 128 << 10
-"""What is longer takes longer to write than to hand to a thread, on any disk."""
+"""Larger batches take longer to write than to hand to a thread, on any disk."""
 
 FIRST_INDEX = 1
-"""Where the log of a new cluster stands; one step behind, who joins lacks even the beginning."""
+"""The first log index of a new cluster.
+
+A joining member starts one lower, so it needs a snapshot.
+"""
 
 
 class Journal:
@@ -87,11 +90,11 @@ class Journal:
                     entries.append((b"", record.index, record.term))
 
     async def run(self) -> None:
-        """Make entries durable, for ever: the task that owns the disk."""
+        """Write and sync pending records, until cancelled. This task owns the WAL."""
         try:
             while True:
                 await self._wake.wait()
-                # Cleared again if `write_here` was called before this task had its turn.
+                # Cleared again if `write_inline` ran before this task was scheduled.
                 if self._wake.is_set() and not self.write_here():
                     batch, truncations, last = self._take()
                     self.is_busy = True
@@ -107,10 +110,10 @@ class Journal:
         self._wal.close()
 
     def write_here(self) -> bool:
-        """Make durable what waits, on the loop, if that is soon done; say whether it was.
+        """Write and sync pending records on the event loop if that is fast; return whether it was.
 
-        While the disk is quick, going to the thread and back takes longer than its sync, and the
-        clients whose writes these are have nothing else for us to do.
+        On a fast disk the round trip to the thread takes longer than the sync, and the clients
+        waiting for these writes send no other work meanwhile.
         """
         is_due = self._unwritten and not self.is_busy
         if not is_due or self._unwritten_bytes > HERE_BYTES or not self._thread.is_quick:
@@ -127,17 +130,17 @@ class Journal:
 
     @property
     def first_index(self) -> int:
-        """The mark: of entries up to here only index and term are known."""
+        """The index of the sentinel; earlier entries are only in the snapshot."""
         return self._entries[0][1]
 
     @property
     def last_index(self) -> int:
-        """The newest entry."""
+        """The index of the newest entry."""
         return self._entries[-1][1]
 
     @property
     def unwritten_bytes(self) -> int:
-        """The size of the entries that wait for the disk."""
+        """The size of the entries not yet written to the WAL."""
         return self._unwritten_bytes
 
     def term_at(self, index: int) -> int | None:
@@ -146,19 +149,19 @@ class Journal:
         return self._entries[at][2] if 0 <= at < len(self._entries) else None
 
     def span(self, first: int, last: int) -> list[Entry]:
-        """Return the entries from one index to another; the first may be the mark."""
+        """Return the entries from `first` to `last` inclusive; `first` may be the sentinel."""
         start = self._entries[0][1]
         assert start <= first <= last, (start, first, last)
         return self._entries[first - start : last - start + 1]
 
     def entries(self, start: int, count: int) -> list[Entry]:
-        """Return up to `count` entries from an index on; not the mark."""
+        """Return up to `count` entries from `start`, which must be after the sentinel."""
         at = start - self.first_index
         assert at > 0, (start, self.first_index)
         return self._entries[at : at + count]
 
     def first_of_term(self, index: int) -> int:
-        """Return the first entry that has the term of this one."""
+        """Return the index of the first entry with the same term as the entry at `index`."""
         term = self.term_at(index)
         assert term is not None
         return self._entries[bisect_left(self._entries, term, key=lambda entry: entry[2])][1]
@@ -173,7 +176,7 @@ class Journal:
         self._record(Record(Kind.ENTRY, index, term, command))
 
     def truncate(self, index: int) -> None:
-        """Drop entries from an index on: a leader has others there."""
+        """Drop the entries from an index on, because they conflict with the leader's."""
         at = index - self.first_index
         assert at > 0, (index, self.first_index)
         for command, _, _ in self._entries[at:]:
@@ -184,7 +187,7 @@ class Journal:
         self._record(Record(Kind.TRUNCATE, index, 0))
 
     def reset(self, index: int, term: int) -> None:
-        """Begin anew after a snapshot that came from a leader; durable on return."""
+        """Reset the log to the position of a leader's snapshot; durable on return."""
         self._entries = [(b"", index, term)]
         self.bytes = 0
         self._truncations += 1
@@ -192,7 +195,7 @@ class Journal:
         self._sync_now()
 
     async def forget(self, index: int, keep_entries: int, keep_bytes: int) -> None:
-        """Let go of entries up to an index, except the last few: a durable snapshot has them."""
+        """Drop the entries up to an index that a durable snapshot covers, except the last few."""
         at = index - self.first_index
         kept_bytes = 0
         for back in range(at, max(0, at - keep_entries), -1):
@@ -207,7 +210,7 @@ class Journal:
         await self._thread.run(self._wal.delete_before, self.first_index)
 
     def begin_at(self, index: int, term: int) -> None:
-        """At start: agree with the newest snapshot, which is always right."""
+        """At startup, align the log with the newest snapshot, which takes precedence."""
         if self.first_index > index:
             raise CorruptLog(
                 f"the log begins after entry {self.first_index}, but the newest snapshot ends at"
@@ -216,32 +219,33 @@ class Journal:
         if self.term_at(index) != term:
             self.reset(index, term)
 
-    # Term, vote and commit index, as pysyncobj asks for them.
+    # Term, vote and commit index, with the method names that pysyncobj calls.
 
     def getCurrentTerm(self) -> int:
         """Return the newest term this member knows of."""
         return self._term
 
     def getVotedForNodeId(self) -> str | None:
-        """Return who has our vote in this term."""
+        """Return the member that received this member's vote in the current term."""
         return self._vote or None
 
     def setCurrentTerm(self, term: int, vote: str | None) -> None:
-        """Note a term and a vote; durable on return, for what follows depends on it."""
+        """Persist a term and a vote; durable on return, as later messages depend on them."""
         self._term, self._vote = term, vote or ""
         self._record(Record(Kind.VOTE, 0, term, self._vote.encode()))
         self._sync_now()
 
     def note_committed(self, index: int) -> None:
-        """Note that everything up to an index is committed; durable on return.
+        """Persist the commit index; durable on return.
 
-        For changes of the members: who could say so may be gone after one.
+        Used for membership changes, after which no remaining member may know that they are
+        committed.
         """
         self.committed_index = index
         self._record(Record(Kind.COMMIT, index, 0))
         self._sync_now()
 
-    # To the disk.
+    # Writing to the WAL.
 
     def _record(self, record: Record) -> None:
         self._unwritten.append(record)
@@ -264,12 +268,12 @@ class Journal:
         self._thread.wait(self._write, batch)
         if truncations == self._truncations:
             self.synced_index = last
-        self._wake.set()  # `on_synced` follows from `run`: our caller is in the middle of a step
+        self._wake.set()  # `run` calls `on_synced` later: the caller is in the middle of a step
 
     def _write(self, batch: list[Record]) -> None:
-        """In the thread. An error ends the process: nobody knows what the disk holds then."""
+        """Write and sync a batch. An error is fatal, since the disk's contents are then unknown."""
         if not batch:
-            return  # a vote took it along
+            return  # already written together with a vote
         for record in batch:
             if record.kind is Kind.VOTE:
                 self._vote_written = record

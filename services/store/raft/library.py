@@ -2,7 +2,7 @@
 
 pysyncobj's tick and message handler run elections, grant votes, build and match AppendEntries,
 advance the commit index and depose a leader without a quorum. This module connects them to our
-journal, messages and clock. `engine` decides what they are shown. docs/store.md lists every guard.
+journal, messages and clock. `engine` filters their input. docs/store.md lists every guard.
 """
 
 import math
@@ -72,7 +72,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
     # The subclass supplies these.
     _may_campaign: Callable[[], bool]  # the election timeout has passed: start an election?
     _heartbeat: Callable[[], None]  # calls `_send_entries` for every follower
-    _on_outgoing: Callable[[str, Message], None]  # sends a message of pysyncobj, or holds it
+    _on_outgoing: Callable[[str, Message], None]  # sends or defers a pysyncobj message
 
     def __init__(
         self,
@@ -96,7 +96,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
             raftMaxTimeout=ELECTION_S[1],
             leaderFallbackTimeout=ELECTION_MIN_S,
             appendEntriesBatchSizeBytes=sys.maxsize,  # a larger entry would be pickled
-            logCompactionMinEntries=sys.maxsize,  # snapshots are ours
+            logCompactionMinEntries=sys.maxsize,  # the store takes its own snapshots
             logCompactionMinTime=math.inf,
             onStateChanged=self._on_state,
         )
@@ -133,17 +133,17 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
 
     @property
     def leader(self) -> str | None:
-        """The leader, as far as we know."""
+        """The current leader, if known."""
         return None if self.__raftLeader is None else str(self.__raftLeader.id)
 
     @property
     def may_read(self) -> bool:
-        """We lead, and know everything that earlier leaders committed."""
+        """Whether this member is the leader and has committed an entry of its own term."""
         return self.is_leader and self.commit_index >= self.__noopIDx
 
     @property
     def has_applied_own(self) -> bool:
-        """We lead, and have applied an entry of our own term."""
+        """Whether this member is the leader and has applied an entry of its own term."""
         return self.is_leader and self.applied_index >= self.__noopIDx
 
     def _progress(self, peer: str) -> tuple[int, int]:
@@ -156,7 +156,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         self.__raftMatchIndex[node], self.__raftNextIndex[node] = match_index, next_index
 
     def reaches(self, peer: str) -> bool:
-        """Return whether a follower has answered recently."""
+        """Return whether a follower has responded recently."""
         answered_s: float = self.__lastResponseTime.get(_node(peer), -math.inf)
         return answered_s > self._now_s() - ELECTION_MAX_S
 
@@ -209,7 +209,10 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         syncobj.monotonicTime, syncobj.random = self._now_s, self._rng
 
     def _show_durable(self) -> None:
-        """Show a leader what it has synced or need not sync: it always counts its own copy."""
+        """Expose only entries that the leader has synced or that a quorum of followers has.
+
+        pysyncobj always counts the leader's own copy.
+        """
         matches = sorted([self.__raftMatchIndex[node] for node in self.__otherNodes])
         without_us = matches[-self._quorum] if len(matches) >= self._quorum else 0
         first = self.__raftCommitIndex
@@ -227,12 +230,12 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         """Send one follower the entries after `previous`, up to `last`."""
         self._show(previous, last)
         self.__connectedNodes = {_node(peer)}
-        heartbeat_s = self.__newAppendEntriesTime  # the other followers still need theirs
+        heartbeat_s = self.__newAppendEntriesTime  # keep the other followers' heartbeat timer
         super().__sendAppendEntries()
         self.__newAppendEntriesTime = heartbeat_s
 
     def _send_timeout_now(self, peer: str) -> None:
-        """Tell a follower to start an election, if it has the whole log."""
+        """Send TimeoutNow to a follower, if it has the whole log."""
         self._show(self._journal.last_index, self._journal.last_index)
         self.transferLeadership(_node(peer))
 
@@ -249,7 +252,8 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
                     "entries": message.entries,
                     "commit_index": message.commit_index,
                 }
-                # It deletes and commits whatever it sees after prevLogIdx: show only a conflict.
+                # pysyncobj deletes and commits all it sees after prevLogIdx: expose only a
+                # conflict.
                 first = min(message.previous_index, last)
                 last = min(first + bool(message.entries), last)
             case Ack():
