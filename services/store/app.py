@@ -17,7 +17,7 @@ from .candidates import Candidates
 from .config import Config
 from .core.state import Applied
 from .directory import locked_directory
-from .disk import HastyDisk, SystemDisk
+from .disk import NoFsyncDisk, SystemDisk
 from .metrics import StoreMetrics
 from .raft.node import Node
 from .replica import open_replica
@@ -39,7 +39,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     rng = random.SystemRandom()
     reserve = Reserve(directory)
     resources.callback(reserve.close)
-    disk = HastyDisk(reserve) if config.unsafe_no_fsync else SystemDisk(reserve)
+    disk = NoFsyncDisk(reserve) if config.unsafe_no_fsync else SystemDisk(reserve)
     replica = await open_replica(config, directory, disk, tls, SystemClock(), rng, space=reserve)
     store, hub = replica.store, replica.hub
     rpc = RpcServer(config.listen, tls, send_max=RESPONSE_BYTES_MAX)

@@ -43,7 +43,7 @@ class Origin:
     known_members: tuple[Member, ...] = ()
     """For a joining member: the member list that it received from the cluster."""
 
-    may_have_forgotten: bool = False
+    may_have_lost_data: bool = False
     """The data directory may have been wiped: it is new, and no peer confirmed a first start."""
 
 
@@ -100,7 +100,7 @@ async def _bootstrap(config: Config, files: SnapshotFiles, tls: TlsFiles | None)
     local_member = next(member for member in members if member.name == config.name)
     is_new = await _is_confirmed_new(config, cluster, local_member, tls)
     await files.write(State(members=Members(members)), FIRST_INDEX, 0)
-    return Origin(_owner(cluster, local_member, config), may_have_forgotten=not is_new)
+    return Origin(_owner(cluster, local_member, config), may_have_lost_data=not is_new)
 
 
 async def _is_confirmed_new(

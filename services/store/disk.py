@@ -22,12 +22,12 @@ from .space import Space
 
 T = TypeVar("T")
 
-FULL = (errno.ENOSPC, errno.EDQUOT)
+DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 
-QUICK_S = 0.001
+FAST_SYNC_S = 0.001
 """Faster syncs run on the event loop: the thread handoff would add a third or more."""
 
-FORGET = 0.5
+LATENCY_DECAY = 0.5
 """Factor by which the latency estimate decays with each sync."""
 
 
@@ -47,7 +47,7 @@ class DiskFailed(Fatal):
     @property
     def is_full(self) -> bool:
         """Whether the cause is a lack of space."""
-        return isinstance(self.__cause__, OSError) and self.__cause__.errno in FULL
+        return isinstance(self.__cause__, OSError) and self.__cause__.errno in DISK_FULL_ERRNOS
 
 
 @contextmanager
@@ -90,11 +90,11 @@ class Thread(Protocol):
         ...
 
     @property
-    def is_quick(self) -> bool:
+    def is_fast(self) -> bool:
         """Whether recent jobs took less time than a round trip to the thread."""
         ...
 
-    def here(self, work: Callable[..., T], *args: object) -> T:
+    def run_inline(self, work: Callable[..., T], *args: object) -> T:
         """Run a job on the event loop; the thread must be idle."""
         ...
 
@@ -155,14 +155,16 @@ class SystemFile:
     def __init__(self, path: Path, flags: int, space: Space | None = None) -> None:
         """With `space`, the file may use the reserve when the disk is full."""
         self._space = space or Space()
-        self._fd = self._insist(os.open, path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | flags, 0o600)
+        self._fd = self._retry_if_full(
+            os.open, path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | flags, 0o600
+        )
 
-    def _insist(self, call: Callable[..., int], *args: object) -> int:
+    def _retry_if_full(self, call: Callable[..., int], *args: object) -> int:
         while True:
             try:
                 return call(*args)
             except OSError as error:
-                if error.errno not in FULL or not self._space.release():
+                if error.errno not in DISK_FULL_ERRNOS or not self._space.release():
                     raise
 
     def cut(self, size: int) -> None:
@@ -172,17 +174,17 @@ class SystemFile:
         os.lseek(self._fd, size, os.SEEK_SET)
 
     def write(self, data: bytes) -> None:
-        written = self._insist(os.write, self._fd, data)
+        written = self._retry_if_full(os.write, self._fd, data)
         if written < len(data):  # a signal, or the disk is nearly full
             view = memoryview(data)[written:]
             while view:
-                view = view[self._insist(os.write, self._fd, view) :]
+                view = view[self._retry_if_full(os.write, self._fd, view) :]
 
     def reserve(self, size: int) -> None:
         try:
             os.pwrite(self._fd, bytes(size), os.lseek(self._fd, 0, os.SEEK_CUR))
         except OSError as error:
-            if error.errno not in FULL:
+            if error.errno not in DISK_FULL_ERRNOS:
                 raise
 
     def sync(self) -> None:
@@ -199,7 +201,7 @@ class SystemThread:
 
     def __init__(self, name: str) -> None:
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
-        self._typical_s = QUICK_S
+        self._latency_s = FAST_SYNC_S
         self._thread = OsThread(target=self._work, name=name, daemon=True)
         self._thread.start()
 
@@ -223,10 +225,10 @@ class SystemThread:
         return cast("T", result)
 
     @property
-    def is_quick(self) -> bool:
-        return self._typical_s < QUICK_S
+    def is_fast(self) -> bool:
+        return self._latency_s < FAST_SYNC_S
 
-    def here(self, work: Callable[..., T], *args: object) -> T:
+    def run_inline(self, work: Callable[..., T], *args: object) -> T:
         result, error = self._timed(work, args)
         if error is not None:
             raise error
@@ -235,11 +237,11 @@ class SystemThread:
     def _timed(
         self, work: Callable[..., T], args: tuple[object, ...]
     ) -> tuple[T | None, BaseException | None]:
-        began_s = time.perf_counter()
+        started_s = time.perf_counter()
         outcome = _outcome(work, args)
-        took_s = time.perf_counter() - began_s
+        elapsed_s = time.perf_counter() - started_s
         # One slow sync raises the estimate at once; it decays over the following fast ones.
-        self._typical_s = max(took_s, self._typical_s * FORGET)
+        self._latency_s = max(elapsed_s, self._latency_s * LATENCY_DECAY)
         return outcome
 
     def close(self) -> None:
@@ -322,21 +324,21 @@ class SystemDisk:
         return SystemThread(name)
 
 
-class HastyFile(SystemFile):
+class NoFsyncFile(SystemFile):
     """A file whose `sync` is a no-op; the kernel decides when to write it back."""
 
     def sync(self) -> None:
         """Skip the fsync."""
 
 
-class HastyDisk(SystemDisk):
+class NoFsyncDisk(SystemDisk):
     """The disk for --unsafe-no-fsync: a host crash loses the most recent writes."""
 
-    def create(self, path: Path) -> HastyFile:
-        return HastyFile(path, os.O_TRUNC)
+    def create(self, path: Path) -> NoFsyncFile:
+        return NoFsyncFile(path, os.O_TRUNC)
 
-    def extend(self, path: Path, size: int) -> HastyFile:
-        file = HastyFile(path, 0, self._space)
+    def extend(self, path: Path, size: int) -> NoFsyncFile:
+        file = NoFsyncFile(path, 0, self._space)
         file.cut(size)
         return file
 

@@ -20,7 +20,7 @@ class LeaderTasks:
     def __init__(self, store: Store, compaction: Compaction) -> None:
         self._store = store
         self._compaction = compaction
-        self._restarted_in = 0
+        self._lease_restart_term = 0
 
     async def run(self) -> None:
         """Run the tasks every ROUND_S, until cancelled."""
@@ -37,9 +37,9 @@ class LeaderTasks:
     async def _round(self) -> None:
         node, state = self._store.node, self._store.machine.state
         term = node.engine.term
-        if self._restarted_in != term:
+        if self._lease_restart_term != term:
             await self._store.write(LeaseRestart(), only_here=True)
-            self._restarted_in = term
+            self._lease_restart_term = term
             return
         ids = state.leases.due(node.now_ms(), EXPIRE_MAX)
         if ids:

@@ -19,7 +19,7 @@ class Machine:
         self.state = state
         self.on_writes: Callable[[list[KeyValue]], None] = lambda records: None
         self.on_replaced: Callable[[int], None] = lambda revision: None
-        self._settled = state.mvcc.revision
+        self._notified = state.mvcc.revision
         self._compacted = asyncio.Event()
         self._compacted.set()
         self._swept = asyncio.Event()
@@ -35,9 +35,9 @@ class Machine:
     def settle(self) -> None:
         """Notify watchers of the writes since the last call."""
         mvcc = self.state.mvcc
-        if mvcc.revision > self._settled:
-            records = list(mvcc.since(self._settled + 1))
-            self._settled = mvcc.revision
+        if mvcc.revision > self._notified:
+            records = list(mvcc.since(self._notified + 1))
+            self._notified = mvcc.revision
             self.on_writes(records)
         if mvcc.has_garbage:
             self._compacted.set()
@@ -45,15 +45,15 @@ class Machine:
     def replace(self, state: State) -> None:
         """Replace the state with one restored from a snapshot."""
         self.state = state
-        before, self._settled = self._settled, state.mvcc.revision
+        before, self._notified = self._notified, state.mvcc.revision
         self.on_replaced(before)
 
     @property
     def settled_revision(self) -> int:
         """The revision up to which watchers have been notified."""
-        return self._settled
+        return self._notified
 
-    async def swept(self) -> None:
+    async def wait_swept(self) -> None:
         """Wait until all compacted history has been freed."""
         while self.state.mvcc.is_compacting:
             self._swept.clear()

@@ -68,7 +68,7 @@ class StoreMetrics:
             "etcd_debugging_server_alarms",
             "Alarms that are raised.",
             ("server_id", "alarm_type"),
-            [(_alarm(raised), 1) for raised in store.machine.state.alarms.all()],
+            [(_alarm(active), 1) for active in store.machine.state.alarms.all()],
         )
 
     def _member(self) -> str:
@@ -135,18 +135,18 @@ class StoreMetrics:
         for name, value in totals.items():
             for prefix in ("etcd_mvcc", "etcd_debugging_mvcc"):
                 yield counter(f"{prefix}_{name}_total", f"{name} operations seen here.", value)
-        figures = {
+        gauges = {
             "keys_total": (mvcc.count(b"\0", b"\0"), "Keys."),
             "current_revision": (mvcc.revision, "Revision of the store."),
             "compact_revision": (mvcc.compact_revision, "Revision of the last compaction."),
         }
-        for name, (number, help) in figures.items():
+        for name, (number, help) in gauges.items():
             yield gauge(f"etcd_debugging_mvcc_{name}", help, number)
         yield gauge("etcd_debugging_lease_granted", "Active leases.", len(state.leases.all()))
 
     def _watches(self) -> "Iterator[Metric]":
         hub = self._hub
-        figures = {
+        gauges = {
             "watch_stream_total": (hub.streams, "Watch streams."),
             "watcher_total": (hub.watchers, "Watchers."),
             "slow_watcher_total": (
@@ -154,10 +154,10 @@ class StoreMetrics:
                 "Unsynced watchers, which are still reading history.",
             ),
         }
-        for name, (number, help) in figures.items():
+        for name, (number, help) in gauges.items():
             yield gauge(f"etcd_debugging_mvcc_{name}", help, number)
         yield counter("etcd_debugging_mvcc_events_total", "Events sent to watchers.", hub.events)
 
 
-def _alarm(raised: RaisedAlarm) -> tuple[str, str]:
-    return f"{raised.member:x}", raised.alarm.name
+def _alarm(active: RaisedAlarm) -> tuple[str, str]:
+    return f"{active.member:x}", active.alarm.name

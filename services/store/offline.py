@@ -12,7 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 from .core.command import UnknownFormat, decode
 from .core.state import State
 from .directory import WrongDirectory, read_owner
-from .disk import HastyDisk
+from .disk import NoFsyncDisk
 from .raft import membership
 from .raft.journal import FIRST_INDEX, Journal
 from .raft.membership import Batch
@@ -41,7 +41,7 @@ def replay(directory: Path, name: str) -> Replayed:
     Opening a log repairs it, so a copy is opened. The log is copied first: a snapshot that is
     taken meanwhile then covers more, never less.
     """
-    disk = HastyDisk()
+    disk = NoFsyncDisk()
     if read_owner(disk, directory, name) is None:
         raise WrongDirectory(f"{directory} has no store data")
     with TemporaryDirectory(".partial", f"{directory.name}.", directory.parent) as scratch:
@@ -57,7 +57,7 @@ def replay(directory: Path, name: str) -> Replayed:
             head, state = found
             first_index = min(head.index, FIRST_INDEX)
             with closing(Journal(disk, copy / WAL, first_index=first_index)) as journal:
-                journal.begin_at(head.index, head.term)
+                journal.align_with_snapshot(head.index, head.term)
                 entries = journal.entries(head.index + 1, journal.last_index - head.index)
             for command, _, _ in entries:
                 _apply(state, command)

@@ -76,7 +76,7 @@ class Replica:
         head, state = files.load() or (Head(0, 0, 0, 0, ()), State())
         first_index = min(head.index, FIRST_INDEX)
         self.journal = Journal(files.disk, directory / "wal", limits, first_index=first_index)
-        self.journal.begin_at(head.index, head.term)
+        self.journal.align_with_snapshot(head.index, head.term)
         self.machine = Machine(state)
         self.peers = peers
         peers.configured = config.members()
@@ -85,7 +85,7 @@ class Replica:
         self.node = Node(
             owner.id, peers, (), self.journal, self.machine, clock, rng=rng, applied=head.index
         )
-        self.node.engine.may_have_forgotten = origin.may_have_forgotten
+        self.node.engine.may_have_lost_data = origin.may_have_lost_data
         if origin.known_members:
             self.node.engine.configure((), ())  # until we have learned who counts, we do not
         self.node.membership.on_members = self._on_members

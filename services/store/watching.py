@@ -131,7 +131,7 @@ class Stream:
 
     def push(self, watcher: Watcher, records: list[KeyValue], shared: "Shared") -> None:
         """Send or queue new writes for a watcher."""
-        is_usual = watcher.takes_all and watcher.next_revision <= records[0].mod_revision
+        is_usual = watcher.is_unfiltered and watcher.next_revision <= records[0].mod_revision
         if watcher.may_fragment and shared.size > FRAGMENT_BYTES:
             is_usual = False
         if is_usual and not self._outbox:

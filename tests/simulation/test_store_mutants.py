@@ -146,7 +146,7 @@ def loses_an_event_when_it_catches_up(patch: Patch) -> None:
 
 def lets_leases_end_by_another_clock(patch: Patch) -> None:
     async def round_(self: Any) -> None:
-        self._restarted_in = self._store.node.engine.term
+        self._lease_restart_term = self._store.node.engine.term
         await original(self)
 
     original = leader_tasks.LeaderTasks._round

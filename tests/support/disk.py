@@ -302,10 +302,10 @@ class SimThread:
             job.do()
         return work(*args)
 
-    is_quick = False
+    is_fast = False
     """Nothing is done on the loop: what runs beside it is where faults hit."""
 
-    def here(self, work: Callable[..., T], *args: object) -> T:
+    def run_inline(self, work: Callable[..., T], *args: object) -> T:
         """Do it now, on the loop."""
         return work(*args)
 

@@ -71,7 +71,7 @@ class PutResult:
     previous: KeyValue | None
 
 
-_DONE = PutResult(None)
+_EMPTY_PUT_RESULT = PutResult(None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +135,7 @@ class State:
         self.auth = auth or Auth()
         self.members = members or Members()
         self.ranges = self.txns = 0  # since this instance was created
-        self._rearrange()
+        self._rebuild_handlers()
 
     def apply(self, command: Command, now_ms: int) -> Applied:
         """Apply a command; `now_ms` is the leader's clock."""
@@ -153,16 +153,16 @@ class State:
         self.ranges += 1
         mvcc = self.mvcc
         mvcc.check(request.revision)
-        living = mvcc.live_records(request.key, request.end, request.revision)
+        live = mvcc.live_records(request.key, request.end, request.revision)
         count = mvcc.count(request.key, request.end, request.revision)
         if request.count_only or not count:
             return RangeResult([], count, more=False)
         limit = request.limit if request.limit > 0 else count
         if _is_in_order(request):
-            found = list(islice(living, limit))
+            found = list(islice(live, limit))
             more = limit < count
         else:
-            found = _filtered(list(living), request)
+            found = _filtered(list(live), request)
             _sort(found, request)
             more = limit < len(found)
             del found[limit:]
@@ -188,7 +188,7 @@ class State:
         """Evaluate all comparisons, nested ones too, then validate, then execute, as etcd does."""
         self.txns += 1
         path = self._path(request)
-        operations = list(_chosen(request, iter(path)))
+        operations = list(_taken_operations(request, iter(path)))
         for operation in operations:
             self._check(operation)
         if self._writes(operations):
@@ -200,7 +200,7 @@ class State:
 
     def _alarm(self, request: Alarm, now_ms: int) -> AlarmResult:
         result = AlarmResult(self.alarms.change(request))
-        self._rearrange()
+        self._rebuild_handlers()
         return result
 
     def _authenticate(self, request: Authenticate, now_ms: int) -> None:
@@ -208,7 +208,7 @@ class State:
 
     def _change_auth(self, request: AuthCommand, now_ms: int) -> None:
         self.auth.change(request)
-        self._rearrange()
+        self._rebuild_handlers()
 
     def _as(self, request: As, now_ms: int) -> Result:
         """Check the caller's permissions at apply time, not at request time."""
@@ -217,11 +217,11 @@ class State:
             Caller(self.auth, self.leases, request.user, request.auth_revision).check(command)
         return self._permitted[type(command)](self, command, now_ms)
 
-    def _rearrange(self) -> None:
+    def _rebuild_handlers(self) -> None:
         """Rebuild the handler table for the current alarms and auth setting."""
         self._permitted = self._handlers = _handlers(self.alarms.severity)
         if self.auth.is_enabled:
-            self._handlers = {kind: _of_nobody(kind) for kind in self._permitted}
+            self._handlers = {kind: _anonymous(kind) for kind in self._permitted}
 
     def _lease_grant(self, request: LeaseGrant, now_ms: int) -> LeaseResult:
         return _lease_result(self.leases.grant(request.id, request.ttl_s, now_ms), now_ms)
@@ -237,14 +237,14 @@ class State:
         return _lease_result(lease, now_ms, with_keys=request.keys)
 
     def _lease_revoke(self, request: LeaseRevoke, now_ms: int) -> None:
-        self._end(request.id)
+        self._revoke(request.id)
 
     def _lease_expire(self, request: LeaseExpire, now_ms: int) -> None:
         for id in request.ids:  # a lease may have been renewed or revoked since the proposal
             if id in self.leases and self.leases.get(id).deadline_ms <= now_ms:
-                self._end(id)
+                self._revoke(id)
 
-    def _end(self, id: int) -> None:
+    def _revoke(self, id: int) -> None:
         keys = self.leases.remove(id)
         if keys:
             self.mvcc.begin()
@@ -277,7 +277,7 @@ class State:
         self.mvcc.put(request.key, value, lease)
         if lease or (previous is not None and previous.lease):
             self.leases.attach(request.key, lease)
-        return PutResult(previous) if request.prev_kv else _DONE
+        return PutResult(previous) if request.prev_kv else _EMPTY_PUT_RESULT
 
     def _do_delete(self, request: DeleteRange, records: list[KeyValue]) -> DeleteResult:
         for record in records:
@@ -354,11 +354,11 @@ class State:
         return False
 
 
-def _chosen(request: Txn, path: Iterator[bool]) -> Iterator[Operation]:
+def _taken_operations(request: Txn, path: Iterator[bool]) -> Iterator[Operation]:
     """Yield the operations on the taken branches of a nested transaction."""
     for operation in request.success if next(path) else request.failure:
         if isinstance(operation, Txn):
-            yield from _chosen(operation, path)
+            yield from _taken_operations(operation, path)
         else:
             yield operation
 
@@ -374,17 +374,17 @@ def _is_in_order(request: Range) -> bool:
 
 
 def _filtered(found: list[KeyValue], request: Range) -> list[KeyValue]:
-    least, most = request.min_mod_revision, request.max_mod_revision
-    oldest, newest = request.min_create_revision, request.max_create_revision
-    if not (least or most or oldest or newest):
+    min_mod, max_mod = request.min_mod_revision, request.max_mod_revision
+    min_create, max_create = request.min_create_revision, request.max_create_revision
+    if not (min_mod or max_mod or min_create or max_create):
         return found
     return [
         record
         for record in found
-        if record.mod_revision >= least
-        and (not most or record.mod_revision <= most)
-        and record.create_revision >= oldest
-        and (not newest or record.create_revision <= newest)
+        if record.mod_revision >= min_mod
+        and (not max_mod or record.mod_revision <= max_mod)
+        and record.create_revision >= min_create
+        and (not max_create or record.create_revision <= max_create)
     ]
 
 
@@ -468,7 +468,7 @@ def _handlers(severity: Severity) -> dict[type, Handler]:
     return guarded | {As: State._as}  # the wrapped command is guarded when dispatched
 
 
-def _of_nobody(kind: type) -> Handler:
+def _anonymous(kind: type) -> Handler:
     """Return a handler that runs a command as the anonymous user."""
     if kind is As:
         return State._as
@@ -481,9 +481,9 @@ def _of_nobody(kind: type) -> Handler:
 
 def _guarded(handler: Handler, severity: Severity) -> Handler:
     def guarded(state: State, command: Any, now_ms: int) -> Result:
-        why = refusal(severity, command)
-        if why is not None:
-            raise why
+        error = refusal(severity, command)
+        if error is not None:
+            raise error
         return handler(state, command, now_ms)
 
     return guarded

@@ -38,17 +38,17 @@ class Watcher:
     wants_progress: bool = False
     may_fragment: bool = False
 
-    takes_all: bool = field(init=False)
+    is_unfiltered: bool = field(init=False)
     """No filters and no prev_kv, so it can share encoded events with its range's other watchers."""
 
     def __post_init__(self) -> None:
         """Precompute `is_unfiltered`, which is read for every write."""
-        self.takes_all = self.want_puts and self.want_deletes and not self.with_previous
+        self.is_unfiltered = self.want_puts and self.want_deletes and not self.with_previous
 
     def wants(self, record: KeyValue) -> bool:
         """Return whether a write in the watcher's range should be delivered to it."""
-        wanted = self.want_puts if record.version else self.want_deletes
-        return wanted and record.mod_revision >= self.next_revision
+        is_enabled = self.want_puts if record.version else self.want_deletes
+        return is_enabled and record.mod_revision >= self.next_revision
 
 
 @dataclass(slots=True, eq=False)
@@ -70,7 +70,7 @@ class Watchers:
     def __init__(self) -> None:
         self._keys: dict[bytes, Group] = {}
         self._ranges: dict[tuple[bytes, bytes], Group] = {}
-        self._borders: SortedList = SortedList()
+        self._boundaries: SortedList = SortedList()
         self._segments: dict[int, tuple[Group, ...]] = {}
 
     def join(self, watcher: Watcher) -> None:
@@ -79,12 +79,12 @@ class Watchers:
             group = self._keys.setdefault(watcher.key, Group(watcher.key, b""))
         else:
             range = (watcher.key, watcher.end)
-            known = self._ranges.get(range)
-            if known is None:
-                known = self._ranges[range] = Group(*range)
-                self._borders.update(_borders(*range))
+            existing = self._ranges.get(range)
+            if existing is None:
+                existing = self._ranges[range] = Group(*range)
+                self._boundaries.update(_boundaries(*range))
                 self._segments.clear()
-            group = known
+            group = existing
         group.watchers[watcher] = None
 
     def leave(self, watcher: Watcher) -> None:
@@ -100,15 +100,15 @@ class Watchers:
             del self._keys[watcher.key]
             return
         del self._ranges[range]
-        for border in _borders(*range):
-            self._borders.remove(border)
+        for boundary in _boundaries(*range):
+            self._boundaries.remove(boundary)
         self._segments.clear()
 
     def drain(self) -> list[Watcher]:
         """Remove and return all watchers, which must then be treated as unsynced."""
         groups = (*self._keys.values(), *self._ranges.values())
         self._keys, self._ranges, self._segments = {}, {}, {}
-        self._borders.clear()
+        self._boundaries.clear()
         return [watcher for group in groups for watcher in group.watchers]
 
     def match(self, records: Iterable[KeyValue]) -> list[tuple[Group, list[KeyValue]]]:
@@ -118,7 +118,7 @@ class Watchers:
         found: dict[Group, list[KeyValue]] = {}
         for record in records:
             key = record.key
-            segment = self._borders.bisect_right(key)
+            segment = self._boundaries.bisect_right(key)
             groups = self._segments.get(segment)
             if groups is None:
                 groups = self._segments[segment] = tuple(
@@ -130,7 +130,7 @@ class Watchers:
         return list(found.items())
 
 
-def _borders(start: bytes, end: bytes) -> tuple[bytes, ...]:
+def _boundaries(start: bytes, end: bytes) -> tuple[bytes, ...]:
     return (start,) if end == ALL_FROM else (start, end)
 
 

@@ -39,7 +39,7 @@ class Engine(Library):
         rng: random.Random,
     ) -> None:
         self.transferee: str | None = None
-        self.may_have_forgotten = False
+        self.may_have_lost_data = False
         self.is_voter = self.is_alone = False
         self._send = send
         self._voters: tuple[str, ...] = ()
@@ -49,14 +49,14 @@ class Engine(Library):
         self._has_yielded = False  # to another member's PreVote, until our next one
         # the reason for the election being started: "PreVote" or "transfer"
         self._campaign: str | None = None
-        self._leader_heard_s = -math.inf
+        self._leader_contact_s = -math.inf
         self._leader_round = self._echoed_round = (0, 0)  # a term, and a ReadIndex round in it
         self._held: tuple[str, Ack] | None = None  # an acknowledgement waiting for fsync
         self._last_ack: Ack | None = None
         self._pipelined: set[str] = set()  # the other followers are probed, one message at a time
-        self._told_commit: dict[str, int] = {}
+        self._sent_commit: dict[str, int] = {}
         self._round = self._confirmed_round = 0  # the leader's ReadIndex rounds; monotonic
-        self._round_of: dict[str, int] = {}
+        self._round_by_peer: dict[str, int] = {}
         self._transfer_until_s = 0.0
         super().__init__(name, journal, host, applied, now_s, rng)
         self.configure((name, *peers), ())
@@ -64,7 +64,7 @@ class Engine(Library):
     def configure(self, voters: Iterable[str], learners: Iterable[str]) -> None:
         """Set the voters and the learners; this member may be in either set, or neither."""
         before, self._voters, learners = self._voters, tuple(voters), tuple(learners)
-        self._peers = tuple(it for it in (*self._voters, *learners) if it != self.name)
+        self._peers = tuple(member for member in (*self._voters, *learners) if member != self.name)
         self.is_voter, self.is_alone = self.name in self._voters, self._voters == (self.name,)
         self._pipelined.intersection_update(self._peers)
         self._set_members(self._voters, learners)
@@ -131,7 +131,9 @@ class Engine(Library):
         """Handle an advance of the log's durable index."""
         if not self.is_leader:
             self._release_ack()
-        elif self.is_alone or any(self._progress(it)[0] > self.commit_index for it in self._peers):
+        elif self.is_alone or any(
+            self._progress(member)[0] > self.commit_index for member in self._peers
+        ):
             self._tick()
 
     def _tick(self) -> None:
@@ -154,7 +156,7 @@ class Engine(Library):
     def _on_outgoing(self, peer: str, message: Message) -> None:
         match message:
             case Append():
-                self._told_commit[peer] = message.commit_index
+                self._sent_commit[peer] = message.commit_index
                 message = replace(message, read_round=self._round)
             case Ack() if message.is_success:
                 self._held = peer, message
@@ -190,13 +192,13 @@ class Engine(Library):
         self._campaign = None
 
     def _on_request_vote(self, peer: str, request: RequestVote) -> None:
-        has_leader = self.is_leader or self._leader_heard_s > self._now_s() - ELECTION_MIN_S
+        has_leader = self.is_leader or self._leader_contact_s > self._now_s() - ELECTION_MIN_S
         if has_leader and not request.is_told:
             return
         _, index, term = self._journal[-1]
         if request.term < self.term + request.is_trial:
             self._reject_stale(peer)
-        elif self.may_have_forgotten and index == FIRST_INDEX and request.last_term > 0:
+        elif self.may_have_lost_data and index == FIRST_INDEX and request.last_term > 0:
             return  # our log may have been wiped: do not vote until a leader has refilled it
         elif not request.is_trial:
             self._receive(peer, request)
@@ -206,9 +208,11 @@ class Engine(Library):
             self._send(peer, Vote(request.term, is_trial=True))
 
     def _on_vote(self, peer: str, vote: Vote) -> None:
-        is_polling = self.is_voter and self.leader is None and not self.is_candidate
-        is_wanted = is_polling and not self._has_yielded if vote.is_trial else self.is_candidate
-        if not is_wanted or vote.term != self.term + vote.is_trial:
+        is_in_pre_vote = self.is_voter and self.leader is None and not self.is_candidate
+        is_expected = (
+            is_in_pre_vote and not self._has_yielded if vote.is_trial else self.is_candidate
+        )
+        if not is_expected or vote.term != self.term + vote.is_trial:
             return
         if peer in self._votes or peer not in self._voters:
             return
@@ -224,10 +228,14 @@ class Engine(Library):
         if append.term < self.term:
             self._reject_stale(peer)
             return
-        is_notice = not append.entries and self.commit_index < append.commit_index
+        is_commit_update = not append.entries and self.commit_index < append.commit_index
         repeated = Ack(append.term, append.previous_index + 1, True, append.read_round)
         self._follow(peer, append)
-        if is_notice and self.commit_index == append.commit_index and repeated == self._last_ack:
+        if (
+            is_commit_update
+            and self.commit_index == append.commit_index
+            and repeated == self._last_ack
+        ):
             self._held = None  # only a commit index update: the leader needs no response
         self._release_ack()
         if self._held and (not append.entries or self._echoed_round < self._leader_round):
@@ -236,7 +244,7 @@ class Engine(Library):
 
     def _follow(self, peer: str, append: Append) -> None:
         assert not (self.is_leader and append.term == self.term), f"{peer} leads our term"
-        self._leader_heard_s = self._now_s()
+        self._leader_contact_s = self._now_s()
         self._leader_round = append.term, append.read_round
         self._receive(peer, without_known_entries(append, self._journal, self.commit_index))
 
@@ -264,10 +272,10 @@ class Engine(Library):
             self._replicate(peer, is_heartbeat=False)
         return index
 
-    def tell_commit(self, *peers: str) -> None:
+    def send_commit(self, *peers: str) -> None:
         """Send the commit index to the given followers (default: all) that lack it."""
         for peer in peers or self._peers:
-            if peer in self._pipelined and self._told_commit.get(peer, 0) < self.commit_index:
+            if peer in self._pipelined and self._sent_commit.get(peer, 0) < self.commit_index:
                 self._replicate(peer, is_heartbeat=True)
 
     def _heartbeat(self) -> None:
@@ -276,8 +284,8 @@ class Engine(Library):
 
     def _replicate(self, peer: str, *, is_heartbeat: bool) -> None:
         """Send a follower the entries that fit its window; a heartbeat is sent even if empty."""
-        journal, (matched, following) = self._journal, self._progress(peer)
-        sent = following - 1
+        journal, (matched, next_index) = self._journal, self._progress(peer)
+        sent = next_index - 1
         if sent < journal.first_index:
             self._host.on_snapshot_needed(peer)
             if is_heartbeat:
@@ -288,29 +296,29 @@ class Engine(Library):
                 sent, is_heartbeat = end, False
         elif is_heartbeat:
             self._send_entries(peer, sent, batch_end(journal, sent, sent))
-            self._set_progress(peer, matched, following)  # a probe is repeated until acknowledged
+            self._set_progress(peer, matched, next_index)  # a probe is repeated until acknowledged
 
     def _on_ack(self, peer: str, ack: Ack) -> None:
         if ack.term > self.term:
             self._step_down(ack.term)
         if not self.is_leader or ack.term != self.term or peer not in self._peers:
             return
-        matched, following = self._progress(peer)
+        matched, next_index = self._progress(peer)
         if ack.is_success:
             self._pipelined.add(peer)
             self._receive(peer, ack)
             # pysyncobj goes back to the acknowledged entry, and would resend all that is in flight.
             now_matched = self._progress(peer)[0]
-            self._set_progress(peer, now_matched, max(following, now_matched + 1))
+            self._set_progress(peer, now_matched, max(next_index, now_matched + 1))
             self._replicate(peer, is_heartbeat=False)
             if peer == self.transferee:
                 self._send_timeout_now(peer)
             if now_matched > max(matched, self.commit_index):
                 self._tick()
-        elif ack.next_index and (peer in self._pipelined or ack.next_index < following):
+        elif ack.next_index and (peer in self._pipelined or ack.next_index < next_index):
             self._pipelined.discard(peer)
             if ack.next_index <= matched:
-                self._set_progress(peer, 0, following)  # the follower has lost its data
+                self._set_progress(peer, 0, next_index)  # the follower has lost its data
             self._receive(peer, ack)
             self._replicate(peer, is_heartbeat=True)
         else:
@@ -322,13 +330,16 @@ class Engine(Library):
 
     def start_round(self) -> int:
         """Start a ReadIndex round; `on_round` is called when a quorum confirms the leadership."""
-        self._round = self._round_of[self.name] = self._round + 1
+        self._round = self._round_by_peer[self.name] = self._round + 1
         self._heartbeat()
         return self._round
 
     def _count_round(self, peer: str, round: int) -> None:
-        self._round_of[peer] = round
-        if sum(self._round_of.get(it, 0) >= round for it in self._voters) >= self._quorum:
+        self._round_by_peer[peer] = round
+        if (
+            sum(self._round_by_peer.get(member, 0) >= round for member in self._voters)
+            >= self._quorum
+        ):
             self._confirmed_round = round
             self._host.on_round(round)
 
@@ -336,7 +347,7 @@ class Engine(Library):
 
     def successor(self) -> str | None:
         """Return the reachable voter with the longest log, if there is one."""
-        others = [it for it in self._voters if it != self.name and self.reaches(it)]
+        others = [member for member in self._voters if member != self.name and self.reaches(member)]
         return min(others, key=self.lag_of, default=None)
 
     def transfer(self, peer: str) -> None:
@@ -368,7 +379,7 @@ class Engine(Library):
         self._set_commit(index)
         self._acknowledge(peer, index)
 
-    def know_committed(self, peer: str, index: int) -> None:
+    def mark_committed(self, peer: str, index: int) -> None:
         """Commit up to a snapshot's index that is already in the log, and apply from the log."""
         self._on_commit(index)
         self.acknowledge_committed(peer)

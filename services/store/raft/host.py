@@ -6,7 +6,7 @@ from ..core.members import Member
 from .journal import Entry
 from .messages import Message, SnapshotChunk, SnapshotWanted
 
-Made = TypeVar("Made", covariant=True)
+ResultT = TypeVar("Made", covariant=True)
 
 
 class Host(Protocol):
@@ -39,10 +39,10 @@ class Peers(Protocol):
         ...
 
 
-class Machine(Protocol[Made]):
+class Machine(Protocol[ResultT]):
     """The replicated state machine."""
 
-    def apply(self, command: bytes, now_ms: int) -> Made:
+    def apply(self, command: bytes, now_ms: int) -> ResultT:
         """Apply a committed command; never raises for a bad request."""
 
     def settle(self) -> None:

@@ -23,7 +23,7 @@ Entry = tuple[bytes, int, int]
 FSYNC_BUCKETS_S = tuple(0.001 * 2**power for power in range(14))
 """The same buckets as etcd's."""
 
-HERE_BYTES = 128 << 10
+INLINE_BYTES_MAX = 128 << 10
 """Larger batches take longer to write than to hand to a thread, on any disk."""
 
 FIRST_INDEX = 1
@@ -95,12 +95,12 @@ class Journal:
             while True:
                 await self._wake.wait()
                 # Cleared again if `write_inline` ran before this task was scheduled.
-                if self._wake.is_set() and not self.write_here():
-                    batch, truncations, last = self._take()
+                if self._wake.is_set() and not self.write_inline():
+                    batch, truncations, last = self._take_batch()
                     self.is_busy = True
                     await self._thread.run(self._write, batch)
                     self.is_busy = False
-                    self._mark(truncations, last)
+                    self._mark_synced(truncations, last)
         finally:
             self.close()
 
@@ -109,18 +109,18 @@ class Journal:
         self._thread.close()
         self._wal.close()
 
-    def write_here(self) -> bool:
+    def write_inline(self) -> bool:
         """Write and sync pending records on the event loop if that is fast; return whether it was.
 
         On a fast disk the round trip to the thread takes longer than the sync, and the clients
         waiting for these writes send no other work meanwhile.
         """
         is_due = self._unwritten and not self.is_busy
-        if not is_due or self._unwritten_bytes > HERE_BYTES or not self._thread.is_quick:
+        if not is_due or self._unwritten_bytes > INLINE_BYTES_MAX or not self._thread.is_fast:
             return False
-        batch, truncations, last = self._take()
-        self._thread.here(self._write, batch)
-        self._mark(truncations, last)
+        batch, truncations, last = self._take_batch()
+        self._thread.run_inline(self._write, batch)
+        self._mark_synced(truncations, last)
         return True
 
     # Reading.
@@ -197,19 +197,19 @@ class Journal:
     async def forget(self, index: int, keep_entries: int, keep_bytes: int) -> None:
         """Drop the entries up to an index that a durable snapshot covers, except the last few."""
         at = index - self.first_index
-        kept_bytes = 0
+        retained_bytes = 0
         for back in range(at, max(0, at - keep_entries), -1):
-            kept_bytes += len(self._entries[back][0])
-            if kept_bytes > keep_bytes:
+            retained_bytes += len(self._entries[back][0])
+            if retained_bytes > keep_bytes:
                 break
             at = back - 1
         if at > 0:
             self.bytes -= sum(len(command) for command, _, _ in self._entries[: at + 1])
-            _, mark, term = self._entries[at]
-            self._entries[: at + 1] = [(b"", mark, term)]
+            _, sentinel, term = self._entries[at]
+            self._entries[: at + 1] = [(b"", sentinel, term)]
         await self._thread.run(self._wal.delete_before, self.first_index)
 
-    def begin_at(self, index: int, term: int) -> None:
+    def align_with_snapshot(self, index: int, term: int) -> None:
         """At startup, align the log with the newest snapshot, which takes precedence."""
         if self.first_index > index:
             raise CorruptLog(
@@ -252,19 +252,19 @@ class Journal:
         self._unwritten_bytes += len(record.payload)
         self._wake.set()
 
-    def _take(self) -> tuple[list[Record], int, int]:
+    def _take_batch(self) -> tuple[list[Record], int, int]:
         batch, self._unwritten = self._unwritten, []
         self._unwritten_bytes = 0
         self._wake.clear()
         return batch, self._truncations, self.last_index
 
-    def _mark(self, truncations: int, last: int) -> None:
+    def _mark_synced(self, truncations: int, last: int) -> None:
         if truncations == self._truncations and last > self.synced_index:
             self.synced_index = last
         self.on_synced()
 
     def _sync_now(self) -> None:
-        batch, truncations, last = self._take()
+        batch, truncations, last = self._take_batch()
         self._thread.wait(self._write, batch)
         if truncations == self._truncations:
             self.synced_index = last
@@ -277,9 +277,9 @@ class Journal:
         for record in batch:
             if record.kind is Kind.VOTE:
                 self._vote_written = record
-        began_s = time.perf_counter()
+        started_s = time.perf_counter()
         self._wal.append(b"".join([record.encode() for record in batch]))
-        self.fsync_s.observe(time.perf_counter() - began_s)
-        is_long = self._wal.segment_bytes >= self.limits.segment_bytes
-        if is_long and batch[-1].kind is Kind.ENTRY:
+        self.fsync_s.observe(time.perf_counter() - started_s)
+        is_full = self._wal.segment_bytes >= self.limits.segment_bytes
+        if is_full and batch[-1].kind is Kind.ENTRY:
             self._wal.begin(batch[-1].index, batch[-1].term, self._vote_written)

@@ -157,16 +157,16 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
 
     def reaches(self, peer: str) -> bool:
         """Return whether a follower has responded recently."""
-        answered_s: float = self.__lastResponseTime.get(_node(peer), -math.inf)
-        return answered_s > self._now_s() - ELECTION_MAX_S
+        responded_s: float = self.__lastResponseTime.get(_node(peer), -math.inf)
+        return responded_s > self._now_s() - ELECTION_MAX_S
 
     def _set_members(self, voters: tuple[str, ...], learners: tuple[str, ...]) -> None:
         """Set the other members. pysyncobj calls learners read-only nodes."""
         self._quorum = len(voters) // 2 + 1
-        known: set[Any] = self.otherNodes | self.readonlyNodes
-        self.__otherNodes = {_node(it) for it in voters if it != self.name}
-        self.__readonlyNodes = {_node(it) for it in learners if it != self.name}
-        for node in (self.__otherNodes | self.__readonlyNodes) - known:
+        existing: set[Any] = self.otherNodes | self.readonlyNodes
+        self.__otherNodes = {_node(member) for member in voters if member != self.name}
+        self.__readonlyNodes = {_node(member) for member in learners if member != self.name}
+        for node in (self.__otherNodes | self.__readonlyNodes) - existing:
             self._set_progress(node.id, 0, self._journal.last_index + 1)
             self.__lastResponseTime[node] = self._now_s()
 
@@ -214,9 +214,9 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         pysyncobj always counts the leader's own copy.
         """
         matches = sorted([self.__raftMatchIndex[node] for node in self.__otherNodes])
-        without_us = matches[-self._quorum] if len(matches) >= self._quorum else 0
+        followers_match = matches[-self._quorum] if len(matches) >= self._quorum else 0
         first = self.__raftCommitIndex
-        self._show(first, max(first, self._journal.synced_index, without_us))
+        self._show(first, max(first, self._journal.synced_index, followers_match))
 
     def _run_tick(self) -> None:
         """Start an election, or commit, check the quorum and send heartbeats, as is due."""

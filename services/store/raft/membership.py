@@ -74,8 +74,8 @@ class Membership:
         other member that has it could not win this member's vote with a shorter log.
         """
         engine = self._engine
-        is_open = bool(self._changes) and not engine.has_applied_own
-        return engine.is_leader and engine.transferee is None and not is_open
+        has_inherited_change = bool(self._changes) and not engine.has_applied_own
+        return engine.is_leader and engine.transferee is None and not has_inherited_change
 
     def may_change(self) -> bool:
         """Return whether a change may be appended: this leader has applied all earlier ones."""

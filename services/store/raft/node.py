@@ -129,7 +129,7 @@ class Node(Generic[Outcome]):
             self._work.clear()
             self._flush()
             if self.engine.is_alone:  # else our messages to the others go out before
-                self._journal.write_here()
+                self._journal.write_inline()
             self._reads.begin()
             self._apply()
             self._tell_commit()
@@ -142,7 +142,7 @@ class Node(Generic[Outcome]):
         before_s, self._committed_s = self._committed_s, self._clock.monotonic_s()
         self._noticed_index = self.engine.commit_index
         if self._committed_s - before_s >= COMMIT_NOTICE_S:
-            self.engine.tell_commit()
+            self.engine.send_commit()
         else:
             self._notice_due.set()
 
@@ -152,7 +152,7 @@ class Node(Generic[Outcome]):
             await self._notice_due.wait()
             await asyncio.sleep(COMMIT_NOTICE_S)
             self._notice_due.clear()
-            self.engine.tell_commit()
+            self.engine.send_commit()
 
     async def run_clock(self) -> None:
         """Tell the engine the time, for ever."""
@@ -366,7 +366,7 @@ class Node(Generic[Outcome]):
                 if pending is not None and not pending[0].done():
                     pending[0].set_result(outcome)
             else:
-                self.engine.tell_commit(origin)
+                self.engine.send_commit(origin)
         return len(batch.items)
 
     def _begin_term(self, term: int) -> None:

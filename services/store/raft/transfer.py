@@ -244,7 +244,7 @@ class Transfers:
             engine.acknowledge_committed(peer)  # perhaps we have even forgotten that entry
             return True
         if self._journal.term_at(head.index) == head.term:
-            engine.know_committed(peer, head.index)  # what follows it may be acknowledged
+            engine.mark_committed(peer, head.index)  # what follows it may be acknowledged
             return True
         return False
 

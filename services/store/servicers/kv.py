@@ -90,7 +90,7 @@ class KV:
         """Forget history; when it must be physical, wait until it is gone."""
         _, revision = await self._store.write(c.Compact(request.revision))
         if request.physical:
-            await self._store.machine.swept()
+            await self._store.machine.wait_swept()
         return self._store.header_field(revision)
 
 

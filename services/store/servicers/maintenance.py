@@ -104,7 +104,7 @@ class Maintenance(rpc_pb2_grpc.MaintenanceServicer):
         self, request: pb.DefragmentRequest, context: Context
     ) -> pb.DefragmentResponse:
         """Give back what this member's files need no more: the log that a snapshot covers."""
-        await self._store.machine.swept()
+        await self._store.machine.wait_swept()
         await self._transfers.take()
         return pb.DefragmentResponse(header=self._store.header())
 

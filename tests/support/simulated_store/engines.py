@@ -114,7 +114,7 @@ class Member:
             if self.state.is_removed(self.id):
                 self.is_gone, self.is_up = True, False
                 return
-        self.engine.tell_commit()
+        self.engine.send_commit()
 
     def _change(self, change: Change) -> None:
         with suppress(StoreError):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.services.store.disk import Disk, HastyDisk, SystemDisk
+from pybernetes.services.store.disk import Disk, NoFsyncDisk, SystemDisk
 from tests.support.disk import Medium
 
 
@@ -14,7 +14,7 @@ from tests.support.disk import Medium
 def disk(request: pytest.FixtureRequest) -> Disk:
     if request.param == "simulated":
         return Medium(random.Random(1)).mount()
-    return HastyDisk() if request.param == "hasty" else SystemDisk()
+    return NoFsyncDisk() if request.param == "hasty" else SystemDisk()
 
 
 @pytest.fixture

@@ -162,7 +162,7 @@ def test_an_empty_log_elects_unless_it_may_have_been_emptied() -> None:
     one = One("b", "c")
     assert one.hears("b", RequestVote(5, 9, 4, False)) == [Vote(5, False)]
     one = One("b", "c")
-    one.engine.may_have_forgotten = True
+    one.engine.may_have_lost_data = True
     assert Vote(5, False) not in one.hears("b", RequestVote(5, 9, 4, False))
     one.hears("b", Append(5, 1, 0, [(b"\0x", 2, 5)], 1, 0))
     one.sync()

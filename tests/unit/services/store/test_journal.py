@@ -15,7 +15,7 @@ def reports_after(action: Callable[[Journal], object]) -> list[int]:
 
     async def main(rng: random.Random) -> list[int]:
         journal = Journal(Medium(rng).mount(), Path("/wal"))
-        journal._thread.is_quick = True  # type: ignore[misc]
+        journal._thread.is_fast = True  # type: ignore[misc]
         reports: list[int] = []
         journal.on_synced = lambda: reports.append(journal.synced_index)
         writer = asyncio.create_task(journal.run())
@@ -30,7 +30,7 @@ def reports_after(action: Callable[[Journal], object]) -> list[int]:
 
 
 def test_a_write_on_the_event_loop_is_not_followed_by_an_empty_one_in_the_thread() -> None:
-    assert reports_after(Journal.write_here) == [2]
+    assert reports_after(Journal.write_inline) == [2]
 
 
 def test_entries_that_were_synced_with_a_vote_are_reported() -> None:

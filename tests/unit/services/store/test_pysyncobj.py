@@ -264,7 +264,7 @@ def test_a_follower_of_a_live_leader_ignores_candidates() -> None:
 def test_a_member_that_may_have_lost_its_log_does_not_vote() -> None:
     assert Stock("b", "c").hears("b", "request_vote", term=5, last_log_index=9, last_log_term=4)
     one = One("b", "c")
-    one.engine.may_have_forgotten = True
+    one.engine.may_have_lost_data = True
     assert one.hears("b", RequestVote(5, 9, 4, False)) == []
 
 

@@ -153,15 +153,15 @@ def test_a_follower_is_reachable_for_an_election_timeout_after_its_answer(leader
 
 def test_a_commit_index_is_sent_only_to_followers_that_lack_it(leader: One) -> None:
     leader.acked("c", 4)
-    leader.engine.tell_commit("c")
-    leader.engine.tell_commit()
-    leader.engine.tell_commit()
+    leader.engine.send_commit("c")
+    leader.engine.send_commit()
+    leader.engine.send_commit()
     assert leader.sent == [(peer, Append(1, 4, 1, [], 4, 0)) for peer in ("c", "b")]
     leader.acked("b", leader.engine.append(b"\0x"))
     leader.sync()
     leader.engine.append(b"\0x")  # carries commit index 5
     leader.sent.clear()
-    leader.engine.tell_commit()
+    leader.engine.send_commit()
     assert (leader.engine.commit_index, leader.sent) == (5, [])
 
 
