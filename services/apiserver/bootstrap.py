@@ -38,7 +38,7 @@ STORAGE_CLASS: Json = {
     "volumeBindingMode": volumes.DELAYED,
     "allowVolumeExpansion": True,
 }
-"""For claims that name no class: a directory of the node on which its first pod runs."""
+"""The default StorageClass: a directory on the node where the PVC's first pod runs."""
 
 _SLICES = ("discovery.k8s.io", "v1", "endpointslices")
 _OPTIONS = Options(validation=FieldValidation.STRICT)
@@ -49,13 +49,13 @@ PRIORITY_CLASSES: Mapping[str, str] = {
         "must run in the cluster, but can be moved to another node if necessary"
     ),
 }
-"""Those of the system, and what their pods have in common."""
+"""The system PriorityClasses, with the end of their descriptions."""
 
 log = get_logger("bootstrap")
 
 
 def whole(served: ResourceType, tree: Json) -> Json:
-    """Return an object of ours as if a client had sent it."""
+    """Return a built-in object normalised as if a client had sent it."""
     resource = served.resource
     typed = {"apiVersion": resource.api_version, "kind": resource.kind, **tree}
     parsed: Json = orjson.loads(orjson.dumps(typed))
@@ -63,7 +63,7 @@ def whole(served: ResourceType, tree: Json) -> Json:
 
 
 async def make_namespace(resources: ServedResources, registry: Registry, name: str) -> None:
-    """Make a namespace, unless somebody was quicker."""
+    """Create a namespace, ignoring AlreadyExists."""
     served = resources.find("", "v1", "namespaces")
     try:
         await registry.create(served, "", whole(served, {"metadata": {"name": name}}), _OPTIONS)
@@ -72,10 +72,10 @@ async def make_namespace(resources: ServedResources, registry: Registry, name: s
 
 
 class Bootstrap:
-    """Makes sure of what must exist; what somebody changed is left alone.
+    """Creates missing system objects; user changes to them are preserved.
 
-    Its registry asks no admission plugin: a webhook that refuses, or is not there yet, would keep
-    the server from starting.
+    Its registry skips admission: otherwise a webhook that denies requests or is not running yet
+    would keep the server from starting.
     """
 
     def __init__(
@@ -98,9 +98,10 @@ class Bootstrap:
         self._port = advertise_port
 
     async def run(self) -> None:
-        """Make what is missing; bring our own endpoint up to date."""
+        """Create the missing objects and update this server's endpoint."""
         maps = self._resources.find("", "v1", "configmaps")
-        if not self._found(maps, "kube-system", TRACKING):  # later a missing class was deleted
+        # first start only; the class may be deleted
+        if not self._found(maps, "kube-system", TRACKING):
             await self._create_default_class()
         for name in NAMESPACES:
             await self.create("", "v1", "namespaces", "", {"metadata": {"name": name}})
@@ -128,14 +129,17 @@ class Bootstrap:
                 await self._registry.delete_if_there(served, "default", name, {})
 
     async def _create_default_class(self) -> None:
-        """Give claims a class, unless those who had to make one themselves did."""
+        """Create the default StorageClass, unless users already created one."""
         classes = self._resources.find("storage.k8s.io", "v1", "storageclasses").resource
         found = self._caches.of(classes).select(paths.prefix(classes), Selection())
         if not any(volumes.is_default(trees.annotations_of(entry.tree())) for entry in found):
             await self.create("storage.k8s.io", "v1", "storageclasses", "", STORAGE_CLASS)
 
     def _found(self, served: ResourceType, namespace: str, name: str) -> Json | None:
-        """Return what is there already: mostly all, and then the store need not be asked."""
+        """Return an object from the cache.
+
+        Most exist already, which saves requests to the store.
+        """
         resource = served.resource
         found = self._caches.of(resource).get(paths.key(resource, namespace, name))
         return None if found is None else found.tree()
@@ -143,7 +147,7 @@ class Bootstrap:
     async def create(
         self, group: str, version: str, plural: str, namespace: str, tree: Json
     ) -> None:
-        """Make an object unless it is there."""
+        """Create an object unless it exists."""
         served = self._resources.find(group, version, plural)
         if self._found(served, namespace, trees.name_of(tree)):
             return
@@ -152,7 +156,7 @@ class Bootstrap:
             log.info("created", resource=plural, name=trees.name_of(tree))
 
     async def put(self, group: str, version: str, plural: str, namespace: str, tree: Json) -> None:
-        """Make an object, or make it what it should be."""
+        """Create or update an object."""
         served, name = self._resources.find(group, version, plural), trees.name_of(tree)
         found, wanted = self._found(served, namespace, name), whole(served, tree)
         if found is not None and found == {**wanted, "metadata": found["metadata"]}:

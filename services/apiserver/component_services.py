@@ -1,6 +1,6 @@
 """Services through which kube-prometheus finds the components that are not pods.
 
-They have no selector: where a component listens is what our settings say.
+They have no selector: the components' addresses come from the API server's settings.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ PORT_NAME: Final = "https-metrics"
 
 
 async def publish(components: Mapping[str, Endpoint], bootstrap: Bootstrap) -> None:
-    """Tell where components listen, as soon as the store takes it."""
+    """Publish the components' endpoints, retrying until the store accepts the writes."""
     is_due = asyncio.Event()
     is_due.set()
     ours = {name: [endpoint] for name, endpoint in components.items()}
@@ -29,7 +29,7 @@ async def publish(components: Mapping[str, Endpoint], bootstrap: Bootstrap) -> N
 
 
 async def put_services(components: Mapping[str, Sequence[Endpoint]], bootstrap: Bootstrap) -> None:
-    """Make the Service of each, and bring its endpoints up to date; slices mirror them."""
+    """Create each component's Service and update its Endpoints; EndpointSlices mirror them."""
     for name, replicas in components.items():
         metadata = {"name": name, "labels": {LABEL: name}}
         ports: list[Json] = [{"name": PORT_NAME, "port": PORTS[name], "targetPort": replicas[0][1]}]

@@ -14,40 +14,40 @@ from ..storage.cache import Caches
 from .authn import MASTERS
 
 PUBLIC_PATHS = ("/livez", "/readyz", "/healthz", "/version")
-"""What may be read without saying who one is."""
+"""Paths that can be read without authentication."""
 
 _MASTER = Verdict(True)
 
 
 @dataclass(frozen=True, slots=True)
 class Permissions:
-    """What somebody may do."""
+    """The rules granted to a user."""
 
     grants: Sequence[Grant] = ()
     gap: str = ""
-    """Why there is more than could be listed; empty: there is not."""
+    """Why the list is incomplete; empty if it is complete."""
 
 
 class Authorizer(Protocol):
-    """One way to say who may do what, such as roles or nodes."""
+    """One authorization mode, such as RBAC or Node."""
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
-        """Return whether a user may do something, or that others should say."""
+        """Return allow, deny or no opinion for a user's access."""
         ...
 
     def held(self, user: Requester, namespace: str) -> Permissions:
-        """Return what a user may do in a namespace, as far as it can be listed."""
+        """Return a user's rules in a namespace, as far as they can be listed."""
         ...
 
 
 class Authorizers:
-    """The chain. Whoever is in the group of masters may do everything."""
+    """The authorizer chain. Members of system:masters are always allowed."""
 
     def __init__(self, chain: Sequence[Authorizer]) -> None:
         self._chain = chain
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
-        """Return the first opinion; without any, the access is not allowed."""
+        """Return the first allow or deny; if there is none, the access is not allowed."""
         if MASTERS in user.groups:
             return _MASTER
         reasons = []
@@ -60,7 +60,7 @@ class Authorizers:
         return Verdict(False, "\n".join(reasons))
 
     async def check(self, user: Requester, access: Access) -> None:
-        """Raise Forbidden unless a user may do something."""
+        """Raise Forbidden unless the access is allowed."""
         if MASTERS in user.groups:
             return
         verdict = await self.judge(user, access)
@@ -68,7 +68,7 @@ class Authorizers:
             raise denied(user, access, verdict.reason)
 
     def held(self, user: Requester, namespace: str) -> Permissions:
-        """Return what a user may do in a namespace, each once."""
+        """Return a user's rules in a namespace, without duplicates."""
         found = [authorizer.held(user, namespace) for authorizer in self._chain]
         gaps = [each.gap for each in found if each.gap]
         return Permissions(
@@ -78,18 +78,18 @@ class Authorizers:
 
 
 async def refreshed(caches: Caches) -> bool:
-    """Make sure of having seen all that is stored; return whether there may be news."""
+    """Wait for the caches to catch up with the store; return whether they advanced."""
     known = caches.revision
     try:
         return await caches.fresh() != known
     except ApiError as error:
-        if error.message == errors.NO_QUORUM:  # another server may know of a new permission
+        if error.message == errors.NO_QUORUM:  # another API server may have stored a new permission
             raise
-        return False  # without a store, what we know has to do
+        return False  # the store is unavailable: fall back to the cache
 
 
 def denied(user: Requester, access: Access, why: str = "") -> Forbidden:
-    """Return the refusal, in Kubernetes' words."""
+    """Return a Forbidden error with Kubernetes' wording."""
     reason = f": {why}" if why else ""
     if access.path:
         return Forbidden(

@@ -14,7 +14,7 @@ log = get_logger("tokens")
 
 
 class BootstrapTokens:
-    """Tokens that Secrets of kube-system vouch for."""
+    """Authenticates bootstrap tokens against Secrets in kube-system."""
 
     def __init__(self, objects: Objects, clock: Clock, audiences: Sequence[str]) -> None:
         self._objects = objects
@@ -22,7 +22,6 @@ class BootstrapTokens:
         self._audiences = audiences
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Return whose token this is."""
         name = bootstrap_tokens.secret_of(token)
         meant = tuple(each for each in audiences if each in self._audiences)
         if not name or not meant:

@@ -28,16 +28,16 @@ log = get_logger("callers")
 
 @dataclass(frozen=True, slots=True)
 class Anonymous:
-    """Where requests without credentials are taken."""
+    """The paths on which anonymous requests are accepted."""
 
     everywhere: bool = False
     paths: frozenset[str] = frozenset()
-    """Just these."""
+    """Exact paths."""
     trees: Sequence[str] = ()
-    """These, and all below them."""
+    """Path prefixes: these paths and everything below them."""
 
     def may_ask(self, path: str) -> bool:
-        """Return whether somebody unknown may ask for a path at all; rights are another matter."""
+        """Return whether a path accepts anonymous requests. Authorization still applies."""
         return (
             self.everywhere
             or path in self.paths
@@ -46,11 +46,11 @@ class Anonymous:
 
 
 PUBLIC = Anonymous(trees=PUBLIC_PATHS)
-"""What everybody may read unless settings say otherwise."""
+"""The default anonymous access."""
 
 
 class Callers:
-    """Knows callers by what their requests show."""
+    """Authenticates requests by front-proxy headers, client certificate or bearer token."""
 
     def __init__(
         self,
@@ -72,10 +72,10 @@ class Callers:
     async def identify(
         self, peer: Peer, headers: Headers, path: str | None, token: str = ""
     ) -> User:
-        """Return who asks. Raises Unauthorized.
+        """Return the request's user. Raises Unauthorized.
 
-        `path` is None for gRPC, which is never anonymous. `token` is one from outside the
-        Authorization header.
+        `path` is None for gRPC, which is never anonymous. `token` is a bearer token from outside
+        the Authorization header.
         """
         if not self._is_secure:
             peer.authenticated()
@@ -102,7 +102,7 @@ class Callers:
         raise Unauthorized("Unauthorized")
 
     def _certified(self, peer: Peer) -> tuple[User | None, str]:
-        """Return whom a certificate names, or why it does not count."""
+        """Return the user of the client certificate, or the reason for rejecting it."""
         if peer.certificate is None:
             return None, peer.refusal
         try:
@@ -113,4 +113,4 @@ class Callers:
         self.expirations_s.observe((named.ends - now).total_seconds())
         if named.not_before <= now <= named.ends:
             return named.user, ""
-        return None, "certificate has expired"  # it was good when the connection began
+        return None, "certificate has expired"  # it was valid at the TLS handshake

@@ -29,13 +29,13 @@ from .options import AuthenticationOptions
 
 NAMESPACE, NAME = "kube-system", "extension-apiserver-authentication"
 AGAIN_S = 1.0
-"""Between two watches of the ConfigMap."""
+"""Delay before the ConfigMap watch is restarted."""
 
 log = get_logger("trust")
 
 
 class ClusterTrust:
-    """Puts right what is missing there, whenever it changes and once a minute."""
+    """Reconciles the ConfigMap whenever it changes, and once a minute."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class ClusterTrust:
         self._ours = said_by(tls, options)
 
     async def run(self) -> None:
-        """Keep it until cancelled."""
+        """Reconcile until cancelled."""
         changed = asyncio.Event()
         unfollow = self._bundle.follow(changed.set)
         try:
@@ -79,7 +79,7 @@ class ClusterTrust:
             await asyncio.sleep(AGAIN_S)
 
     async def settle(self) -> None:
-        """Write it unless it is right. Raises ApiError, as a Conflict if it has just changed."""
+        """Create or update the ConfigMap. Raises ApiError, e.g. Conflict on a concurrent write."""
         try:
             there = (await self._reader.entry(self._served, NAMESPACE, NAME)).tree()
         except NotFound:
@@ -105,7 +105,7 @@ class ClusterTrust:
 
 
 def said_by(tls: TlsFiles, options: AuthenticationOptions) -> Callable[[str], dict[str, str]]:
-    """Return what a server with these files and settings publishes, given its client CAs."""
+    """Return a function from the client CAs to the ConfigMap data that this server publishes."""
     own = trust.certificates(tls.cert.read_text(errors="replace"))[0]
     name = names_of(ssl.PEM_cert_to_DER_cert(own)).common_name
     if options.requestheader_client_ca_file is None:

@@ -17,7 +17,7 @@ from pybernetes.machinery.resource import Json
 from ..core.auth.jwt_settings import Expression
 
 COST_MAX: Final = 1_000_000
-"""Of one expression, as everywhere in Kubernetes."""
+"""Cost limit per expression, as everywhere in Kubernetes."""
 
 _USER: Final = {
     "username": Field("username", STRING),
@@ -76,11 +76,11 @@ class _Compiled:
         self._variable = variable
 
     def mentions(self, variable: str, field: str) -> bool:
-        """Return whether it selects a field of a variable."""
+        """Return whether the expression selects a field of a variable."""
         return any(_selects(node, variable, field) for node in _nodes(self._program.tree))
 
     def value(self, variable: Json) -> Any:
-        """Return what it comes to. Raises ValueError."""
+        """Evaluate the expression. Raises ValueError."""
         try:
             return self._program.evaluate({self._variable: variable}, COST_MAX)[0]
         except (EvaluationError, CostExceeded) as error:
@@ -88,7 +88,7 @@ class _Compiled:
 
 
 def compiled(text: str, variable: str, decides: bool) -> Expression:
-    """Return a compiled expression; one that decides must be a condition. Raises ValueError."""
+    """Compile an expression, which must be boolean if `is_condition`. Raises ValueError."""
     try:
         program = _environment(variable).compile(text)
     except CompileError as error:
@@ -111,7 +111,7 @@ def _selects(node: Node, variable: str, field: str) -> bool:
 
 
 def _nodes(found: Any) -> Iterator[Node]:
-    """Yield every part of an expression."""
+    """Yield every node of an expression's syntax tree."""
     if isinstance(found, Node):
         yield found
         for name in type(found).__dataclass_fields__:

@@ -29,9 +29,9 @@ from .token_webhook import TIMEOUT_S, VERSIONS, TokenWebhook
 def others(
     options: AuthenticationOptions, clock: Clock, own_issuer: str, closing: AsyncExitStack
 ) -> tuple[list[TokenAuthenticator], Json | None]:
-    """Return who knows tokens, and what a file says of anonymous requests, if anything.
+    """Return the external token authenticators, and the file's `anonymous` section if any.
 
-    Raises ValueError for settings that make no sense.
+    Raises ValueError for invalid settings.
     """
     known: list[TokenAuthenticator] = []
     anonymous, flagged = None, _of_flags(options, (own_issuer,))

@@ -16,7 +16,7 @@ from .options import AuthenticationOptions
 
 
 class FrontProxy:
-    """Knows users by the headers of a proxy with the right certificate."""
+    """Authenticates users from the headers of a proxy with a trusted client certificate."""
 
     def __init__(self, options: AuthenticationOptions, tls: TlsFiles) -> None:
         authority = options.requestheader_client_ca_file
@@ -29,7 +29,7 @@ class FrontProxy:
         self._prefixes = _lower(options.requestheader_extra_headers_prefix)
 
     def user_of(self, certificate: bytes | None, headers: Headers) -> User | None:
-        """Return for whom a request comes; None if it does not say, or its sender may not."""
+        """Return the user in the headers; None if there is none or the proxy is not trusted."""
         name = next((found for each in self._names if (found := headers.get(each, ""))), "")
         if not name or certificate is None or self._judge.refusal([certificate]):
             return None

@@ -25,7 +25,7 @@ from .tokens import Objects, ServiceAccountTokens, TokenRequests
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Everything of this server that concerns identities."""
+    """The server's authentication, authorization and token issuing components."""
 
     callers: Callers
     authenticators: Authenticators
@@ -46,9 +46,9 @@ def identity_of(
     tls: TlsFiles | None,
     closing: AsyncExitStack,
 ) -> Identity:
-    """Compose the chains; what they open is closed with `closing`.
+    """Build the authenticator chain; its connections are closed by `closing`.
 
-    Raises ValueError for settings that make no sense.
+    Raises ValueError for invalid settings.
     """
     issuer, signer = config.service_account_issuer, Signer(config.service_account_key)
     uses = TokenUses(resources, registry, clock)
@@ -60,7 +60,7 @@ def identity_of(
         known.append(BootstrapTokens(Objects(resources, reader), clock, (issuer,)))
     anonymous = None
     if config.knows_others:
-        from .external_authenticators import others  # most servers know their own users only
+        from .external_authenticators import others  # lazy import: rarely configured
 
         found, anonymous = others(config, clock, issuer, closing)
         known += found

@@ -23,11 +23,11 @@ _PREFIX, _EXTRA = b"impersonate-", "impersonate-extra-"
 ACCOUNTS_MAX: Final = 256
 REMEMBERED_MAX: Final = 10_000
 _worked: dict[str, str] = {}
-"""Which way has worked last for a user: it is tried first, and saves asking for the others."""
+"""The last successful impersonation mode by user; tried first to save authorization checks."""
 
 
 def is_wanted(fields: Mapping[bytes, bytes]) -> bool:
-    """Return whether headers (names in lower case) ask for somebody else's name."""
+    """Return whether the headers (with lowercase names) request impersonation."""
     return any(name.startswith(_PREFIX) for name in fields)
 
 
@@ -40,10 +40,10 @@ def pairs_of(headers: Headers) -> list[tuple[str, str]]:
 async def impersonated(
     user: User, access: Access, pairs: Sequence[tuple[str, str]], authorizers: Authorizers
 ) -> tuple[User, str]:
-    """Return whom `user` is to be for a request, by the headers of that purpose.
+    """Authorize the impersonation headers and return the impersonated user.
 
-    Beside it, what the audit log calls the right that allows it. Raises Forbidden if there is none,
-    BadRequest without a name.
+    Also returns the impersonation constraint, for the audit log. Raises Forbidden if no mode is
+    authorized, BadRequest without a user name.
     """
     wanted = _wanted(pairs)
     first: Forbidden | None = None
@@ -58,16 +58,16 @@ async def impersonated(
                 _worked[user.name] = mode.constraint
             return _completed(wanted, mode), mode.constraint
         first = first or refused
-    assert first is not None  # there is always the oldest way
+    assert first is not None  # the legacy mode always applies
     raise first
 
 
 async def as_service_account(
     user: User, pairs: Sequence[tuple[str, str]], authorizers: Authorizers
 ) -> User | None:
-    """Return the service account that `user` asks to be and may impersonate without constraint.
+    """Return the impersonated ServiceAccount, if unconstrained impersonation is allowed.
 
-    A shortcut for the calls of controllers. None: `impersonated` has to decide.
+    A fast path for controllers' requests. If it returns None, call `impersonated`.
     """
     header, name = pairs[0]
     if len(pairs) > 1 or header != "impersonate-user" or (account := account_of(name)) is None:
@@ -87,7 +87,7 @@ def _account(name: str, namespace: str, account: str) -> tuple[Access, User]:
 
 
 async def _refused(user: User, mode: Mode, authorizers: Authorizers) -> Forbidden | None:
-    """Return why a user may not go a way; None if they may."""
+    """Return the error if the user is not authorized for an impersonation mode, else None."""
     for need in mode.needs:
         if (refused := await _unmet(user, need, authorizers)) is not None:
             return refused
@@ -130,7 +130,7 @@ def _wanted(pairs: Sequence[tuple[str, str]]) -> ImpersonatedUser:
 
 
 def _completed(wanted: ImpersonatedUser, mode: Mode) -> User:
-    """Return somebody with the groups that everybody of that kind is in."""
+    """Return the impersonated user with its implied groups."""
     groups = tuple(mode.groups)
     implied = UNAUTHENTICATED if wanted.name == ANONYMOUS.name else AUTHENTICATED
     if implied not in groups and UNAUTHENTICATED not in groups:
@@ -140,7 +140,7 @@ def _completed(wanted: ImpersonatedUser, mode: Mode) -> User:
 
 
 def _go(texts: Sequence[str]) -> str:
-    """Return a list as Go's `%#v` has it."""
+    """Format a list like Go's `%#v`."""
     return f"[]string{{{', '.join(map(json.dumps, texts))}}}" if texts else "[]string(nil)"
 
 

@@ -19,7 +19,7 @@ from ..core import trees
 
 
 def webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
-    """Return whom to ask, and the URL. Raises ValueError, saying what is wrong with the file."""
+    """Return the webhook's client and URL. Raises ValueError for an invalid file."""
     tree = _read(file)
     context = _entry(file, tree, "context", trees.text(tree, "current-context"))
     cluster = _entry(file, tree, "cluster", trees.text(context, "cluster"))

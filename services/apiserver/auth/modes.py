@@ -31,18 +31,16 @@ class Always:
         self._held = Permissions(_EVERYTHING if allows else ())
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
-        """Return the same for everybody."""
         return self._verdict
 
     def held(self, user: Requester, namespace: str) -> Permissions:
-        """Return everything, or nothing."""
         return self._held
 
 
 def authorizers_of(
     options: AuthorizationOptions, caches: Caches, rbac: Rbac, clock: Clock, closing: AsyncExitStack
 ) -> Authorizers:
-    """Return the chain. Raises ValueError for settings that make no sense."""
+    """Build the authorizer chain. Raises ValueError for invalid settings."""
     built_in: Mapping[str, Authorizer] = {
         "Node": Nodes(caches),
         "RBAC": rbac,

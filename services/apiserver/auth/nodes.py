@@ -24,21 +24,21 @@ _ATTACHMENTS = Resource(
 )
 _SLICES = Resource("resource.k8s.io", "v1", "ResourceSlice", "resourceslices", namespaced=False)
 _GROWING = (b'"ephemeralContainers"', b'"resourceClaims"', b'"extendedResourceClaimStatus"')
-"""What may make a pod refer to more than it did when it got its node."""
+"""Pod fields that can add references after the pod is bound to a node."""
 NEWS_S = 0.1
-"""So long news may wait: together they cost less."""
+"""Delay for batching graph updates, which is cheaper than applying each alone."""
 _NONE = Verdict(False)
 
 
 def name_of(user: Requester) -> str | None:
-    """Return which node a user is; "" if it does not say, None for others."""
+    """Return a user's node name; "" if it cannot be determined, None for non-nodes."""
     if GROUP not in user.groups:
         return None
     return user.name.removeprefix(PREFIX) if user.name.startswith(PREFIX) else ""
 
 
 class Nodes:
-    """The authorizer."""
+    """The Node authorizer."""
 
     def __init__(self, caches: Caches) -> None:
         self._caches = caches
@@ -54,7 +54,6 @@ class Nodes:
         self._feeds = [(Feed(caches, kind, self._wake), take) for kind, take in takers.items()]
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
-        """Return whether a node may do something."""
         node = name_of(user)
         if node is None:
             return _NONE
@@ -66,7 +65,7 @@ class Nodes:
         return verdict
 
     def held(self, user: Requester, namespace: str) -> Permissions:
-        """Return nothing: what nodes may do changes with their pods."""
+        """Return no rules: a node's permissions depend on its pods and cannot be listed."""
         gap = "node authorizer does not support user rule resolution"
         return Permissions(gap="" if name_of(user) is None else gap)
 
@@ -88,7 +87,7 @@ class Nodes:
             asyncio.get_running_loop().call_later(NEWS_S, self._keep_up)
 
     def _keep_up(self) -> None:
-        """Take the news before there are too many, even if no node asks."""
+        """Apply pending changes even without requests from nodes, so that they do not pile up."""
         if not any(feed.begins_anew for feed, _ in self._feeds):
             self._current()
 
@@ -97,7 +96,7 @@ class Nodes:
         if not news.is_gone:
             is_known = bool(self._graph.node_of(entry.namespace, entry.name))
             if is_known and not any(mark in entry.raw for mark in _GROWING):
-                return  # what else refers to something cannot change
+                return  # the pod's other references are immutable
             if b'"nodeName"' not in entry.raw:
                 return
         self._graph.set_pod(entry.namespace, entry.name, _tree(news))

@@ -27,14 +27,14 @@ ALGORITHMS: Final = tuple(
 )
 TIMEOUT_S: Final = 30.0
 AGAIN_S: Final = 1.0
-"""An issuer that cannot be reached, or does not know a key, is asked so often at most."""
+"""Minimum interval between key fetches from an issuer that is down or lacks a key."""
 CLAIM_ISSUERS_MAX: Final = 100
 
 log = get_logger("openid")
 
 
 class _Keys:
-    """An issuer's public keys by their names."""
+    """An issuer's public keys by key ID."""
 
     def __init__(self, issuer: Issuer, clock: Clock) -> None:
         self._issuer = issuer
@@ -47,9 +47,9 @@ class _Keys:
         self._lock = asyncio.Lock()
 
     async def candidates(self, name: str) -> AsyncGenerator[Any, None]:
-        """Yield the keys that may have signed a token: cached ones, then those fetched anew.
+        """Yield the keys that may have signed a token: cached ones, then refetched ones.
 
-        An issuer may replace a key and keep its name, or use no names. Raises RemoteError.
+        An issuer may replace a key and keep its ID, or use no IDs. Raises RemoteError.
         """
         cached = self._known
         for key in self._fitting(name):
@@ -65,7 +65,7 @@ class _Keys:
         await self.remote.close()
 
     def _fitting(self, name: str) -> list[Any]:
-        """Return the key of a name; a token that names none may be signed by any."""
+        """Return the key with an ID, or all keys for a token without a key ID."""
         if name:
             return [self._known[name]] if name in self._known else []
         return list(self._known.values())
@@ -97,10 +97,10 @@ class _Keys:
 
 
 class OpenIdTokens:
-    """Knows the tokens of several issuers."""
+    """Authenticates JWTs from several OIDC issuers."""
 
     def __init__(self, issuers: Sequence[Issuer], clock: Clock, audiences: Sequence[str]) -> None:
-        """`audiences` are this server's own names: an issuer's tokens are meant for all of them."""
+        """`audiences` are this server's audiences; an issuer's tokens are valid for all of them."""
         self._issuers = {issuer.url: (issuer, _Keys(issuer, clock)) for issuer in issuers}
         self._clock = clock
         self._audiences = audiences
@@ -108,7 +108,6 @@ class OpenIdTokens:
         """Keys of other issuers of distributed claims, by the token's issuer and their own."""
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Return whose token this is. Raises Unauthorized for one that is not good."""
         issuer, keys = self._issuers.get(issuer_of(token), (None, None))
         meant = tuple(each for each in audiences if each in self._audiences)
         if issuer is None or keys is None or not meant:
@@ -127,7 +126,7 @@ class OpenIdTokens:
             await keys.close()
 
     async def _distributed(self, claims: Json, issuer: Issuer, keys: _Keys) -> Json:
-        """Return the groups claim if the token only says where it is: OpenID Connect Core, 5.6.2.
+        """Resolve a distributed groups claim (OpenID Connect Core, 5.6.2).
 
         Raises ValueError, RemoteError.
         """
@@ -162,11 +161,11 @@ class OpenIdTokens:
         return signer, self._claim_keys[place]
 
     async def _verified(self, token: str, issuer: Issuer, keys: _Keys) -> Json:
-        """Return the claims of a token. Raises ValueError, RemoteError."""
+        """Verify a token and return its claims. Raises ValueError, RemoteError."""
         import jwt
 
         options: Any = {
-            "verify_iat": False,  # the time is judged below, by our own clock
+            "verify_iat": False,  # times are checked below, with our clock
             "verify_exp": False,
             "verify_nbf": False,
             "verify_sub": False,
@@ -211,5 +210,5 @@ class OpenIdTokens:
             raise ValueError(
                 f"oidc: verify token: oidc: token is expired (Token Expiry: {claims['exp']})"
             )
-        if claims.get("nbf", 0) > now_s + 300:  # as go-oidc: clocks may be apart
+        if claims.get("nbf", 0) > now_s + 300:  # allow clock skew, as go-oidc does
             raise ValueError("oidc: verify token: current time before the nbf (not before) time")

@@ -78,7 +78,7 @@ class AuthenticationOptions:
 
     @property
     def knows_others(self) -> bool:
-        """Whether anybody but us issues tokens, or files say more of callers."""
+        """Whether OIDC, a token webhook or an AuthenticationConfiguration is configured."""
         return bool(
             self.authentication_config
             or self.has_oidc_flags

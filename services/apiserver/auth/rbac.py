@@ -22,7 +22,7 @@ KINDS = {
 
 
 class Rbac:
-    """The authorizer."""
+    """The RBAC authorizer."""
 
     def __init__(self, caches: Caches) -> None:
         self._caches = caches
@@ -31,9 +31,9 @@ class Rbac:
         self._has_news = True
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
-        """Return whether a role lets a user do something.
+        """Return whether a role grants the access.
 
-        Before it says no, it makes sure of having seen every role and binding.
+        Before denying, it waits for the caches to catch up with the store.
         """
         verdict = self.policy.judge(user, access)
         if verdict is not None:
@@ -47,16 +47,15 @@ class Rbac:
         return Verdict(False, f"RBAC: {text}" if faults else "")
 
     async def refresh(self) -> None:
-        """Make sure of having seen every role and binding."""
+        """Wait until the caches contain all stored roles and bindings."""
         await refreshed(self._caches)
 
     def held(self, user: Requester, namespace: str) -> Permissions:
-        """Return what a user may do in a namespace."""
         return Permissions(tuple(self.policy.grants(user, namespace)))
 
     @property
     def policy(self) -> Policy:
-        """Every role and binding, as the caches have them now."""
+        """All roles and bindings currently in the caches."""
         if self._has_news:
             self._catch_up()
         return self._policy

@@ -12,16 +12,14 @@ from .authz import Authorizers, Permissions
 
 
 class ReloadedAuthorizers:
-    """Decides by the newest settings that make sense."""
+    """Authorizes with the latest valid configuration."""
 
     def __init__(self, file: Path, read: Callable[[], Authorizers], clock: Clock) -> None:
-        """`read` raises ValueError for a file that makes no sense; so does this, at the start."""
+        """`read` raises ValueError for an invalid file; at startup that error propagates."""
         self._settings = ReloadedSettings("authorization", file, read, clock)
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
-        """Return whether a user may do something, or that others should say."""
         return await self._settings.newest().judge(user, access)
 
     def held(self, user: Requester, namespace: str) -> Permissions:
-        """Return what a user may do in a namespace, as far as it can be listed."""
         return self._settings.newest().held(user, namespace)

@@ -11,12 +11,12 @@ from .openid_tokens import OpenIdTokens
 
 
 class ReloadedTokens:
-    """Knows tokens by the newest settings that make sense."""
+    """Authenticates tokens with the latest valid configuration."""
 
     def __init__(self, file: Path, read: Callable[[], OpenIdTokens], clock: Clock) -> None:
-        """`read` raises ValueError for a file that makes no sense; so does this, at the start."""
+        """`read` raises ValueError for an invalid file; at startup that error propagates."""
         self._all: list[OpenIdTokens] = []
-        """Requests may still be asking earlier ones."""
+        """Includes earlier authenticators, which in-flight requests may still use."""
 
         def read_and_keep() -> OpenIdTokens:
             self._all.append(read())
@@ -25,7 +25,6 @@ class ReloadedTokens:
         self._settings = ReloadedSettings("authentication", file, read_and_keep, clock)
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Return whose token this is. Raises Unauthorized for one that is not good."""
         return await self._settings.newest().identify(token, audiences)
 
     async def close(self) -> None:

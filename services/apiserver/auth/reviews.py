@@ -32,7 +32,7 @@ _REVIEWS = frozenset(
 
 
 class Reviews:
-    """Answers of authentication.k8s.io and authorization.k8s.io."""
+    """Serves the review APIs of authentication.k8s.io and authorization.k8s.io."""
 
     def __init__(
         self, authenticators: Authenticators, authorizers: Authorizers, clock: Clock
@@ -42,7 +42,7 @@ class Reviews:
         self._clock = clock
 
     def answers(self, resource: Resource) -> bool:
-        """Return whether creating this resource is asking a question."""
+        """Return whether a resource is a review."""
         return (resource.group, resource.plural) in _REVIEWS
 
     async def answer(self, resource: Resource, namespace: str, review: Json, user: User) -> Json:
@@ -142,10 +142,10 @@ def _subject(review: Json) -> User:
 
 
 def _access(review: Json) -> tuple[Access, list[str]]:
-    """Return what is asked for, and what of it cannot be understood."""
+    """Return the access under review, and any errors from parsing it."""
     path = trees.at(review, "spec.nonResourceAttributes")
     if path is not None:
-        # Without a path nothing is asked for that anybody could be granted.
+        # An empty path must not match any rule.
         return Access(verb=trees.text(path, "verb"), path=trees.text(path, "path") or " "), []
     return from_resource_attributes(trees.members(review, "spec.resourceAttributes"))
 

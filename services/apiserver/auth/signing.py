@@ -1,6 +1,6 @@
 """The keys that sign and verify ServiceAccount tokens.
 
-The libraries are loaded with the first token: a server that starts has none to sign.
+The crypto libraries are imported for the first token, since none is signed at startup.
 """
 
 import base64
@@ -39,11 +39,11 @@ log = get_logger("signing")
 
 
 class Signer:
-    """Signs with one private key: ES256 with one on the curve P-256, RS256 with an RSA key.
+    """Signs tokens with one private key: ES256 for P-256, RS256 for RSA.
 
-    It is the first of a file. Tokens signed by any other key there, private or public, are valid
-    too. The file is reloaded when it changes. Without a file the key is this process' own, and its
-    tokens end with it.
+    The signing key is the first in the file. Tokens signed by any other key in it, private or
+    public, are valid too. The file is reloaded when it changes. Without a file, a key is generated
+    and its tokens become invalid when the process exits.
     """
 
     def __init__(self, file: Path | None = None) -> None:
@@ -67,7 +67,7 @@ class Signer:
         return self._keys
 
     def check(self) -> None:
-        """Raise ValueError if the file is unusable. Only an unusual one loads the libraries."""
+        """Raise ValueError if the file is unusable. A plain P-256 key needs no crypto import."""
         try:
             if self._file and not _P256.fullmatch(b"".join(self._file.read_bytes().split())):
                 self.algorithms()
@@ -83,7 +83,7 @@ class Signer:
         return jwt.encode(claims, key, algorithm=_algorithm(key.public_key()), headers=headers)
 
     def verify(self, token: str) -> Json:
-        """Return a token's claims if we have signed it. Raises ValueError; times are not judged."""
+        """Verify a token's signature and return its claims. Raises ValueError; ignores times."""
         import jwt
 
         nothing_else = {f"verify_{each}": False for each in ("exp", "nbf", "iat", "aud", "sub")}
@@ -100,15 +100,15 @@ class Signer:
 
     @property
     def key_id(self) -> str:
-        """A name of the key that signs, made from it."""
+        """The ID of the signing key, derived from its public key."""
         return self.keys().key_id
 
     def algorithms(self) -> list[str]:
-        """Return the names of the signatures that good tokens have, in JOSE."""
+        """Return the JOSE algorithm names of the verification keys."""
         return sorted({_algorithm(key) for key in self.keys().public.values()})
 
     def public_keys(self) -> Json:
-        """Return the JSON Web Key Set with which anybody can check tokens."""
+        """Return the JSON Web Key Set (JWKS) for verifying tokens."""
         return {"keys": [_published(name, key) for name, key in self.keys().public.items()]}
 
 
@@ -136,7 +136,7 @@ class _Keys:
 
 
 def _private_key(pem: bytes) -> "PrivateKey":
-    """Return the first key of a text. Raises ValueError for one that we cannot sign with."""
+    """Parse the first PEM key. Raises ValueError if it cannot be used for signing."""
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives import serialization
     from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -153,7 +153,7 @@ def _private_key(pem: bytes) -> "PrivateKey":
 
 
 def _algorithm(key: "PublicKey") -> str:
-    """Return the name of a key's signatures in JOSE."""
+    """Return a key's JOSE algorithm name."""
     from cryptography.hazmat.primitives.asymmetric import rsa
 
     return "RS256" if isinstance(key, rsa.RSAPublicKey) else "ES256"

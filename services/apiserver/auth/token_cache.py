@@ -15,7 +15,7 @@ REMEMBERED_MAX: Final = 10_000
 
 
 class TokenCache:
-    """Asks another authenticator about each token once in a while."""
+    """Caches the successful results of another authenticator for a short time."""
 
     def __init__(self, inner: TokenAuthenticator, clock: Clock) -> None:
         self._inner = inner
@@ -23,7 +23,7 @@ class TokenCache:
         self._known: dict[tuple[str, tuple[str, ...]], tuple[Identified, float]] = {}
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Return whose token this is. Raises Unauthorized, and does not remember that."""
+        """Authenticate a token. Raises Unauthorized; failures are not cached."""
         key, now_s = (token, tuple(audiences)), self._clock.monotonic_s()
         known = self._known.pop(key, None)
         if known is None or now_s >= known[1]:

@@ -15,7 +15,7 @@ from ..served_resources import ServedResources
 from ..writing.registry import Registry
 
 TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
-"""A ConfigMap that says since when uses are written down."""
+"""The ConfigMap that records since when token use has been tracked."""
 TYPE = "kubernetes.io/service-account-token"
 LAST_USED = "kubernetes.io/legacy-token-last-used"
 INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
@@ -24,7 +24,7 @@ log = get_logger("tokens")
 
 
 class TokenUses:
-    """Writes them down."""
+    """Labels legacy token Secrets with their last-used date."""
 
     def __init__(self, resources: ServedResources, registry: Registry, clock: Clock) -> None:
         self._secrets = resources.find("", "v1", "secrets")
@@ -32,7 +32,7 @@ class TokenUses:
         self._clock = clock
 
     async def note(self, secret: Json, account: str) -> None:
-        """Take that a token is used. Raises Unauthorized if it has been marked as invalid."""
+        """Record a token's use. Raises Unauthorized if it has been marked as invalid."""
         if trees.text(secret, "type") != TYPE:
             return
         labels, today = trees.labels_of(secret), self._clock.now().date()
@@ -42,7 +42,7 @@ class TokenUses:
                 await self._registry.modify(
                     self._secrets, namespace, name, lambda found: _labelled(found, str(today))
                 )
-            except ApiError as error:  # the next use will be written down
+            except ApiError as error:  # retried on the next use
                 log.warning("cannot record the use of a token", secret=name, why=error.message)
         if labels.get(INVALID_SINCE):
             raise Unauthorized(

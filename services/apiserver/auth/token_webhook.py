@@ -34,7 +34,7 @@ class _Known:
 
 
 class TokenWebhook:
-    """Knows the tokens that a webhook knows."""
+    """Authenticates tokens with a TokenReview webhook."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class TokenWebhook:
         clock: Clock,
         audiences: Sequence[str],
     ) -> None:
-        """`version` is that of the TokenReview; without `cache_s` every request asks."""
+        """`version` is the TokenReview API version; a `cache_s` of 0 disables caching."""
         self._remote = remote
         self._url = url
         self._api_version = f"authentication.k8s.io/{version}"
@@ -56,7 +56,7 @@ class TokenWebhook:
         self._locks: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Return whose token this is. Raises Unauthorized when the webhook says why it is bad."""
+        """Authenticate a token. Raises Unauthorized if the webhook reports an error."""
         status = await self._status(token, audiences)
         meant = trees.items(status, "audiences") or self._audiences
         wanted = tuple(each for each in audiences if each in meant)
@@ -77,7 +77,7 @@ class TokenWebhook:
         return Identified(with_implied_group(found), wanted)
 
     async def _status(self, token: str, audiences: Sequence[str]) -> Json:
-        """Return what the webhook says of a token; those who ask for the same share the answer."""
+        """Return a token's TokenReview status; concurrent requests share one webhook call."""
         key = sha256("\0".join((token, *audiences)).encode()).digest()
         lock = self._locks.setdefault(key, asyncio.Lock())
         async with lock:

@@ -31,15 +31,15 @@ from .signing import Signer
 from .token_uses import TokenUses
 
 DELETION_LEEWAY = timedelta(seconds=60)
-"""So long a token outlives the beginning of the deletion of what it is bound to."""
+"""How long a token stays valid after its bound object's deletionTimestamp."""
 CLOCK_LEEWAY_S = 60
-"""So far the clocks of API servers may be apart."""
+"""Allowed clock skew between API servers."""
 EXTENDED_S = 365 * 24 * 3600
-"""How long a pod's own token is good, since there are programs that read it only once."""
+"""Extended lifetime of a pod's projected token, for programs that read it only once."""
 KNOWN_MAX = 10_000
-"""Tokens whose signature we remember to be good."""
+"""Size of the cache of tokens with a verified signature."""
 KEYS_CHECK_S = 1.0
-"""Such a token outlives the removal of its key by at most this."""
+"""A cached token stays valid at most this long after its key is removed."""
 
 REQUEST = Resource("authentication.k8s.io", "v1", "TokenRequest", "tokenrequests", True)
 _INVALIDATED = "service account token has been invalidated"
@@ -47,7 +47,7 @@ _BOUND = {"Pod": "pods", "Node": "nodes", "Secret": "secrets"}
 
 
 class Objects:
-    """Looks for what tokens name: in our cache, and before saying no in the store."""
+    """Looks up the objects that tokens refer to: in the cache, then in the store."""
 
     def __init__(self, resources: ServedResources, reader: Reader) -> None:
         self._resources = resources
@@ -129,7 +129,7 @@ class TokenRequests:
         }
 
     async def _bound(self, request: Json, namespace: str, account: str) -> dict[str, Ref]:
-        """Return what the token is to be bound to, and the node of a pod."""
+        """Return references to the bound object and, for a pod, to its node."""
         wanted = trees.members(request, "spec.boundObjectRef")
         if not wanted:
             return {}
@@ -159,12 +159,12 @@ class TokenRequests:
     async def _node(self, name: str) -> Ref:
         try:
             return _ref((await self._objects.find("nodes", "", name)).tree())
-        except NotFound:  # as Kubernetes: a pod may be on a node that is no object yet
+        except NotFound:  # as in Kubernetes: the pod's Node object may not exist yet
             return Ref(name, "")
 
 
 class ServiceAccountTokens:
-    """Knows tokens that we have issued."""
+    """Authenticates ServiceAccount tokens issued by this cluster."""
 
     def __init__(
         self,
@@ -183,11 +183,11 @@ class ServiceAccountTokens:
         self._issuer = issuer
         self._known: dict[str, tuple[Claims, User]] = {}
         self._keys: object = None
-        """Those that verified the known tokens."""
+        """The keys that verified the cached tokens."""
         self._check_at_s = 0.0
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Return whose token this is. Raises Unauthorized for one that is not good any more."""
+        """Authenticate a token. Raises Unauthorized if it is expired or invalidated."""
         if self._known and self._clock.monotonic_s() >= self._check_at_s:
             self._forget_if_keys_changed()
         known = self._known.get(token) or self._verified(token)
@@ -246,7 +246,7 @@ class ServiceAccountTokens:
 
 
 def _lifelines(claims: Claims) -> Iterator[tuple[str, Ref]]:
-    """Yield what a token dies with; a pod's node is only mentioned."""
+    """Yield the objects whose deletion invalidates a token; a pod's node is not one."""
     yield "serviceaccounts", claims.account
     if claims.pod is not None:
         yield "pods", claims.pod
@@ -257,7 +257,7 @@ def _lifelines(claims: Claims) -> Iterator[tuple[str, Ref]]:
 
 
 def issuer_of(token: str) -> str:
-    """Return who a token says has issued it; "" if it is not of this kind at all."""
+    """Return a JWT's unverified `iss` claim; "" if the token is not a JWT."""
     parts = token.split(".")
     if len(parts) != 3:
         return ""

@@ -14,7 +14,7 @@ BACKOFF_FACTOR: Final = 1.5
 
 
 async def ask(remote: Remote, url: str, review: Json) -> Json:
-    """Return the status, after some tries if the webhook is busy or away. Raises RemoteError."""
+    """Send a review and return its status, retrying transient errors. Raises RemoteError."""
     wait_s = BACKOFF_S
     for _ in range(TRIES - 1):
         try:
