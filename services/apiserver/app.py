@@ -111,11 +111,11 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     served.custom.asker = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted)
 
     transactor = _transactor(config, etcd, caches, clock, ids, rng)
-    webhook_settings = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
+    hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _authorizers_and_admission(
-        config, caches, webhook_settings, lambda: registry, resources
+        config, caches, hooks, lambda: registry, resources
     )
-    registry, internal = (
+    registry, direct = (
         Registry(transactor, clock, ids, admission),
         Registry(transactor, clock, ids),
     )
@@ -129,25 +129,21 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     operations = _operations(
         served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
-    roles = DefaultRoles(served, internal, transactor, caches, clock, ids)
-    bootstrap = _bootstrap(config, served, internal, caches, clock)
-    addresses = partial(settle_addresses, served, internal, caches, clock, config.service_cidr)
-    create_objects = partial(
-        _create_system_objects, addresses, roles, bootstrap, served, caches, tasks
-    )
+    roles = DefaultRoles(served, direct, transactor, caches, clock, ids)
+    bootstrap = _bootstrap(config, served, direct, caches, clock)
+    addresses = partial(settle_addresses, served, direct, caches, clock, config.service_cidr)
+    seed = partial(_create_system_objects, addresses, roles, bootstrap, served, caches, tasks)
     may_compact = bool(config.compaction_interval_s)
-    await (
-        compacting_if_full(etcd, reader.forget, create_objects) if may_compact else create_objects()
-    )
+    await (compacting_if_full(etcd, reader.forget, seed) if may_compact else seed())
 
     streams = Streams(operations, nodes, rng, tls)
     auditor = optional.auditor(config, clock, tasks, resources)
     recorder = Recorder(served, clock.monotonic_s)
-    flow_control = optional.flow_control(config, served, internal, caches, watches, clock, tasks)
+    flow_control = optional.flow_control(config, served, direct, caches, watches, clock, tasks)
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids, recorder)
     rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
     metrics = ApiServerMetrics(
-        *(recorder, watches, caches, etcd.timings, VERSION, webhook_settings.figures),
+        *(recorder, watches, caches, etcd.timings, VERSION, hooks.metrics),
         *(flow_control, identity.callers, crds),
     )
     documents = _documents(config, served, caches, clock, Metrics(metrics.collect))
@@ -163,7 +159,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
-        trust = ClusterTrust(served, internal, reader, watches, clock, tls, config)
+        trust = ClusterTrust(served, direct, reader, watches, clock, tls, config)
         _start_background(tasks, "cluster-trust", trust.run)
     local = LocalServices(served, registry, transactor, caches, clock, ids)
     parts = (local, served, registry, caches, webhooks, clock, rng, tls, documents, metrics.outages)
@@ -265,7 +261,7 @@ def _authorizers_and_admission(
     authorizers = authorizers_of(config, caches, rbac, webhooks.clock, closing)
     enabled = acting_of(config.enable_admission_plugins, config.disable_admission_plugins)
     settings = Settings(
-        acting=enabled,
+        enabled=enabled,
         toleration_s=config.default_toleration_s,
         controlled_toleration_s=config.controlled_pod_toleration_s,
         is_rootless=ip_network(config.service_cidr).is_loopback,

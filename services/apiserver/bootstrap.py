@@ -54,7 +54,7 @@ PRIORITY_CLASSES: Mapping[str, str] = {
 log = get_logger("bootstrap")
 
 
-def whole(served: ResourceType, tree: Json) -> Json:
+def complete_object(served: ResourceType, tree: Json) -> Json:
     """Return a built-in object normalised as if a client had sent it."""
     resource = served.resource
     typed = {"apiVersion": resource.api_version, "kind": resource.kind, **tree}
@@ -66,7 +66,9 @@ async def make_namespace(resources: ServedResources, registry: Registry, name: s
     """Create a namespace, ignoring AlreadyExists."""
     served = resources.find("", "v1", "namespaces")
     try:
-        await registry.create(served, "", whole(served, {"metadata": {"name": name}}), _OPTIONS)
+        await registry.create(
+            served, "", complete_object(served, {"metadata": {"name": name}}), _OPTIONS
+        )
     except AlreadyExists:
         return
 
@@ -101,7 +103,7 @@ class Bootstrap:
         """Create the missing objects and update this server's endpoint."""
         maps = self._resources.find("", "v1", "configmaps")
         # first start only; the class may be deleted
-        if not self._found(maps, "kube-system", TRACKING):
+        if not self._cached(maps, "kube-system", TRACKING):
             await self._create_default_class()
         for name in NAMESPACES:
             await self.create("", "v1", "namespaces", "", {"metadata": {"name": name}})
@@ -135,7 +137,7 @@ class Bootstrap:
         if not any(volumes.is_default(trees.annotations_of(entry.tree())) for entry in found):
             await self.create("storage.k8s.io", "v1", "storageclasses", "", STORAGE_CLASS)
 
-    def _found(self, served: ResourceType, namespace: str, name: str) -> Json | None:
+    def _cached(self, served: ResourceType, namespace: str, name: str) -> Json | None:
         """Return an object from the cache.
 
         Most exist already, which saves requests to the store.
@@ -149,23 +151,25 @@ class Bootstrap:
     ) -> None:
         """Create an object unless it exists."""
         served = self._resources.find(group, version, plural)
-        if self._found(served, namespace, trees.name_of(tree)):
+        if self._cached(served, namespace, trees.name_of(tree)):
             return
         with skipped_on_error(f"{plural}/{trees.name_of(tree)}"), suppress(AlreadyExists):
-            await self._registry.create(served, namespace, whole(served, tree), _OPTIONS)
+            await self._registry.create(served, namespace, complete_object(served, tree), _OPTIONS)
             log.info("created", resource=plural, name=trees.name_of(tree))
 
     async def put(self, group: str, version: str, plural: str, namespace: str, tree: Json) -> None:
         """Create or update an object."""
         served, name = self._resources.find(group, version, plural), trees.name_of(tree)
-        found, wanted = self._found(served, namespace, name), whole(served, tree)
-        if found is not None and found == {**wanted, "metadata": found["metadata"]}:
+        found, desired = self._cached(served, namespace, name), complete_object(served, tree)
+        if found is not None and found == {**desired, "metadata": found["metadata"]}:
             return
         with skipped_on_error(f"{plural}/{name}"):
             try:
-                await self._registry.create(served, namespace, wanted, _OPTIONS)
+                await self._registry.create(served, namespace, desired, _OPTIONS)
             except AlreadyExists:
-                await self._registry.update(served, namespace, name, whole(served, tree), _OPTIONS)
+                await self._registry.update(
+                    served, namespace, name, complete_object(served, tree), _OPTIONS
+                )
 
     def _service(self) -> Json:
         return {

@@ -24,8 +24,10 @@ async def publish(components: Mapping[str, Endpoint], bootstrap: Bootstrap) -> N
     """Publish the components' endpoints, retrying until the store accepts the writes."""
     is_due = asyncio.Event()
     is_due.set()
-    ours = {name: [endpoint] for name, endpoint in components.items()}
-    await reconcile_on_wake("component-services", is_due, partial(put_services, ours, bootstrap))
+    endpoints = {name: [endpoint] for name, endpoint in components.items()}
+    await reconcile_on_wake(
+        "component-services", is_due, partial(put_services, endpoints, bootstrap)
+    )
 
 
 async def put_services(components: Mapping[str, Sequence[Endpoint]], bootstrap: Bootstrap) -> None:

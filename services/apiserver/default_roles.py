@@ -12,7 +12,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 
-from .bootstrap import whole
+from .bootstrap import complete_object
 from .core import trees
 from .core.auth import default_roles
 from .core.auth.default_roles import GROUP, DefaultObject
@@ -84,7 +84,9 @@ class DefaultRoles:
                     await self._registry.update(served, namespace, name, mended, Options())
                 else:  # it binds another role, which cannot be changed
                     await self._registry.delete(served, namespace, name, {})
-                    await self._registry.create(served, namespace, whole(served, mended), Options())
+                    await self._registry.create(
+                        served, namespace, complete_object(served, mended), Options()
+                    )
             except ApiError as error:
                 log.warning("cannot reconcile a default RBAC object", name=name, why=error.message)
             else:

@@ -185,7 +185,7 @@ class Operations:
                 "the server does not allow this method on the requested resource"
             )
         sent = read(body, media_type, served.type, options.validation)
-        if self._reviews.answers(served.resource):
+        if self._reviews.is_review(served.resource):
             decoded = complete(sent, served.type, options.validation)
             answer = await self._reviews.answer(
                 served.resource, target.namespace, decoded.tree, user

@@ -115,13 +115,13 @@ class ImagePolicyWebhook:
 
 def _seconds(config: Json, key: str) -> float:
     """Return a configured duration: 0 means the default, -1 means zero."""
-    unit, minimum, maximum, default = _LIMITS[key]
+    unit, min_s, max_s, default = _LIMITS[key]
     value = config.get(key) or 0
     if value in (0, -1):
         return 0.0 if value else default
-    if not minimum <= value * unit <= maximum:
+    if not min_s <= value * unit <= max_s:
         raise ValueError(
-            f"ImagePolicyWebhook: imagePolicy.{key}: valid value is between {minimum} s and {maximum} s"
+            f"ImagePolicyWebhook: imagePolicy.{key}: valid value is between {min_s} s and {max_s} s"
         )
     return float(value * unit)
 

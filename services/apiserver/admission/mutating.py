@@ -21,7 +21,7 @@ from .webhooks import MutatingWebhooks
 
 def mutating(caches: Caches, settings: Settings) -> Iterator[Mutating]:
     """Yield the mutating plugins. Optional ones are imported only if enabled."""
-    enabled = settings.acting
+    enabled = settings.enabled
     if "NamespaceAutoProvision" in enabled:
         from .namespace_presence import NamespaceAutoProvision
 

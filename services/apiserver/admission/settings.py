@@ -22,7 +22,7 @@ _VERSIONS = ("apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1")
 class Settings:
     """The settings and dependencies of the admission plugins."""
 
-    acting: frozenset[str]
+    enabled: frozenset[str]
     """Names of the enabled plugins."""
     toleration_s: int
     """Default tolerationSeconds for not-ready and unreachable nodes."""

@@ -37,7 +37,7 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
 
     ResourceQuota runs last, so that rejected writes are not charged.
     """
-    enabled, configurations = settings.acting, settings.configurations
+    enabled, configurations = settings.enabled, settings.configurations
     yield ImmortalNamespaces()
     yield DeviceAdmins(caches)
     yield ResourceClaimStatus(settings.authorizers)
@@ -98,7 +98,7 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
 
 
 def _networking(caches: Caches, settings: Settings) -> Iterator[Validating]:
-    if "DenyServiceExternalIPs" in settings.acting:
+    if "DenyServiceExternalIPs" in settings.enabled:
         from .networking import DenyServiceExternalIPs
 
         yield DenyServiceExternalIPs()

@@ -54,7 +54,7 @@ class WebhookCalls:
         self._stage = stage
         self._conditions: dict[str, tuple[Hook, Conditions]] = {}
 
-    async def is_meant(self, invocation: Invocation[Hook], attributes: Attributes) -> bool:
+    async def matches_request(self, invocation: Invocation[Hook], attributes: Attributes) -> bool:
         """Return whether the selectors and matchConditions match. Raises NotFound, Forbidden."""
         hook, place = invocation.hook, place_of(attributes)
         if not hook.matcher.namespaces.is_everything and in_namespace(place):
@@ -79,10 +79,10 @@ class WebhookCalls:
         request = await self._request(invocation, attributes)
         found = await conditions.are_met(request, attributes, self._settings.authorizers())
         if not found:
-            self._settings.figures.excluded((hook.name, self._stage, attributes.verb.upper()))
+            self._settings.metrics.excluded((hook.name, self._stage, attributes.verb.upper()))
         return found
 
-    async def ask(
+    async def invoke(
         self, invocation: Invocation[Hook], attributes: Attributes, index: int
     ) -> Verdict | None:
         """Call a webhook and return its verdict; None if the call failed open.
@@ -91,7 +91,7 @@ class WebhookCalls:
         """
         hook = invocation.hook
         labels = (hook.name, self._stage, attributes.verb.upper())
-        metrics, clock = self._settings.figures, self._settings.clock
+        metrics, clock = self._settings.metrics, self._settings.clock
         started_s, code, is_rejected = clock.monotonic_s(), 0, True
         try:
             verdict = await self._send_review(invocation, attributes)
@@ -144,7 +144,7 @@ class WebhookCalls:
             request_notes.warn(text)
         return verdict
 
-    async def shown(
+    async def convert_object(
         self, obj: Json | None, attributes: Attributes, source: Resource, target: Resource
     ) -> Json | None:
         """Convert a request's object to another version, which may call a conversion webhook."""
@@ -174,8 +174,12 @@ class WebhookCalls:
             **{key: value for key, value in identity.items() if value},
             "operation": attributes.verb.upper(),
             "userInfo": reviews.user_info(attributes.user),
-            "object": await self.shown(attributes.new, attributes, attributes.resource, target),
-            "oldObject": await self.shown(attributes.old, attributes, attributes.resource, target),
+            "object": await self.convert_object(
+                attributes.new, attributes, attributes.resource, target
+            ),
+            "oldObject": await self.convert_object(
+                attributes.old, attributes, attributes.resource, target
+            ),
             "dryRun": attributes.dry_run,
             "options": _options(attributes),
         }

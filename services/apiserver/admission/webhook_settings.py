@@ -25,4 +25,4 @@ class WebhookSettings:
     ids: Ids
     authorizers: Callable[[], Authorizers]
     """Returns the authorizers for match conditions; available once the server is serving."""
-    figures: WebhookMetrics = field(default_factory=WebhookMetrics)
+    metrics: WebhookMetrics = field(default_factory=WebhookMetrics)

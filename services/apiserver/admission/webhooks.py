@@ -92,16 +92,18 @@ class MutatingWebhooks(_Webhooks):
             hook = invocation.hook
             if rounds.is_second and not state.is_due(hook.id):
                 continue
-            if not await self._calls.is_meant(invocation, attributes):
+            if not await self._calls.matches_request(invocation, attributes):
                 continue
             with request_notes.waiting():
-                verdict = await self._calls.ask(invocation, attributes, hook.index)
+                verdict = await self._calls.invoke(invocation, attributes, hook.index)
             has_changed = verdict is not None and await self._apply_patch(
                 invocation, attributes, verdict
             )
             if has_changed:
                 rounds.needs_reinvocation = True
-            state.asked(hook.id, is_reinvocable=hook.is_reinvocable, has_changed=has_changed)
+            state.record_invocation(
+                hook.id, is_reinvocable=hook.is_reinvocable, has_changed=has_changed
+            )
             annotation = {
                 "configuration": hook.configuration,
                 "webhook": hook.name,
@@ -126,7 +128,7 @@ class MutatingWebhooks(_Webhooks):
                 "which is not supported for this operation"
             )
         calls = self._calls
-        before = await calls.shown(new, attributes, attributes.resource, target)
+        before = await calls.convert_object(new, attributes, attributes.resource, target)
         try:
             patched = apply_json_patch(before, verdict.patch)
             tree: Json = orjson.loads(orjson.dumps(patched))
@@ -135,7 +137,7 @@ class MutatingWebhooks(_Webhooks):
             ).tree
         except ApiError as error:
             raise internal(error.message) from None
-        after = await calls.shown(tree, attributes, target, attributes.resource)
+        after = await calls.convert_object(tree, attributes, target, attributes.resource)
         assert after is not None
         if after == new:
             return False
@@ -158,7 +160,7 @@ class ValidatingWebhooks(_Webhooks):
         matching = [
             invocation
             for invocation in self._invocations(place)
-            if await self._calls.is_meant(invocation, attributes)
+            if await self._calls.matches_request(invocation, attributes)
         ]
         if not matching:
             return
@@ -178,7 +180,7 @@ class ValidatingWebhooks(_Webhooks):
         self, invocation: "Invocation[Hook]", attributes: Attributes, index: int
     ) -> ApiError | None:
         try:
-            await self._calls.ask(invocation, attributes, index)
+            await self._calls.invoke(invocation, attributes, index)
         except ApiError as error:
             return error
         return None

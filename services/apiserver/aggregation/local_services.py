@@ -9,7 +9,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.machinery.resource import Json, Resource
 
-from ..bootstrap import whole
+from ..bootstrap import complete_object
 from ..core import trees
 from ..core.aggregation import registration
 from ..core.watching.selection import Selection
@@ -79,7 +79,7 @@ class LocalServices:
             await self._registry.delete_if_there(self._served, "", name, {})
 
     def _new(self, wanted: Json) -> Json:
-        tree = whole(self._served, wanted)
+        tree = complete_object(self._served, wanted)
         meta.prepare_metadata_for_create(tree, API_SERVICES, "", self._clock.now(), self._ids)
         return tree
 

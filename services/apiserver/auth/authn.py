@@ -122,7 +122,7 @@ class CertificateIdentity:
     user: User | None
     """None if the certificate has no common name."""
     not_before: datetime
-    ends: datetime
+    not_after: datetime
 
 
 @lru_cache(maxsize=REMEMBERED_MAX)

@@ -17,7 +17,7 @@ from ..core.auth.authorization_settings import Webhook
 from ..core.auth.grants import Access, Verdict
 from ..core.resource import Requester
 from .authz import Permissions
-from .webhook_reviews import ask
+from .webhook_reviews import send_review
 
 CACHE_SIZE_MAX: Final = 8_192
 CHARACTERS_MAX: Final = 10_000
@@ -103,7 +103,7 @@ class AuthorizationWebhook:
             "spec": _in_version(self._settings.version, spec),
             "status": {"allowed": False},
         }
-        return await ask(self._remote, self._url, review)
+        return await send_review(self._remote, self._url, review)
 
 
 def spec_of(user: Requester, access: Access) -> Json:

@@ -79,9 +79,9 @@ class Authorizers:
 
 async def refreshed(caches: Caches) -> bool:
     """Wait for the caches to catch up with the store; return whether they advanced."""
-    known = caches.revision
+    revision = caches.revision
     try:
-        return await caches.fresh() != known
+        return await caches.fresh() != revision
     except ApiError as error:
         if error.message == errors.NO_QUORUM:  # another API server may have stored a new permission
             raise
@@ -95,12 +95,14 @@ def denied(user: Requester, access: Access, why: str = "") -> Forbidden:
         return Forbidden(
             f'forbidden: User "{user.name}" cannot {access.verb} path "{access.path}"{reason}'
         )
-    whole = f"{access.resource}/{access.subresource}" if access.subresource else access.resource
+    full_resource = (
+        f"{access.resource}/{access.subresource}" if access.subresource else access.resource
+    )
     where = f'in the namespace "{access.namespace}"' if access.namespace else "at the cluster scope"
     resource = Resource(access.group, "", "", access.resource, bool(access.namespace))
     return errors.forbidden(
         resource,
         access.name,
-        f'User "{user.name}" cannot {access.verb} resource "{whole}" '
+        f'User "{user.name}" cannot {access.verb} resource "{full_resource}" '
         f'in API group "{access.group}" {where}{reason}',
     )

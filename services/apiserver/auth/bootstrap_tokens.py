@@ -23,15 +23,15 @@ class BootstrapTokens:
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         name = bootstrap_tokens.secret_of(token)
-        meant = tuple(each for each in audiences if each in self._audiences)
-        if not name or not meant:
+        matching = tuple(each for each in audiences if each in self._audiences)
+        if not name or not matching:
             return None
         try:
             found = await self._objects.find("secrets", bootstrap_tokens.NAMESPACE, name)
         except NotFound:
             return None
-        judged = bootstrap_tokens.verify(token, found.tree(), self._clock.now())
-        if isinstance(judged, str):
-            log.info("bootstrap token refused", secret=name, why=judged)
+        result = bootstrap_tokens.verify(token, found.tree(), self._clock.now())
+        if isinstance(result, str):
+            log.info("bootstrap token refused", secret=name, why=result)
             return None
-        return Identified(User(judged.name, (*judged.groups, AUTHENTICATED)), meant)
+        return Identified(User(result.name, (*result.groups, AUTHENTICATED)), matching)

@@ -36,12 +36,12 @@ class Anonymous:
     trees: Sequence[str] = ()
     """Path prefixes: these paths and everything below them."""
 
-    def may_ask(self, path: str) -> bool:
+    def allows_path(self, path: str) -> bool:
         """Return whether a path accepts anonymous requests. Authorization still applies."""
         return (
             self.everywhere
             or path in self.paths
-            or any(path == top or path.startswith(top + "/") for top in self.trees)
+            or any(path == prefix or path.startswith(prefix + "/") for prefix in self.trees)
         )
 
 
@@ -81,11 +81,11 @@ class Callers:
             peer.authenticated()
             return UNSECURED
         if self._proxy is not None:
-            shown = peer.certificate or peer.refused
-            if (user := self._proxy.user_of(shown, headers)) is not None:
+            certificate = peer.certificate or peer.refused
+            if (user := self._proxy.user_of(certificate, headers)) is not None:
                 peer.authenticated()
                 return user
-        user, why = self._certified(peer)
+        user, why = self._certificate_user(peer)
         if user is not None:
             return user
         token = bearer(headers.get("authorization", "")) or token
@@ -96,21 +96,21 @@ class Callers:
                 return user
             except Unauthorized as error:
                 why = f"{why}; {error.message}" if why else error.message
-        if not why and path is not None and self._anonymous.may_ask(path):
+        if not why and path is not None and self._anonymous.allows_path(path):
             return ANONYMOUS
         log.info("authentication failed", path=path, why=why or "no credentials")
         raise Unauthorized("Unauthorized")
 
-    def _certified(self, peer: Peer) -> tuple[User | None, str]:
+    def _certificate_user(self, peer: Peer) -> tuple[User | None, str]:
         """Return the user of the client certificate, or the reason for rejecting it."""
         if peer.certificate is None:
             return None, peer.refusal
         try:
-            named = named_by(peer.certificate)
+            identity = named_by(peer.certificate)
         except Unauthorized as error:
             return None, error.message
         now = self._clock.now()
-        self.expirations_s.observe((named.ends - now).total_seconds())
-        if named.not_before <= now <= named.ends:
-            return named.user, ""
+        self.expirations_s.observe((identity.not_after - now).total_seconds())
+        if identity.not_before <= now <= identity.not_after:
+            return identity.user, ""
         return None, "certificate has expired"  # it was valid at the TLS handshake

@@ -16,7 +16,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.transport.ca_bundles import ca_bundle
 from pybernetes.transport.subjects import end_of, names_of
 
-from ..bootstrap import whole
+from ..bootstrap import complete_object
 from ..core import trees
 from ..core.auth import trust
 from ..core.watching.selection import Selection
@@ -28,7 +28,7 @@ from ..writing.registry import Options, Registry
 from .options import AuthenticationOptions
 
 NAMESPACE, NAME = "kube-system", "extension-apiserver-authentication"
-AGAIN_S = 1.0
+REWATCH_DELAY_S = 1.0
 """Delay before the ConfigMap watch is restarted."""
 
 log = get_logger("trust")
@@ -53,7 +53,7 @@ class ClusterTrust:
         self._watches = watches
         self._clock = clock
         self._bundle = ca_bundle(tls.ca)
-        self._ours = said_by(tls, options)
+        self._own_data = published_data(tls, options)
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
@@ -76,35 +76,37 @@ class ClusterTrust:
                         changed.set()
             except ApiError as error:
                 log.info("watch ended", why=error.message)
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(REWATCH_DELAY_S)
 
     async def settle(self) -> None:
         """Create or update the ConfigMap. Raises ApiError, e.g. Conflict on a concurrent write."""
         try:
-            there = (await self._reader.entry(self._served, NAMESPACE, NAME)).tree()
+            existing = (await self._reader.entry(self._served, NAMESPACE, NAME)).tree()
         except NotFound:
-            there = {}
-        said = trees.members(there, "data")
-        ours = self._ours(self._bundle.newest().decode(errors="replace"))
-        wanted = trust.combined(said, ours, self._is_good)
-        if there and said == wanted:
+            existing = {}
+        current = trees.members(existing, "data")
+        own_data = self._own_data(self._bundle.newest().decode(errors="replace"))
+        desired = trust.combined(current, own_data, self._is_unexpired)
+        if existing and current == desired:
             return
-        metadata: Json = {**there.get("metadata", {}), "name": NAME, "namespace": NAMESPACE}
-        tree = whole(self._served, {"metadata": metadata, "data": wanted})
-        if there:
+        metadata: Json = {**existing.get("metadata", {}), "name": NAME, "namespace": NAMESPACE}
+        tree = complete_object(self._served, {"metadata": metadata, "data": desired})
+        if existing:
             await self._registry.update(self._served, NAMESPACE, NAME, tree, Options())
         else:
             await self._registry.create(self._served, NAMESPACE, tree, Options())
         log.info("written", name=NAME)
 
-    def _is_good(self, certificate: str) -> bool:
+    def _is_unexpired(self, certificate: str) -> bool:
         try:
             return self._clock.now() < end_of(ssl.PEM_cert_to_DER_cert(certificate))
         except ValueError:
             return False
 
 
-def said_by(tls: TlsFiles, options: AuthenticationOptions) -> Callable[[str], dict[str, str]]:
+def published_data(
+    tls: TlsFiles, options: AuthenticationOptions
+) -> Callable[[str], dict[str, str]]:
     """Return a function from the client CAs to the ConfigMap data that this server publishes."""
     own = trust.certificates(tls.cert.read_text(errors="replace"))[0]
     name = names_of(ssl.PEM_cert_to_DER_cert(own)).common_name

@@ -36,7 +36,7 @@ _SELECTOR: Final = {
         "requirements", list_of(object_of("kubernetes.SelectorRequirement", _REQUIREMENT.get))
     ),
 }
-_WANTED: Final = {
+_RESOURCE_ATTRIBUTES: Final = {
     **{
         name: Field(name, STRING)
         for name in ("namespace", "verb", "group", "version", "resource", "subresource", "name")
@@ -51,7 +51,7 @@ _WANTED: Final = {
 _PATH: Final = {"path": Field("path", STRING), "verb": Field("verb", STRING)}
 _REQUEST: Final = {
     "resourceAttributes": Field(
-        "resourceAttributes", object_of("kubernetes.ResourceAttributes", _WANTED.get)
+        "resourceAttributes", object_of("kubernetes.ResourceAttributes", _RESOURCE_ATTRIBUTES.get)
     ),
     "nonResourceAttributes": Field(
         "nonResourceAttributes", object_of("kubernetes.NonResourceAttributes", _PATH.get)
@@ -87,13 +87,13 @@ class _Compiled:
             raise ValueError(str(error)) from None
 
 
-def compiled(text: str, variable: str, decides: bool) -> Expression:
+def compiled(text: str, variable: str, is_condition: bool) -> Expression:
     """Compile an expression, which must be boolean if `is_condition`. Raises ValueError."""
     try:
         program = _environment(variable).compile(text)
     except CompileError as error:
         raise ValueError(f"compilation failed: {error}") from None
-    if decides and program.type != BOOL:
+    if is_condition and program.type != BOOL:
         raise ValueError("must evaluate to bool")
     return _Compiled(program, variable)
 

@@ -26,31 +26,31 @@ from .token_cache import TokenCache
 from .token_webhook import TIMEOUT_S, VERSIONS, TokenWebhook
 
 
-def others(
+def external_authenticators(
     options: AuthenticationOptions, clock: Clock, own_issuer: str, closing: AsyncExitStack
 ) -> tuple[list[TokenAuthenticator], Json | None]:
     """Return the external token authenticators, and the file's `anonymous` section if any.
 
     Raises ValueError for invalid settings.
     """
-    known: list[TokenAuthenticator] = []
-    anonymous, flagged = None, _of_flags(options, (own_issuer,))
+    authenticators: list[TokenAuthenticator] = []
+    anonymous, flag_issuers = None, _from_flags(options, (own_issuer,))
     if file := options.authentication_config:
         if options.oidc_issuer_url:
             raise ValueError("authentication-config file and oidc-* flags are mutually exclusive")
-        _, anonymous = _of_file(file, options, (own_issuer,))
+        _, anonymous = _from_file(file, options, (own_issuer,))
 
         def read() -> OpenIdTokens:
-            issuers, _ = _of_file(file, options, (own_issuer,))
+            issuers, _ = _from_file(file, options, (own_issuer,))
             return OpenIdTokens(issuers, clock, (own_issuer,))
 
         reloaded = ReloadedTokens(file, read, clock)
         closing.push_async_callback(reloaded.close)
-        known.append(TokenCache(reloaded, clock))
-    elif flagged:
-        tokens = OpenIdTokens(flagged, clock, (own_issuer,))
+        authenticators.append(TokenCache(reloaded, clock))
+    elif flag_issuers:
+        tokens = OpenIdTokens(flag_issuers, clock, (own_issuer,))
         closing.push_async_callback(tokens.close)
-        known.append(TokenCache(tokens, clock))
+        authenticators.append(TokenCache(tokens, clock))
     if hook := options.authentication_token_webhook_config_file:
         version = options.authentication_token_webhook_version
         if version not in VERSIONS:
@@ -61,12 +61,12 @@ def others(
         cache_s = durations.parse(options.authentication_token_webhook_cache_ttl) / 1e9
         remote, url = webhook(hook, TIMEOUT_S)
         closing.push_async_callback(remote.close)
-        reviewed = TokenWebhook(remote, url, version, cache_s, clock, (own_issuer,))
-        known.append(TokenCache(reviewed, clock) if cache_s else reviewed)
-    return known, anonymous
+        token_webhook = TokenWebhook(remote, url, version, cache_s, clock, (own_issuer,))
+        authenticators.append(TokenCache(token_webhook, clock) if cache_s else token_webhook)
+    return authenticators, anonymous
 
 
-def _of_file(
+def _from_file(
     file: Path, options: AuthenticationOptions, own_issuers: Sequence[str]
 ) -> tuple[list[Issuer], Json | None]:
     tree = load(
@@ -83,7 +83,7 @@ def _of_file(
     return [replace(issuer, algorithms=ALGORITHMS) for issuer in issuers], anonymous
 
 
-def _of_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> list[Issuer]:
+def _from_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> list[Issuer]:
     url, audience = options.oidc_issuer_url, options.oidc_client_id
     if options.has_oidc_flags and not (url and audience):
         raise ValueError(
@@ -97,9 +97,9 @@ def _of_flags(options: AuthenticationOptions, own_issuers: Sequence[str]) -> lis
         prefix = f"{url}#"
     required = [each.partition("=") for each in options.oidc_required_claim]
     groups = {"claim": options.oidc_groups_claim, "prefix": options.oidc_groups_prefix}
-    authority = options.oidc_ca_file.read_text() if options.oidc_ca_file else ""
+    ca_pem = options.oidc_ca_file.read_text() if options.oidc_ca_file else ""
     authenticator = {
-        "issuer": {"url": url, "audiences": [audience], "certificateAuthority": authority},
+        "issuer": {"url": url, "audiences": [audience], "certificateAuthority": ca_pem},
         "claimValidationRules": [
             {"claim": name, "requiredValue": value} for name, _, value in required
         ],

@@ -19,9 +19,9 @@ class FrontProxy:
     """Authenticates users from the headers of a proxy with a trusted client certificate."""
 
     def __init__(self, options: AuthenticationOptions, tls: TlsFiles) -> None:
-        authority = options.requestheader_client_ca_file
-        assert authority is not None
-        self._judge = Judge(authority.read_bytes(), key_pair(tls.cert, tls.key))
+        ca_file = options.requestheader_client_ca_file
+        assert ca_file is not None
+        self._verifier = Judge(ca_file.read_bytes(), key_pair(tls.cert, tls.key))
         self._allowed = frozenset(options.requestheader_allowed_names)
         self._names = _lower(options.requestheader_username_headers)
         self._uids = _lower(options.requestheader_uid_headers)
@@ -31,7 +31,7 @@ class FrontProxy:
     def user_of(self, certificate: bytes | None, headers: Headers) -> User | None:
         """Return the user in the headers; None if there is none or the proxy is not trusted."""
         name = next((found for each in self._names if (found := headers.get(each, ""))), "")
-        if not name or certificate is None or self._judge.refusal([certificate]):
+        if not name or certificate is None or self._verifier.refusal([certificate]):
             return None
         if self._allowed and names_of(certificate).common_name not in self._allowed:
             return None
@@ -40,8 +40,8 @@ class FrontProxy:
         extra: dict[str, list[str]] = {}
         for key, values in self._extra(headers):
             extra.setdefault(key, []).extend(values)
-        facts = tuple((key, tuple(values)) for key, values in extra.items())
-        return with_implied_group(User(name, tuple(groups), uid, facts))
+        extra_pairs = tuple((key, tuple(values)) for key, values in extra.items())
+        return with_implied_group(User(name, tuple(groups), uid, extra_pairs))
 
     def _extra(self, headers: Headers) -> Iterator[tuple[str, list[str]]]:
         for prefix in self._prefixes:

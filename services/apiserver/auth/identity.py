@@ -52,19 +52,21 @@ def identity_of(
     """
     issuer, signer = config.service_account_issuer, Signer(config.service_account_key)
     uses = TokenUses(resources, registry, clock)
-    known: list[TokenAuthenticator] = [
+    chain: list[TokenAuthenticator] = [
         StaticTokens(load_tokens(config.token_file), (issuer,)),
         ServiceAccountTokens(resources, reader, signer, clock, uses, issuer=issuer),
     ]
     if config.enable_bootstrap_token_auth:
-        known.append(BootstrapTokens(Objects(resources, reader), clock, (issuer,)))
+        chain.append(BootstrapTokens(Objects(resources, reader), clock, (issuer,)))
     anonymous = None
-    if config.knows_others:
-        from .external_authenticators import others  # lazy import: rarely configured
+    if config.has_external_authenticators:
+        from .external_authenticators import (
+            external_authenticators,  # lazy import: rarely configured
+        )
 
-        found, anonymous = others(config, clock, issuer, closing)
-        known += found
-    authenticators = Authenticators(known, (issuer,))
+        found, anonymous = external_authenticators(config, clock, issuer, closing)
+        chain += found
+    authenticators = Authenticators(chain, (issuer,))
     return Identity(
         _callers(config, authenticators, clock, tls, anonymous),
         authenticators,

@@ -21,12 +21,12 @@ from .authz import Authorizers, denied
 _PREFIX, _EXTRA = b"impersonate-", "impersonate-extra-"
 
 ACCOUNTS_MAX: Final = 256
-REMEMBERED_MAX: Final = 10_000
-_worked: dict[str, str] = {}
+CACHE_SIZE_MAX: Final = 10_000
+_last_mode: dict[str, str] = {}
 """The last successful impersonation mode by user; tried first to save authorization checks."""
 
 
-def is_wanted(fields: Mapping[bytes, bytes]) -> bool:
+def is_requested(fields: Mapping[bytes, bytes]) -> bool:
     """Return whether the headers (with lowercase names) request impersonation."""
     return any(name.startswith(_PREFIX) for name in fields)
 
@@ -45,19 +45,19 @@ async def impersonated(
     Also returns the impersonation constraint, for the audit log. Raises Forbidden if no mode is
     authorized, BadRequest without a user name.
     """
-    wanted = _wanted(pairs)
+    requested = _parse_headers(pairs)
     first: Forbidden | None = None
-    last = _worked.get(user.name)
-    ways = list(modes(user.name, user.extra, wanted, access))
-    for mode in sorted(ways, key=lambda mode: mode.constraint != last):
-        refused = await _refused(user, mode, authorizers)
-        if refused is None:
+    last = _last_mode.get(user.name)
+    candidates = list(modes(user.name, user.extra, requested, access))
+    for mode in sorted(candidates, key=lambda mode: mode.constraint != last):
+        error = await _check_mode(user, mode, authorizers)
+        if error is None:
             if mode.constraint != last:
-                if len(_worked) >= REMEMBERED_MAX:
-                    _worked.clear()
-                _worked[user.name] = mode.constraint
-            return _completed(wanted, mode), mode.constraint
-        first = first or refused
+                if len(_last_mode) >= CACHE_SIZE_MAX:
+                    _last_mode.clear()
+                _last_mode[user.name] = mode.constraint
+            return _with_implied_groups(requested, mode), mode.constraint
+        first = first or error
     assert first is not None  # the legacy mode always applies
     raise first
 
@@ -86,15 +86,17 @@ def _account(name: str, namespace: str, account: str) -> tuple[Access, User]:
     return access, User(name, service_account_groups(namespace))
 
 
-async def _refused(user: User, mode: Mode, authorizers: Authorizers) -> Forbidden | None:
+async def _check_mode(user: User, mode: Mode, authorizers: Authorizers) -> Forbidden | None:
     """Return the error if the user is not authorized for an impersonation mode, else None."""
     for need in mode.needs:
-        if (refused := await _unmet(user, need, authorizers)) is not None:
-            return refused
+        if (error := await _check_requirement(user, need, authorizers)) is not None:
+            return error
     return None
 
 
-async def _unmet(user: User, need: Requirement, authorizers: Authorizers) -> Forbidden | None:
+async def _check_requirement(
+    user: User, need: Requirement, authorizers: Authorizers
+) -> Forbidden | None:
     if need.refusal:
         return denied(user, need.accesses[0], need.refusal)
     if need.instead is not None and (await authorizers.judge(user, need.instead)).allowed:
@@ -106,7 +108,7 @@ async def _unmet(user: User, need: Requirement, authorizers: Authorizers) -> For
     return None
 
 
-def _wanted(pairs: Sequence[tuple[str, str]]) -> ImpersonatedUser:
+def _parse_headers(pairs: Sequence[tuple[str, str]]) -> ImpersonatedUser:
     name, uid = "", ""
     groups: list[str] = []
     extra: dict[str, list[str]] = {}
@@ -120,23 +122,23 @@ def _wanted(pairs: Sequence[tuple[str, str]]) -> ImpersonatedUser:
         elif header.startswith(_EXTRA):
             extra.setdefault(unquote(header.removeprefix(_EXTRA)).lower(), []).append(value)
     if not name:
-        facts = f"UID:{json.dumps(uid)}, Groups:{_go(groups)}, Extra:{_go_map(extra)}"
+        details = f"UID:{json.dumps(uid)}, Groups:{_go(groups)}, Extra:{_go_map(extra)}"
         raise BadRequest(
-            f'requested &user.DefaultInfo{{Name:"", {facts}}} without impersonating a user name'
+            f'requested &user.DefaultInfo{{Name:"", {details}}} without impersonating a user name'
         )
     return ImpersonatedUser(
         name, uid, groups, [(key, tuple(values)) for key, values in extra.items()]
     )
 
 
-def _completed(wanted: ImpersonatedUser, mode: Mode) -> User:
+def _with_implied_groups(requested: ImpersonatedUser, mode: Mode) -> User:
     """Return the impersonated user with its implied groups."""
     groups = tuple(mode.groups)
-    implied = UNAUTHENTICATED if wanted.name == ANONYMOUS.name else AUTHENTICATED
+    implied = UNAUTHENTICATED if requested.name == ANONYMOUS.name else AUTHENTICATED
     if implied not in groups and UNAUTHENTICATED not in groups:
         groups = (*groups, implied)
-    extra = tuple((key, tuple(values)) for key, values in wanted.extra)
-    return User(wanted.name, groups, wanted.uid, extra)
+    extra = tuple((key, tuple(values)) for key, values in requested.extra)
+    return User(requested.name, groups, requested.uid, extra)
 
 
 def _go(texts: Sequence[str]) -> str:

@@ -38,8 +38,8 @@ def webhook(file: Path, timeout_s: float) -> tuple[Remote, str]:
 
 
 def _context(file: Path, cluster: Json, user: Json) -> ssl.SSLContext:
-    authority = _pem(file, cluster, "certificate-authority")
-    context = client_context(ca_pem=authority.decode())
+    ca_pem = _pem(file, cluster, "certificate-authority")
+    context = client_context(ca_pem=ca_pem.decode())
     if cluster.get("insecure-skip-tls-verify"):
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

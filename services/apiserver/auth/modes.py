@@ -28,13 +28,13 @@ class Always:
 
     def __init__(self, *, allows: bool) -> None:
         self._verdict = Verdict(allows, "" if allows else "Everything is forbidden.")
-        self._held = Permissions(_EVERYTHING if allows else ())
+        self._permissions = Permissions(_EVERYTHING if allows else ())
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
         return self._verdict
 
     def held(self, user: Requester, namespace: str) -> Permissions:
-        return self._held
+        return self._permissions
 
 
 def authorizers_of(
@@ -48,26 +48,28 @@ def authorizers_of(
         "AlwaysDeny": Always(allows=False),
     }
 
-    def made(mode: Mode) -> Authorizer:
+    def build(mode: Mode) -> Authorizer:
         return (
-            built_in[mode.type] if mode.webhook is None else _asking(mode.webhook, clock, closing)
+            built_in[mode.type]
+            if mode.webhook is None
+            else _webhook_authorizer(mode.webhook, clock, closing)
         )
 
     file = options.authorization_config
     if file is None:
-        return Authorizers([made(mode) for mode in _of_flags(options)])
-    needed = {mode.type for mode in _of_file(options)} - {WEBHOOK}
+        return Authorizers([build(mode) for mode in _from_flags(options)])
+    needed = {mode.type for mode in _from_file(options)} - {WEBHOOK}
 
     def read() -> Authorizers:
-        modes = _of_file(options)
+        modes = _from_file(options)
         if missing := needed - {mode.type for mode in modes}:
             raise ValueError(f"missing required types: [{' '.join(sorted(missing))}]")
-        return Authorizers([made(mode) for mode in modes])
+        return Authorizers([build(mode) for mode in modes])
 
     return Authorizers([ReloadedAuthorizers(file, read, clock)])
 
 
-def _asking(settings: Webhook, clock: Clock, closing: AsyncExitStack) -> Authorizer:
+def _webhook_authorizer(settings: Webhook, clock: Clock, closing: AsyncExitStack) -> Authorizer:
     from .authorization_webhook import AuthorizationWebhook
     from .kubeconfig import webhook
 
@@ -76,7 +78,7 @@ def _asking(settings: Webhook, clock: Clock, closing: AsyncExitStack) -> Authori
     return AuthorizationWebhook(remote, url, settings, clock)
 
 
-def _of_flags(options: AuthorizationOptions) -> Iterator[Mode]:
+def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
     modes, file = (
         options.authorization_mode or DEFAULT_MODES,
         options.authorization_webhook_config_file,
@@ -100,18 +102,18 @@ def _of_flags(options: AuthorizationOptions) -> Iterator[Mode]:
     for mode in modes:
         webhook = None
         if mode == WEBHOOK and file is not None:
-            allowed, refused = (
+            allowed_s, denied_s = (
                 durations.parse(each) / 1e9
                 for each in (
                     options.authorization_webhook_cache_authorized_ttl,
                     options.authorization_webhook_cache_unauthorized_ttl,
                 )
             )
-            webhook = Webhook(file=file, version=version, allowed_s=allowed, refused_s=refused)
+            webhook = Webhook(file=file, version=version, allowed_s=allowed_s, refused_s=denied_s)
         yield Mode(mode, mode.lower(), webhook)
 
 
-def _of_file(options: AuthorizationOptions) -> list[Mode]:
+def _from_file(options: AuthorizationOptions) -> list[Mode]:
     from ..settings_file import load, refuse
     from .expressions import compiled
 

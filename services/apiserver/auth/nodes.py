@@ -23,11 +23,15 @@ _ATTACHMENTS = Resource(
     "storage.k8s.io", "v1", "VolumeAttachment", "volumeattachments", namespaced=False
 )
 _SLICES = Resource("resource.k8s.io", "v1", "ResourceSlice", "resourceslices", namespaced=False)
-_GROWING = (b'"ephemeralContainers"', b'"resourceClaims"', b'"extendedResourceClaimStatus"')
+_MUTABLE_REFERENCES = (
+    b'"ephemeralContainers"',
+    b'"resourceClaims"',
+    b'"extendedResourceClaimStatus"',
+)
 """Pod fields that can add references after the pod is bound to a node."""
-NEWS_S = 0.1
+BATCH_DELAY_S = 0.1
 """Delay for batching graph updates, which is cheaper than applying each alone."""
-_NONE = Verdict(False)
+_NO_OPINION = Verdict(False)
 
 
 def name_of(user: Requester) -> str | None:
@@ -44,19 +48,21 @@ class Nodes:
         self._caches = caches
         self._graph = NodeGraph()
         self._rules = tuple(grants.of_rules(node_rules()))
-        self._has_news = True
-        takers: Mapping[Resource, Callable[[ObjectChange], None]] = {
-            _PODS: self._take_pod,
-            _VOLUMES: self._take_volume,
-            _ATTACHMENTS: partial(self._take_owned, _ATTACHMENTS.plural),
-            _SLICES: partial(self._take_owned, _SLICES.plural),
+        self._has_changes = True
+        handlers: Mapping[Resource, Callable[[ObjectChange], None]] = {
+            _PODS: self._on_pod,
+            _VOLUMES: self._on_volume,
+            _ATTACHMENTS: partial(self._on_owned, _ATTACHMENTS.plural),
+            _SLICES: partial(self._on_owned, _SLICES.plural),
         }
-        self._feeds = [(Feed(caches, kind, self._wake), take) for kind, take in takers.items()]
+        self._feeds = [
+            (Feed(caches, kind, self._wake), handle) for kind, handle in handlers.items()
+        ]
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
         node = name_of(user)
         if node is None:
-            return _NONE
+            return _NO_OPINION
         if not node:
             return Verdict(False, f'unknown node for user "{user.name}"')
         verdict = node_authorizer.authorize(node, access, self._current(), self._rules)
@@ -70,44 +76,44 @@ class Nodes:
         return Permissions(gap="" if name_of(user) is None else gap)
 
     def _current(self) -> NodeGraph:
-        if self._has_news:
-            self._has_news = False
+        if self._has_changes:
+            self._has_changes = False
             if any(feed.begins_anew for feed, _ in self._feeds):
                 self._graph = NodeGraph()
                 for feed, _ in self._feeds:
                     feed.begin_anew()
-            for feed, take in self._feeds:
-                for news in feed.take():
-                    take(news)
+            for feed, handle in self._feeds:
+                for change in feed.take():
+                    handle(change)
         return self._graph
 
     def _wake(self) -> None:
-        if not self._has_news:
-            self._has_news = True
-            asyncio.get_running_loop().call_later(NEWS_S, self._keep_up)
+        if not self._has_changes:
+            self._has_changes = True
+            asyncio.get_running_loop().call_later(BATCH_DELAY_S, self._apply_pending)
 
-    def _keep_up(self) -> None:
+    def _apply_pending(self) -> None:
         """Apply pending changes even without requests from nodes, so that they do not pile up."""
         if not any(feed.begins_anew for feed, _ in self._feeds):
             self._current()
 
-    def _take_pod(self, news: ObjectChange) -> None:
-        entry = news.entry
-        if not news.is_gone:
+    def _on_pod(self, change: ObjectChange) -> None:
+        entry = change.entry
+        if not change.is_gone:
             is_known = bool(self._graph.node_of(entry.namespace, entry.name))
-            if is_known and not any(mark in entry.raw for mark in _GROWING):
+            if is_known and not any(mark in entry.raw for mark in _MUTABLE_REFERENCES):
                 return  # the pod's other references are immutable
             if b'"nodeName"' not in entry.raw:
                 return
-        self._graph.set_pod(entry.namespace, entry.name, _tree(news))
+        self._graph.set_pod(entry.namespace, entry.name, _tree(change))
 
-    def _take_volume(self, news: ObjectChange) -> None:
-        self._graph.set_volume(news.entry.name, _tree(news))
+    def _on_volume(self, change: ObjectChange) -> None:
+        self._graph.set_volume(change.entry.name, _tree(change))
 
-    def _take_owned(self, plural: str, news: ObjectChange) -> None:
-        node = trees.text(_tree(news), "spec.nodeName")
-        self._graph.set_owned(plural, news.entry.name, node)
+    def _on_owned(self, plural: str, change: ObjectChange) -> None:
+        node = trees.text(_tree(change), "spec.nodeName")
+        self._graph.set_owned(plural, change.entry.name, node)
 
 
-def _tree(news: ObjectChange) -> Json | None:
-    return None if news.is_gone else news.entry.tree()
+def _tree(change: ObjectChange) -> Json | None:
+    return None if change.is_gone else change.entry.tree()

@@ -26,7 +26,7 @@ ALGORITHMS: Final = tuple(
     f"{kind}{bits}" for kind in ("RS", "ES", "PS") for bits in (256, 384, 512)
 )
 TIMEOUT_S: Final = 30.0
-AGAIN_S: Final = 1.0
+REFETCH_INTERVAL_S: Final = 1.0
 """Minimum interval between key fetches from an issuer that is down or lacks a key."""
 CLAIM_ISSUERS_MAX: Final = 100
 
@@ -42,8 +42,8 @@ class _Keys:
         self.remote = Remote(
             client_context(ca_pem=issuer.authority) if issuer.authority else None, TIMEOUT_S
         )
-        self._known: Mapping[str, Any] = {}
-        self._asked_s = float("-inf")
+        self._by_id: Mapping[str, Any] = {}
+        self._fetched_s = float("-inf")
         self._lock = asyncio.Lock()
 
     async def candidates(self, name: str) -> AsyncGenerator[Any, None]:
@@ -51,49 +51,49 @@ class _Keys:
 
         An issuer may replace a key and keep its ID, or use no IDs. Raises RemoteError.
         """
-        cached = self._known
-        for key in self._fitting(name):
+        cached = self._by_id
+        for key in self._matching(name):
             yield key
         async with self._lock:
-            if self._known is cached:
+            if self._by_id is cached:
                 await self._fetch()
-        if self._known is not cached:
-            for key in self._fitting(name):
+        if self._by_id is not cached:
+            for key in self._matching(name):
                 yield key
 
     async def close(self) -> None:
         await self.remote.close()
 
-    def _fitting(self, name: str) -> list[Any]:
+    def _matching(self, name: str) -> list[Any]:
         """Return the key with an ID, or all keys for a token without a key ID."""
         if name:
-            return [self._known[name]] if name in self._known else []
-        return list(self._known.values())
+            return [self._by_id[name]] if name in self._by_id else []
+        return list(self._by_id.values())
 
     async def _fetch(self) -> None:
         import jwt
 
         now_s = self._clock.monotonic_s()
-        if now_s - self._asked_s < AGAIN_S:
+        if now_s - self._fetched_s < REFETCH_INTERVAL_S:
             return
-        self._asked_s = now_s
+        self._fetched_s = now_s
         url = self._issuer.discovery_url or self._issuer.url.rstrip("/") + DISCOVERY
-        said = await self.remote.get(url)
-        if said.get("issuer") != self._issuer.url:
+        discovery = await self.remote.get(url)
+        if discovery.get("issuer") != self._issuer.url:
             raise RemoteError(
                 "oidc: issuer did not match the issuer returned by provider, "
-                f'expected "{self._issuer.url}" got "{said.get("issuer")}"'
+                f'expected "{self._issuer.url}" got "{discovery.get("issuer")}"'
             )
-        if not isinstance(said.get("jwks_uri"), str):
+        if not isinstance(discovery.get("jwks_uri"), str):
             raise RemoteError("provider did not return JWKS URL")
-        listed = (await self.remote.get(said["jwks_uri"])).get("keys")
+        listed = (await self.remote.get(discovery["jwks_uri"])).get("keys")
         found = {}
         for index, each in enumerate(listed if isinstance(listed, list) else ()):
             try:
                 found[str(each.get("kid") or index)] = jwt.PyJWK(each)
             except (jwt.PyJWTError, AttributeError) as error:
                 log.info("ignoring a JWKS key", issuer=self._issuer.url, why=str(error))
-        self._known = found
+        self._by_id = found
 
 
 class OpenIdTokens:
@@ -109,8 +109,8 @@ class OpenIdTokens:
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         issuer, keys = self._issuers.get(issuer_of(token), (None, None))
-        meant = tuple(each for each in audiences if each in self._audiences)
-        if issuer is None or keys is None or not meant:
+        matching = tuple(each for each in audiences if each in self._audiences)
+        if issuer is None or keys is None or not matching:
             return None
         try:
             claims = await self._verified(token, issuer, keys)
@@ -118,7 +118,7 @@ class OpenIdTokens:
         except (ValueError, RemoteError) as error:
             raise Unauthorized(str(error)) from error
         user = User(found.name, found.groups, found.uid, tuple(found.extra.items()))
-        return Identified(with_implied_group(user), meant)
+        return Identified(with_implied_group(user), matching)
 
     async def close(self) -> None:
         """Close the connections to issuers."""
@@ -153,12 +153,12 @@ class OpenIdTokens:
             return issuer, keys
         if not url.startswith("https://"):
             raise ValueError("the response is not a JWT with an https issuer")
-        signer, place = replace(issuer, url=url, discovery_url=""), (issuer.url, url)
-        if place not in self._claim_keys:
+        signer, cache_key = replace(issuer, url=url, discovery_url=""), (issuer.url, url)
+        if cache_key not in self._claim_keys:
             if len(self._claim_keys) >= CLAIM_ISSUERS_MAX:
                 raise ValueError(f"more than {CLAIM_ISSUERS_MAX} issuers of distributed claims")
-            self._claim_keys[place] = _Keys(signer, self._clock)
-        return signer, self._claim_keys[place]
+            self._claim_keys[cache_key] = _Keys(signer, self._clock)
+        return signer, self._claim_keys[cache_key]
 
     async def _verified(self, token: str, issuer: Issuer, keys: _Keys) -> Json:
         """Verify a token and return its claims. Raises ValueError, RemoteError."""

@@ -77,7 +77,7 @@ class AuthenticationOptions:
         return any(getattr(self, each.name) != each.default for each in oidc)
 
     @property
-    def knows_others(self) -> bool:
+    def has_external_authenticators(self) -> bool:
         """Whether OIDC, a token webhook or an AuthenticationConfiguration is configured."""
         return bool(
             self.authentication_config

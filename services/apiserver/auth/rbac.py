@@ -28,7 +28,7 @@ class Rbac:
         self._caches = caches
         self._policy = Policy()
         self._feeds = {plural: Feed(caches, kind, self._wake) for plural, kind in KINDS.items()}
-        self._has_news = True
+        self._has_changes = True
 
     async def judge(self, user: Requester, access: Access) -> Verdict:
         """Return whether a role grants the access.
@@ -56,21 +56,21 @@ class Rbac:
     @property
     def policy(self) -> Policy:
         """All roles and bindings currently in the caches."""
-        if self._has_news:
+        if self._has_changes:
             self._catch_up()
         return self._policy
 
     def _wake(self) -> None:
-        self._has_news = True
+        self._has_changes = True
 
     def _catch_up(self) -> None:
-        self._has_news = False
+        self._has_changes = False
         if any(feed.begins_anew for feed in self._feeds.values()):
             self._policy = Policy()
             for feed in self._feeds.values():
                 feed.begin_anew()
         for plural, feed in self._feeds.items():
-            change = self._policy.set_role if plural.endswith("roles") else self._policy.set_binding
-            for news in feed.take():
-                place = (news.entry.namespace, news.entry.name)
-                change(place, None if news.is_gone else news.entry.tree())
+            apply = self._policy.set_role if plural.endswith("roles") else self._policy.set_binding
+            for change in feed.take():
+                key = (change.entry.namespace, change.entry.name)
+                apply(key, None if change.is_gone else change.entry.tree())

@@ -41,7 +41,7 @@ class Reviews:
         self._authorizers = authorizers
         self._clock = clock
 
-    def answers(self, resource: Resource) -> bool:
+    def is_review(self, resource: Resource) -> bool:
         """Return whether a resource is a review."""
         return (resource.group, resource.plural) in _REVIEWS
 
@@ -72,9 +72,9 @@ class Reviews:
         token = trees.text(review, "spec.token")
         if not token:
             raise BadRequest("token is required for TokenReview in authentication")
-        wanted = [str(each) for each in trees.items(review, "spec.audiences")]
+        audiences = [str(each) for each in trees.items(review, "spec.audiences")]
         try:
-            found = await self._authenticators.identify(token, wanted)
+            found = await self._authenticators.identify(token, audiences)
         except Unauthorized as error:
             return {"user": {}, "error": error.message}
         info = _user_info(found.user)
@@ -84,13 +84,13 @@ class Reviews:
         namespace = trees.text(review, "spec.namespace")
         if not namespace:
             raise BadRequest("no namespace on request")
-        held = self._authorizers.held(user, namespace)
-        granted = held.grants
+        permissions = self._authorizers.held(user, namespace)
+        granted = permissions.grants
         return {
             "resourceRules": [_resource_rule(g) for g in granted if isinstance(g, ResourceGrant)],
             "nonResourceRules": [_path_rule(g) for g in granted if isinstance(g, PathGrant)],
-            "incomplete": bool(held.gap),
-            **({"evaluationError": held.gap} if held.gap else {}),
+            "incomplete": bool(permissions.gap),
+            **({"evaluationError": permissions.gap} if permissions.gap else {}),
         }
 
     async def _access_status(self, review: Json, user: User) -> Json:

@@ -86,8 +86,8 @@ class Signer:
         """Verify a token's signature and return its claims. Raises ValueError; ignores times."""
         import jwt
 
-        nothing_else = {f"verify_{each}": False for each in ("exp", "nbf", "iat", "aud", "sub")}
-        options: Any = {**nothing_else, "verify_jti": False}
+        skipped_checks = {f"verify_{each}": False for each in ("exp", "nbf", "iat", "aud", "sub")}
+        options: Any = {**skipped_checks, "verify_jti": False}
         try:
             keys = self.keys()
             key = keys.public.get(jwt.get_unverified_header(token).get("kid", keys.key_id))
@@ -109,7 +109,7 @@ class Signer:
 
     def public_keys(self) -> Json:
         """Return the JSON Web Key Set (JWKS) for verifying tokens."""
-        return {"keys": [_published(name, key) for name, key in self.keys().public.items()]}
+        return {"keys": [_jwk(name, key) for name, key in self.keys().public.items()]}
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +132,7 @@ class _Keys:
                 keys.append(other)
             else:
                 keys.append(_private_key(each[0]).public_key())
-        return cls(private, _name_of(keys[0]), {_name_of(key): key for key in keys})
+        return cls(private, _key_id(keys[0]), {_key_id(key): key for key in keys})
 
 
 def _private_key(pem: bytes) -> "PrivateKey":
@@ -159,7 +159,7 @@ def _algorithm(key: "PublicKey") -> str:
     return "RS256" if isinstance(key, rsa.RSAPublicKey) else "ES256"
 
 
-def _name_of(key: "PublicKey") -> str:
+def _key_id(key: "PublicKey") -> str:
     from cryptography.hazmat.primitives import serialization
 
     public = key.public_bytes(
@@ -168,11 +168,11 @@ def _name_of(key: "PublicKey") -> str:
     return base64.urlsafe_b64encode(hashlib.sha256(public).digest()).rstrip(b"=").decode()
 
 
-def _published(name: str, key: "PublicKey") -> Json:
+def _jwk(name: str, key: "PublicKey") -> Json:
     from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 
     algorithm = _algorithm(key)
-    of_key: Any = ECAlgorithm if algorithm == "ES256" else RSAAlgorithm
-    written: Json = orjson.loads(of_key.to_jwk(key))
-    written.pop("key_ops", None)
-    return {"use": "sig", "kid": name, "alg": algorithm, **written}
+    algorithm_class: Any = ECAlgorithm if algorithm == "ES256" else RSAAlgorithm
+    jwk: Json = orjson.loads(algorithm_class.to_jwk(key))
+    jwk.pop("key_ops", None)
+    return {"use": "sig", "kid": name, "alg": algorithm, **jwk}

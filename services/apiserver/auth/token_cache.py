@@ -10,8 +10,8 @@ from pybernetes.component.clock import Clock
 
 from .authn import Identified, TokenAuthenticator
 
-REMEMBERED_S: Final = 10.0
-REMEMBERED_MAX: Final = 10_000
+TTL_S: Final = 10.0
+CACHE_SIZE_MAX: Final = 10_000
 
 
 class TokenCache:
@@ -20,18 +20,18 @@ class TokenCache:
     def __init__(self, inner: TokenAuthenticator, clock: Clock) -> None:
         self._inner = inner
         self._clock = clock
-        self._known: dict[tuple[str, tuple[str, ...]], tuple[Identified, float]] = {}
+        self._cache: dict[tuple[str, tuple[str, ...]], tuple[Identified, float]] = {}
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         """Authenticate a token. Raises Unauthorized; failures are not cached."""
         key, now_s = (token, tuple(audiences)), self._clock.monotonic_s()
-        known = self._known.pop(key, None)
-        if known is None or now_s >= known[1]:
+        cached = self._cache.pop(key, None)
+        if cached is None or now_s >= cached[1]:
             found = await self._inner.identify(token, audiences)
             if found is None:
                 return None
-            known = found, now_s + REMEMBERED_S
-        if len(self._known) >= REMEMBERED_MAX:
-            del self._known[next(iter(self._known))]
-        self._known[key] = known
-        return known[0]
+            cached = found, now_s + TTL_S
+        if len(self._cache) >= CACHE_SIZE_MAX:
+            del self._cache[next(iter(self._cache))]
+        self._cache[key] = cached
+        return cached[0]

@@ -31,7 +31,7 @@ class TokenUses:
         self._registry = registry
         self._clock = clock
 
-    async def note(self, secret: Json, account: str) -> None:
+    async def record_use(self, secret: Json, account: str) -> None:
         """Record a token's use. Raises Unauthorized if it has been marked as invalid."""
         if trees.text(secret, "type") != TYPE:
             return

@@ -18,17 +18,17 @@ from pybernetes.machinery.resource import Json
 
 from ..core import trees
 from .authn import Identified, User, with_implied_group
-from .webhook_reviews import ask
+from .webhook_reviews import send_review
 
 VERSIONS: Final = ("v1", "v1beta1")
 TIMEOUT_S: Final = 30.0
-REMEMBERED_MAX: Final = 10_000
+CACHE_SIZE_MAX: Final = 10_000
 
 log = get_logger("tokens")
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _CachedStatus:
     status: Json
     until_s: float
 
@@ -52,15 +52,15 @@ class TokenWebhook:
         self._cache_s = cache_s
         self._clock = clock
         self._audiences = audiences
-        self._known: dict[bytes, _Known] = {}
+        self._cache: dict[bytes, _CachedStatus] = {}
         self._locks: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         """Authenticate a token. Raises Unauthorized if the webhook reports an error."""
         status = await self._status(token, audiences)
-        meant = trees.items(status, "audiences") or self._audiences
-        wanted = tuple(each for each in audiences if each in meant)
-        if not wanted:
+        token_audiences = trees.items(status, "audiences") or self._audiences
+        matching = tuple(each for each in audiences if each in token_audiences)
+        if not matching:
             return None
         if status.get("authenticated") is not True:
             if why := trees.text(status, "error"):
@@ -74,29 +74,29 @@ class TokenWebhook:
             trees.text(user, "uid"),
             tuple((key, tuple(values or ())) for key, values in extra.items()),
         )
-        return Identified(with_implied_group(found), wanted)
+        return Identified(with_implied_group(found), matching)
 
     async def _status(self, token: str, audiences: Sequence[str]) -> Json:
         """Return a token's TokenReview status; concurrent requests share one webhook call."""
         key = sha256("\0".join((token, *audiences)).encode()).digest()
         lock = self._locks.setdefault(key, asyncio.Lock())
         async with lock:
-            known = self._known.get(key)
-            if known is not None and self._clock.monotonic_s() < known.until_s:
-                return known.status
+            cached = self._cache.get(key)
+            if cached is not None and self._clock.monotonic_s() < cached.until_s:
+                return cached.status
             try:
                 status = await self._review(token, audiences)
             except RemoteError as error:
                 log.warning("token webhook call failed", why=str(error))
                 raise Unauthorized(str(error)) from error
-            self._remember(key, status)
+            self._store(key, status)
         return status
 
-    def _remember(self, key: bytes, status: Json) -> None:
+    def _store(self, key: bytes, status: Json) -> None:
         if self._cache_s:
-            if len(self._known) >= REMEMBERED_MAX:
-                del self._known[next(iter(self._known))]
-            self._known[key] = _Known(status, self._clock.monotonic_s() + self._cache_s)
+            if len(self._cache) >= CACHE_SIZE_MAX:
+                del self._cache[next(iter(self._cache))]
+            self._cache[key] = _CachedStatus(status, self._clock.monotonic_s() + self._cache_s)
 
     async def _review(self, token: str, audiences: Sequence[str]) -> Json:
         review = {
@@ -106,4 +106,4 @@ class TokenWebhook:
             "spec": {"token": token, "audiences": list(audiences)},
             "status": {"user": {}},
         }
-        return await ask(self._remote, self._url, review)
+        return await send_review(self._remote, self._url, review)

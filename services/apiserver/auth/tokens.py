@@ -36,7 +36,7 @@ CLOCK_LEEWAY_S = 60
 """Allowed clock skew between API servers."""
 EXTENDED_S = 365 * 24 * 3600
 """Extended lifetime of a pod's projected token, for programs that read it only once."""
-KNOWN_MAX = 10_000
+CACHE_SIZE_MAX = 10_000
 """Size of the cache of tokens with a verified signature."""
 KEYS_CHECK_S = 1.0
 """A cached token stays valid at most this long after its key is removed."""
@@ -94,7 +94,7 @@ class TokenRequests:
         lifetime_s = min(trees.count(request, "spec.expirationSeconds"), self._lifetime_max_s)
         bound = await self._bound(request, namespace, name)
         issued_s = int(self._clock.now().timestamp())
-        ends_s = issued_s + lifetime_s
+        expires_s = issued_s + lifetime_s
         is_extended = (
             lifetime_s == TOKEN_LIFETIME_S and "pod" in bound and audiences == self._audiences
         )
@@ -102,8 +102,8 @@ class TokenRequests:
             issuer=self._issuer,
             audiences=audiences,
             issued_s=issued_s,
-            expires_s=issued_s + EXTENDED_S if is_extended else ends_s,
-            warn_after_s=ends_s if is_extended else 0,
+            expires_s=issued_s + EXTENDED_S if is_extended else expires_s,
+            warn_after_s=expires_s if is_extended else 0,
             id=self._ids.uid(),
             namespace=namespace,
             account=_ref(account),
@@ -111,7 +111,7 @@ class TokenRequests:
         )
         status = {
             "token": self._signer.sign(tokens.to_payload(claims)),
-            "expirationTimestamp": _time(ends_s),
+            "expirationTimestamp": _time(expires_s),
         }
         metadata = {
             "name": name,
@@ -130,13 +130,13 @@ class TokenRequests:
 
     async def _bound(self, request: Json, namespace: str, account: str) -> dict[str, Ref]:
         """Return references to the bound object and, for a pod, to its node."""
-        wanted = trees.members(request, "spec.boundObjectRef")
-        if not wanted:
+        reference = trees.members(request, "spec.boundObjectRef")
+        if not reference:
             return {}
-        kind = trees.text(wanted, "kind")
-        if trees.text(wanted, "apiVersion") != "v1" or kind not in _BOUND:
-            raise BadRequest(f"cannot bind token to object of type {_type(wanted)}")
-        name, uid = trees.text(wanted, "name"), trees.text(wanted, "uid")
+        kind = trees.text(reference, "kind")
+        if trees.text(reference, "apiVersion") != "v1" or kind not in _BOUND:
+            raise BadRequest(f"cannot bind token to object of type {_type(reference)}")
+        name, uid = trees.text(reference, "name"), trees.text(reference, "uid")
         found = (await self._objects.find(_BOUND[kind], namespace, name)).tree()
         if kind == "Pod" and trees.text(found, "spec.serviceAccountName") != account:
             raise BadRequest(
@@ -181,58 +181,58 @@ class ServiceAccountTokens:
         self._clock = clock
         self._uses = uses
         self._issuer = issuer
-        self._known: dict[str, tuple[Claims, User]] = {}
+        self._cache: dict[str, tuple[Claims, User]] = {}
         self._keys: object = None
         """The keys that verified the cached tokens."""
         self._check_at_s = 0.0
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
         """Authenticate a token. Raises Unauthorized if it is expired or invalidated."""
-        if self._known and self._clock.monotonic_s() >= self._check_at_s:
-            self._forget_if_keys_changed()
-        known = self._known.get(token) or self._verified(token)
-        if known is None:
+        if self._cache and self._clock.monotonic_s() >= self._check_at_s:
+            self._clear_cache_if_keys_changed()
+        cached = self._cache.get(token) or self._verified(token)
+        if cached is None:
             return None
-        claims, user = known
+        claims, user = cached
         now = self._clock.now()
         if now.timestamp() - CLOCK_LEEWAY_S >= claims.expires_s:
             raise Unauthorized("service account token has expired")
         if now.timestamp() + CLOCK_LEEWAY_S < claims.issued_s:
             raise Unauthorized("service account token is not valid yet")
-        meant = tuple(each for each in audiences if each in claims.audiences)
-        if not meant:
+        matching = tuple(each for each in audiences if each in claims.audiences)
+        if not matching:
             raise Unauthorized(
                 f"token audiences {list(claims.audiences)} is invalid for the target audiences "
                 f"{list(audiences)}"
             )
-        for plural, ref in _lifelines(claims):
-            found = await self._alive(plural, claims.namespace, ref, now)
+        for plural, ref in _bound_objects(claims):
+            found = await self._existing_object(plural, claims.namespace, ref, now)
             if plural == "secrets":
-                await self._uses.note(found, claims.account.name)
-        return Identified(user, meant)
+                await self._uses.record_use(found, claims.account.name)
+        return Identified(user, matching)
 
-    def _forget_if_keys_changed(self) -> None:
+    def _clear_cache_if_keys_changed(self) -> None:
         self._check_at_s = self._clock.monotonic_s() + KEYS_CHECK_S
         if (keys := self._signer.keys()) is not self._keys:
             self._keys = keys
-            self._known.clear()
+            self._cache.clear()
 
     def _verified(self, token: str) -> tuple[Claims, User] | None:
         if issuer_of(token) != self._issuer:
             return None
-        self._forget_if_keys_changed()
+        self._clear_cache_if_keys_changed()
         try:
             claims = tokens.read(self._signer.verify(token))
         except ValueError as error:
             raise Unauthorized(f"invalid bearer token: {error}") from error
         groups = service_account_groups(claims.namespace)
         user = User(claims.subject, groups, claims.account.uid, claims.extra)
-        if len(self._known) >= KNOWN_MAX:
-            del self._known[next(iter(self._known))]
-        self._known[token] = (claims, user)
+        if len(self._cache) >= CACHE_SIZE_MAX:
+            del self._cache[next(iter(self._cache))]
+        self._cache[token] = (claims, user)
         return claims, user
 
-    async def _alive(self, plural: str, namespace: str, ref: Ref, now: datetime) -> Json:
+    async def _existing_object(self, plural: str, namespace: str, ref: Ref, now: datetime) -> Json:
         try:
             found = (await self._objects.find(plural, namespace, ref.name)).tree()
         except NotFound:
@@ -245,7 +245,7 @@ class ServiceAccountTokens:
         return found
 
 
-def _lifelines(claims: Claims) -> Iterator[tuple[str, Ref]]:
+def _bound_objects(claims: Claims) -> Iterator[tuple[str, Ref]]:
     """Yield the objects whose deletion invalidates a token; a pod's node is not one."""
     yield "serviceaccounts", claims.account
     if claims.pod is not None:
@@ -273,18 +273,18 @@ def _check(request: Json, namespace: str, name: str) -> None:
     field = "spec.expirationSeconds"
     if causes := list(checks.token_lifetime(field, trees.count(request, field))):
         raise errors.invalid(REQUEST, "", causes)
-    for field, wanted in (("name", name), ("namespace", namespace)):
-        given = trees.text(request, f"metadata.{field}")
-        if given and given != wanted:
+    for field, expected in (("name", name), ("namespace", namespace)):
+        actual = trees.text(request, f"metadata.{field}")
+        if actual and actual != expected:
             raise BadRequest(
-                f"the {field} of the object ({given}) does not match the {field} on the request "
-                f"({wanted})"
+                f"the {field} of the object ({actual}) does not match the {field} on the request "
+                f"({expected})"
             )
 
 
-def _type(wanted: Json) -> str:
-    group, _, version = trees.text(wanted, "apiVersion").rpartition("/")
-    return f"{group}/{version}, Kind={trees.text(wanted, 'kind')}"
+def _type(reference: Json) -> str:
+    group, _, version = trees.text(reference, "apiVersion").rpartition("/")
+    return f"{group}/{version}, Kind={trees.text(reference, 'kind')}"
 
 
 def _ref(obj: Json) -> Ref:

@@ -13,7 +13,7 @@ BACKOFF_S: Final = 0.5
 BACKOFF_FACTOR: Final = 1.5
 
 
-async def ask(remote: Remote, url: str, review: Json) -> Json:
+async def send_review(remote: Remote, url: str, review: Json) -> Json:
     """Send a review and return its status, retrying transient errors. Raises RemoteError."""
     wait_s = BACKOFF_S
     for _ in range(TRIES - 1):

@@ -16,7 +16,7 @@ from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
 
-from ..bootstrap import whole
+from ..bootstrap import complete_object
 from ..core import trees
 from ..core.flow_control.defaults import LEVELS, MANDATORY, SCHEMAS, revised
 from ..core.watching.entry import Entry
@@ -100,7 +100,9 @@ class ConfigController:
             name = trees.name_of(default)
             if name not in found:
                 try:
-                    await self._registry.create(served, "", whole(served, default), options)
+                    await self._registry.create(
+                        served, "", complete_object(served, default), options
+                    )
                 except AlreadyExists:
                     continue  # the cache will say so
                 log.info("created", resource=served.resource.plural, name=name)

@@ -93,7 +93,7 @@ class _ResponseOptions:
 def _wishes(headers: Headers) -> _ResponseOptions:
     agent = headers.get("user-agent", "")
     return _ResponseOptions(
-        impersonation.is_wanted(headers.fields), agent.startswith(_PEOPLES_TOOLS)
+        impersonation.is_requested(headers.fields), agent.startswith(_PEOPLES_TOOLS)
     )
 
 

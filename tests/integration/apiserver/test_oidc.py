@@ -15,7 +15,7 @@ from pybernetes.cluster.pki import issuer
 from pybernetes.component.clock import FakeClock, SystemClock
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.services.apiserver.auth.authn import Authenticators
-from pybernetes.services.apiserver.auth.external_authenticators import others
+from pybernetes.services.apiserver.auth.external_authenticators import external_authenticators
 from pybernetes.services.apiserver.auth.options import AuthenticationOptions
 from tests.support.identity_provider import IdentityProvider, identity_provider
 
@@ -85,7 +85,7 @@ async def known(providers: list[IdentityProvider], tmp_path: Path) -> AsyncItera
     file.write_text(yaml.safe_dump(settings(providers)))
     async with AsyncExitStack() as stack:
         options = AuthenticationOptions(authentication_config=file)
-        tokens, anonymous = others(options, SystemClock(), US, stack)
+        tokens, anonymous = external_authenticators(options, SystemClock(), US, stack)
         assert anonymous == {"enabled": True, "conditions": [{"path": "/livez"}]}
         yield Authenticators(tokens, [US])
 
@@ -144,7 +144,9 @@ async def test_a_key_that_is_replaced_under_its_name_is_fetched_again(
     file, second, clock = tmp_path / "file.yaml", providers[1], FakeClock(datetime.now(UTC))
     file.write_text(yaml.safe_dump(settings(providers)))
     async with AsyncExitStack() as stack:
-        tokens, _ = others(AuthenticationOptions(authentication_config=file), clock, US, stack)
+        tokens, _ = external_authenticators(
+            AuthenticationOptions(authentication_config=file), clock, US, stack
+        )
         known = Authenticators(tokens, [US])
         for email in ("first@acme.io", "second@acme.io"):
             second.rotate(key_name)
@@ -190,6 +192,6 @@ async def test_groups_may_be_a_distributed_claim(
 
 def test_an_oidc_flag_without_an_issuer_is_refused() -> None:
     options = AuthenticationOptions(oidc_groups_claim="groups")
-    assert options.knows_others
+    assert options.has_external_authenticators
     with pytest.raises(ValueError, match="oidc-issuer-url and oidc-client-id must be specified"):
-        others(options, SystemClock(), US, AsyncExitStack())
+        external_authenticators(options, SystemClock(), US, AsyncExitStack())

@@ -6,9 +6,9 @@ from pybernetes.services.apiserver.admission.reinvocation import Rounds
 def test_those_asked_before_a_change_are_asked_again_if_they_want_it() -> None:
     part = Rounds().of("webhooks")
     part.begin({"a": 1}, is_second=False)
-    part.asked("first", is_reinvocable=True, has_changed=False)
-    part.asked("careless", is_reinvocable=False, has_changed=False)
-    part.asked("changes", is_reinvocable=True, has_changed=True)
+    part.record_invocation("first", is_reinvocable=True, has_changed=False)
+    part.record_invocation("careless", is_reinvocable=False, has_changed=False)
+    part.record_invocation("changes", is_reinvocable=True, has_changed=True)
     part.end({"a": 2})
     part.begin({"a": 2}, is_second=True)
     assert [part.is_due(name) for name in ("first", "careless", "changes")] == [True, False, False]
@@ -17,7 +17,7 @@ def test_those_asked_before_a_change_are_asked_again_if_they_want_it() -> None:
 def test_what_other_plugins_change_between_the_rounds_counts() -> None:
     part = Rounds().of("webhooks")
     part.begin({}, is_second=False)
-    part.asked("last", is_reinvocable=True, has_changed=True)
+    part.record_invocation("last", is_reinvocable=True, has_changed=True)
     part.end({"a": 2})
     part.begin({"a": 3}, is_second=True)
     assert part.is_due("last")

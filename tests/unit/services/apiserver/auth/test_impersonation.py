@@ -5,7 +5,7 @@ import pytest
 from pybernetes.machinery.errors import BadRequest, Forbidden
 from pybernetes.services.apiserver.auth.authn import AUTHENTICATED, MASTERS, UNAUTHENTICATED, User
 from pybernetes.services.apiserver.auth.authz import Authorizers
-from pybernetes.services.apiserver.auth.impersonation import impersonated, is_wanted
+from pybernetes.services.apiserver.auth.impersonation import impersonated, is_requested
 from pybernetes.services.apiserver.core.auth.grants import Access
 
 ADMIN, BOB = User("admin", (MASTERS, AUTHENTICATED)), User("bob", (AUTHENTICATED,))
@@ -18,8 +18,8 @@ async def become(user: User, *pairs: tuple[str, str]) -> User:
 
 
 def test_only_headers_of_that_purpose_count() -> None:
-    assert is_wanted({b"accept": b"*/*", b"impersonate-user": b"bob"})
-    assert not is_wanted({b"accept": b"*/*"})
+    assert is_requested({b"accept": b"*/*", b"impersonate-user": b"bob"})
+    assert not is_requested({b"accept": b"*/*"})
 
 
 async def test_everything_about_somebody_is_taken_over() -> None:

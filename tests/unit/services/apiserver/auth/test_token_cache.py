@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.services.apiserver.auth.authn import Identified, User
-from pybernetes.services.apiserver.auth.token_cache import REMEMBERED_S, TokenCache
+from pybernetes.services.apiserver.auth.token_cache import TTL_S, TokenCache
 
 
 class Counting:
@@ -25,7 +25,7 @@ async def test_a_token_is_remembered_for_a_moment() -> None:
     assert inner.asked == 1
     await tokens.identify("good", ["b"])
     assert inner.asked == 2
-    clock.advance(REMEMBERED_S)
+    clock.advance(TTL_S)
     await tokens.identify("good", ["a"])
     assert inner.asked == 3
     for _ in range(2):

@@ -4,7 +4,7 @@ from collections import Counter
 from typing import Any
 
 from pybernetes.schema import scheme as schemes
-from pybernetes.services.apiserver.bootstrap import whole
+from pybernetes.services.apiserver.bootstrap import complete_object
 from pybernetes.services.apiserver.core import strategies, trees
 from pybernetes.services.apiserver.core.auth import default_roles
 from pybernetes.services.apiserver.core.auth.default_roles import GROUP, reconciled
@@ -24,7 +24,7 @@ def stored(plural: str, name: str, namespace: str = "", **change: Any) -> dict[s
 def test_every_default_object_is_valid_and_canonical() -> None:
     served = ServedResources(schemes.load())
     for (plural, _, name), tree in WANTED.items():
-        completed = whole(served.find(GROUP, "v1", plural), tree)
+        completed = complete_object(served.find(GROUP, "v1", plural), tree)
         assert not list(strategies.for_resource(GROUP, plural).validate(completed)), name
         kind = {"kind": completed["kind"], "apiVersion": completed["apiVersion"]}
         assert completed == {**kind, **tree}
