@@ -1,6 +1,6 @@
 """The health of the other control plane components, as ComponentStatus objects.
 
-Whoever schedules or controls renews a Lease, so its Lease says whether it lives.
+The scheduler and the controller manager renew a Lease, which shows whether they are alive.
 """
 
 from collections.abc import Mapping
@@ -21,7 +21,7 @@ LEASES: Final[Mapping[str, str]] = MappingProxyType(
 
 
 def of_lease(name: str, lease: Json | None, now: datetime) -> Json:
-    """Return the status of a component that holds a Lease; None: nobody ever did."""
+    """Return a component's status from its Lease, which is None if it does not exist."""
     called = f"the Lease {NAMESPACE}/{LEASES[name]}"
     renewed, holder = trees.text(lease, "spec.renewTime"), trees.text(lease, "spec.holderIdentity")
     if not renewed:
@@ -37,7 +37,7 @@ def of_lease(name: str, lease: Json | None, now: datetime) -> Json:
 
 
 def of_member(number: int, problem: str) -> Json:
-    """Return the status of a member of the store; "": it answers."""
+    """Return the status of a store member; an empty `problem` means healthy."""
     return _status(f"etcd-{number}", "False" if problem else "True", problem or "ok")
 
 

@@ -1,17 +1,17 @@
-"""The components that are not pods, and where monitoring looks for them. Pure."""
+"""The components that do not run as pods, and their metrics endpoints. Pure."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
 
 PORTS: Final = {"kube-scheduler": 10259, "kube-controller-manager": 10257, "kube-proxy": 10256}
-"""Components, and the ports at which they usually are."""
+"""The default port of each component."""
 
 Endpoint = tuple[str, int]
 """Address and port."""
 
 
 def endpoints_of(settings: Sequence[str]) -> Mapping[str, Endpoint]:
-    """Return where components listen, from `NAME=ADDRESS:PORT` each. Raises ValueError."""
+    """Parse `NAME=ADDRESS:PORT` settings into endpoints by component. Raises ValueError."""
     found = {}
     for setting in settings:
         name, _, listen = setting.partition("=")

@@ -30,7 +30,7 @@ class _Pod:
 class _Volume:
     claim: Object
     node: str
-    """Whose directory it is."""
+    """The node that hosts it, for a local volume."""
     secrets: tuple[Object, ...]
 
 
@@ -41,19 +41,19 @@ class NodeGraph:
         self._pods: dict[tuple[str, str], _Pod] = {}
         self._volumes: dict[str, _Volume] = {}
         self._nodes_of: dict[Object, Counter[str]] = {}
-        """How many pods of which node refer to an object."""
+        """For each object, the number of pods per node that reference it."""
         self._volumes_with: dict[Object, set[str]] = {}
-        """The volumes that need a secret."""
+        """For each Secret, the PVs that reference it."""
         self._owned: dict[Object, str] = {}
-        """What says itself which node it is about."""
+        """Objects that name their node directly, mapped to that node."""
 
     def node_of(self, namespace: str, pod: str) -> str:
-        """Return where a pod is known to be; "" if it is not."""
+        """Return a pod's node, or "" if the pod is unknown or unscheduled."""
         found = self._pods.get((namespace, pod))
         return found.node if found is not None else ""
 
     def concerns(self, node: str, resource: str, namespace: str, name: str) -> bool:
-        """Return whether an object concerns a node."""
+        """Return whether the graph links an object to a node."""
         if resource == PODS:
             return self.node_of(namespace, name) == node
         if resource == VOLUMES:
@@ -64,19 +64,19 @@ class NodeGraph:
         return any(self._mounts(node, volume) for volume in self._volumes_with.get(place, ()))
 
     def keeps(self, node: str, volume: str) -> bool:
-        """Return whether a volume is a directory of a node."""
+        """Return whether a PV is a local directory on the node."""
         found = self._volumes.get(volume)
         return found is not None and found.node == node
 
     def set_pod(self, namespace: str, name: str, pod: Json | None) -> None:
-        """Take a pod as it is now; None: it is gone."""
+        """Add or update a pod, or remove it if `pod` is None."""
         old = self._pods.pop((namespace, name), None)
         if old is not None:
             self._forget(old)
         node = trees.text(pod, "spec.nodeName")
         if pod is None or not node:
             return
-        # A node may make mirror pods: they must not give it rights.
+        # Nodes can create mirror pods, so those must not grant any access.
         is_mirror = MIRROR in trees.annotations_of(pod)
         found = () if is_mirror else _places(namespace, pod_references.of_pod(pod))
         self._pods[namespace, name] = _Pod(node, found)
@@ -84,7 +84,7 @@ class NodeGraph:
             self._nodes_of.setdefault(place, Counter())[node] += 1
 
     def set_volume(self, name: str, volume: Json | None) -> None:
-        """Take a PersistentVolume as it is now; None: it is gone."""
+        """Add or update a PV, or remove it if `volume` is None."""
         old = self._volumes.pop(name, None)
         for place in old.secrets if old is not None else ():
             volumes = self._volumes_with[place]
@@ -109,7 +109,7 @@ class NodeGraph:
             self._volumes_with.setdefault(place, set()).add(name)
 
     def set_owned(self, resource: str, name: str, node: str) -> None:
-        """Take an object that names its node; "" if it is gone, or names none."""
+        """Record the node that an object names; "" removes the entry."""
         if node:
             self._owned[resource, "", name] = node
         else:
@@ -129,7 +129,7 @@ class NodeGraph:
         return nodes is not None and node in nodes
 
     def _mounts(self, node: str, volume: str) -> bool:
-        """Return whether a pod of a node uses the claim of a volume."""
+        """Return whether a pod on the node uses the PVC that is bound to the PV."""
         found = self._volumes.get(volume)
         return found is not None and self._refers(node, found.claim)
 

@@ -1,6 +1,7 @@
-"""NodeRestriction rules: nodes may write their own objects, and pods only as an agent must.
+"""NodeRestriction rules: a node may write only its own objects, and pods only as a kubelet must.
 
-Each rule returns why not, or None. Source: Kubernetes plugin/pkg/admission/noderestriction.
+Each rule returns the reason for denial, or None. Source: Kubernetes
+plugin/pkg/admission/noderestriction.
 """
 
 from collections.abc import Callable, Mapping
@@ -23,12 +24,12 @@ _HARMLESS: Final = frozenset(
     | {"gcePersistentDisk", "photonPersistentDisk", "portworxVolume", "quobyte", "scaleIO"}
     | {"storageos", "vsphereVolume"}
 )
-"""Volumes for which a node needs no other object."""
+"""Volume types that reference no other API object."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeWrite:
-    """What a node wants to write."""
+    """A write request by a node."""
 
     node: str
     verb: str
@@ -37,13 +38,13 @@ class NodeWrite:
     new: Json | None
     old: Json | None
     pod: Json | None = None
-    """The pod that a deletion, an eviction or a token is about."""
+    """The pod that a deletion, eviction or token request refers to."""
     uid: str = ""
-    """That of the node's object."""
+    """The UID of the Node object."""
 
 
 def pod(wanted: NodeWrite) -> str | None:
-    """Judge a node that makes or deletes a pod."""
+    """Allow a node to create only its own mirror pods, and delete only its own pods."""
     node = f'node "{wanted.node}"'
     if wanted.verb == "delete":
         if trees.text(wanted.old or wanted.pod, "spec.nodeName") != wanted.node:
@@ -64,7 +65,7 @@ def pod(wanted: NodeWrite) -> str | None:
 
 
 def pod_status(wanted: NodeWrite) -> str | None:
-    """Judge a node that reports on a pod."""
+    """Allow a node to update the status of its own pods, except labels and claim statuses."""
     new, old, node = wanted.new or {}, wanted.old or {}, f'node "{wanted.node}"'
     if trees.text(old, "spec.nodeName") != wanted.node:
         return f"{node} can only update pod status for pods with spec.nodeName set to itself"
@@ -80,14 +81,14 @@ def pod_status(wanted: NodeWrite) -> str | None:
 
 
 def eviction(wanted: NodeWrite) -> str | None:
-    """Judge a node that evicts a pod."""
+    """Allow a node to evict only its own pods."""
     if trees.text(wanted.pod, "spec.nodeName") == wanted.node:
         return None
     return f"node {wanted.node} can only evict pods with spec.nodeName set to itself"
 
 
 def node(wanted: NodeWrite) -> str | None:
-    """Judge a node that writes a Node."""
+    """Allow a node to write only its own Node, except for protected fields and labels."""
     itself = f'node "{wanted.node}"'
     name = wanted.name or trees.name_of(wanted.new)
     if name != wanted.node:
@@ -115,7 +116,7 @@ def node(wanted: NodeWrite) -> str | None:
 
 
 def claim_status(wanted: NodeWrite) -> str | None:
-    """Judge a node that reports on a claim."""
+    """Allow a node to update only the resize fields of a PVC's status."""
     if _without_growth(wanted.new) == _without_growth(wanted.old):
         return None
     return (
@@ -125,7 +126,7 @@ def claim_status(wanted: NodeWrite) -> str | None:
 
 
 def volume(wanted: NodeWrite) -> str | None:
-    """Judge a node that gives up a volume whose directory it has removed."""
+    """Allow a node only to remove the local volume finalizer, after it deleted the directory."""
     trimmed = [_without_finalizer(tree) for tree in (wanted.new, wanted.old)]
     if trimmed[0] == trimmed[1]:
         return None
@@ -133,7 +134,7 @@ def volume(wanted: NodeWrite) -> str | None:
 
 
 def token(wanted: NodeWrite) -> str | None:
-    """Judge a node that asks for a token of a pod's account."""
+    """Allow a node to request only ServiceAccount tokens that are bound to its own pods."""
     asked = trees.members(wanted.new, "spec")
     bound = asked.get("boundObjectRef") or {}
     if (bound.get("apiVersion"), bound.get("kind")) != ("v1", "Pod") or not bound.get("name"):
@@ -152,9 +153,9 @@ def token(wanted: NodeWrite) -> str | None:
 
 
 def foreign_audience(wanted: NodeWrite) -> str | None:
-    """Return for whom a token is wanted; None if a volume of the pod needs such a one.
+    """Return the requested token audience, or None if a volume of the pod uses that audience.
 
-    Raises ValueError for several.
+    Raises ValueError if there is more than one.
     """
     audiences = trees.items(wanted.new, "spec.audiences")
     if len(audiences) > 1:
@@ -168,7 +169,7 @@ def foreign_audience(wanted: NodeWrite) -> str | None:
 
 
 def lease(wanted: NodeWrite) -> str | None:
-    """Judge a node that writes a Lease."""
+    """Allow a node to write only its own Lease."""
     if wanted.namespace != LEASE_NAMESPACE:
         return f'can only access leases in the "{LEASE_NAMESPACE}" system namespace'
     if (wanted.name or trees.name_of(wanted.new)) != wanted.node:
@@ -177,14 +178,14 @@ def lease(wanted: NodeWrite) -> str | None:
 
 
 def csi_node(wanted: NodeWrite) -> str | None:
-    """Judge a node that writes a CSINode."""
+    """Allow a node to write only its own CSINode."""
     if (wanted.name or trees.name_of(wanted.new)) == wanted.node:
         return None
     return "can only access CSINode with the same name as the requesting node"
 
 
 def resource_slice(wanted: NodeWrite) -> str | None:
-    """Judge a node that offers devices."""
+    """Allow a node to create and delete only its own ResourceSlices."""
     tree = wanted.new if wanted.verb == "create" else wanted.old
     if wanted.verb == "update" or trees.text(tree, "spec.nodeName") == wanted.node:
         return None
@@ -208,7 +209,7 @@ RULES: Final[Mapping[tuple[str, str, str], Callable[[NodeWrite], str | None]]] =
 
 
 def _owner(wanted: NodeWrite, owners: list[Json]) -> str | None:
-    """A mirror pod belongs to its node."""
+    """Check that a mirror pod's only ownerReference is its node."""
     itself = f'node "{wanted.node}"'
     if len(owners) > 1:
         return f"{itself} can only create pods with a single owner reference set to itself"
@@ -226,7 +227,7 @@ def _owner(wanted: NodeWrite, owners: list[Json]) -> str | None:
 
 
 def _object_needed(new: Json) -> str:
-    """Return what a pod refers to, "" for nothing."""
+    """Return the type of an API object that the pod references, or "" if there is none."""
     referred = {resource for resource, name in pod_references.of_pod(new) if name}
     for resource in (ACCOUNTS, SECRETS, CONFIG_MAPS):
         if resource in referred:
@@ -256,7 +257,7 @@ def _forbidden_labels(new: Mapping[str, str], old: Mapping[str, str]) -> str:
 
 
 def _without_growth(claim: Json | None) -> Any:
-    """Return a claim without what a node says when it has made a file system larger."""
+    """Return a PVC without the status fields that a node sets during volume expansion."""
     claim = claim or {}
     metadata = trees.without(claim.get("metadata") or {}, "managedFields", "resourceVersion")
     said = ("capacity", "conditions", "allocatedResources", "allocatedResourceStatuses")

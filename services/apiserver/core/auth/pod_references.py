@@ -15,7 +15,7 @@ _CONTAINERS = ("containers", "initContainers", "ephemeralContainers")
 
 
 def of_pod(pod: Json) -> Iterator[tuple[str, str]]:
-    """Yield (resource, name) of what a pod refers to in its namespace; names may be empty."""
+    """Yield (resource, name) for each object that a pod references; names may be empty."""
     spec = trees.members(pod, "spec")
     yield ACCOUNTS, spec.get("serviceAccountName") or ""
     for reference in spec.get("imagePullSecrets") or ():
@@ -31,9 +31,9 @@ def of_pod(pod: Json) -> Iterator[tuple[str, str]]:
 
 
 def secrets_of_volume(volume: Json, namespace: str) -> Iterator[tuple[str, str]]:
-    """Yield (namespace, name) of the secrets with which a node mounts a PersistentVolume.
+    """Yield (namespace, name) of the Secrets that a node needs to mount a PV.
 
-    `namespace` is that of its claim.
+    `namespace` is that of the bound PVC.
     """
     for source in trees.members(volume, "spec").values():
         if not isinstance(source, dict):

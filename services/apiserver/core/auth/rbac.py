@@ -16,14 +16,14 @@ from . import grants
 from .grants import ALL, Access, Grant, PathGrant, Verdict, path_covers
 
 Place = tuple[str, str]
-"""Namespace and name; without a namespace it is a ClusterRole or ClusterRoleBinding."""
+"""Namespace and name; the namespace is empty for a ClusterRole or ClusterRoleBinding."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Subject:
     is_group: bool
     name: str
-    """As users and groups are named who ask."""
+    """The username or group name, as it appears in requests."""
     shown: str
 
 
@@ -34,7 +34,7 @@ class _Binding:
     subjects: tuple[_Subject, ...]
 
     def reason(self, subject: _Subject) -> str:
-        """Return why somebody may do something."""
+        """Return the reason for an allow decision through this binding."""
         namespace, name = self.place
         binding = (
             f'RoleBinding "{name}/{namespace}"' if namespace else f'ClusterRoleBinding "{name}"'
@@ -44,21 +44,21 @@ class _Binding:
 
 
 _Rule = tuple[frozenset[str], frozenset[str], Verdict]
-"""Verbs, names (none: of any name), and what follows."""
+"""Verbs, resourceNames (empty matches any name), and the resulting decision."""
 
 
 @dataclass(slots=True)
 class _Holder:
-    """What one subject holds in one namespace, or everywhere."""
+    """One subject's bindings and indexed rules, in one namespace or cluster-wide."""
 
     bindings: dict[Place, tuple[_Binding, _Subject]] = field(default_factory=dict)
     rules: dict[str, dict[str, list[_Rule]]] | None = None
-    """By API group and resource; None: not prepared since something changed."""
+    """By API group and resource; None if the index must be rebuilt."""
     paths: list[tuple[str, frozenset[str], Verdict]] = field(default_factory=list)
 
 
 _Holders = dict[str, dict[str, _Holder]]
-"""By name, then by namespace; "": everywhere."""
+"""By subject name, then by namespace; "" is cluster-wide."""
 
 
 class Policy:
@@ -73,7 +73,7 @@ class Policy:
         self._groups: _Holders = {}
 
     def set_role(self, place: Place, role: Json | None) -> None:
-        """Take a role as it is now; None: it is gone."""
+        """Add or update a role, or remove it if `role` is None."""
         if role is None:
             self._roles.pop(place, None)
         else:
@@ -83,7 +83,7 @@ class Policy:
                 holder.rules = None
 
     def set_binding(self, place: Place, binding: Json | None) -> None:
-        """Take a binding as it is now; None: it is gone."""
+        """Add or update a binding, or remove it if `binding` is None."""
         old = self._bindings.pop(place, None)
         if old is not None:
             self._bound[old.role].discard(place)
@@ -95,13 +95,13 @@ class Policy:
             return
         new = self._bindings[place] = _binding(place, binding)
         self._bound.setdefault(new.role, set()).add(place)
-        for subject in reversed(new.subjects):  # the first of those that are somebody counts
+        for subject in reversed(new.subjects):  # of subjects with the same identity, the first wins
             holder = self._named(subject).setdefault(place[0], _Holder())
             holder.bindings[place] = (new, subject)
             holder.rules = None
 
     def judge(self, user: Requester, access: Access) -> Verdict | None:
-        """Return why a user may do something; None: no role says so."""
+        """Return the allow decision for an access, or None if no role grants it."""
         namespace = access.namespace
         for holders in self._of(user):
             holder = holders.get("")
@@ -114,16 +114,16 @@ class Policy:
         return None
 
     def grants(self, user: Requester, namespace: str) -> Iterator[Grant]:
-        """Yield what a user may do in a namespace, and with "" what they may do everywhere."""
+        """Yield a user's grants in a namespace, or only the cluster-wide ones for ""."""
         for binding in self._bindings_of(user, namespace):
             yield from self._roles.get(binding.role, ())
 
     def grants_of(self, role: Place) -> tuple[Grant, ...] | None:
-        """Return what a role grants; None without such a role."""
+        """Return a role's grants, or None if the role does not exist."""
         return self._roles.get(role)
 
     def faults(self, user: Requester, namespace: str) -> list[str]:
-        """Return which roles are missing that a user is bound to."""
+        """Return an error for each missing role that the user is bound to."""
         found = [
             f"{'role' if binding.role[0] else 'clusterrole'}.rbac.authorization.k8s.io "
             f'"{binding.role[1]}" not found'
@@ -199,7 +199,7 @@ class Policy:
             yield self._named(subject)[binding.place[0]]
 
     def _forget_idle(self, binding: _Binding) -> None:
-        """Drop subjects who hold nothing any more."""
+        """Drop subjects that have no bindings left."""
         for subject in binding.subjects:
             named = self._groups if subject.is_group else self._users
             holders = named.get(subject.name, {})

@@ -16,20 +16,20 @@ _WANTED = "spec.resourceAttributes"
 
 
 def about_oneself(review: Json) -> Causes:
-    """Judge a SelfSubjectAccessReview."""
+    """Validate a SelfSubjectAccessReview."""
     yield from _asked(review)
     yield from _selectors(review)
     yield from _metadata(review)
 
 
 def about_somebody(review: Json) -> Causes:
-    """Judge a SubjectAccessReview."""
+    """Validate a SubjectAccessReview."""
     yield from _about_whom(review)
     yield from _metadata(review)
 
 
 def in_a_namespace(review: Json) -> Causes:
-    """Judge a LocalSubjectAccessReview, whose namespace is known."""
+    """Validate a LocalSubjectAccessReview whose namespace is already set."""
     yield from _about_whom(review)
     yield from _metadata(review, "namespace")
     wanted, path = trees.at(review, _WANTED), trees.at(review, _PATH)
@@ -58,7 +58,7 @@ def _asked(review: Json) -> Causes:
 
 
 def _selectors(review: Json) -> Causes:
-    """Objects are selected in one way; operators that we do not know yet select them all."""
+    """Require either rawSelector or requirements. Unknown operators are allowed and match all."""
     for kind in ("fieldSelector", "labelSelector"):
         field = f"{_WANTED}.{kind}"
         selector = trees.at(review, field)

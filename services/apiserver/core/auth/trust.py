@@ -21,9 +21,9 @@ _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE--
 
 
 def of_server(authority: str, name: str) -> dict[str, str]:
-    """Return what a server says whose clients one authority (PEM) knows.
+    """Return the ConfigMap data for a server with one client CA (PEM).
 
-    It passes on requests under its own `name`, which the same authority has given it.
+    The server proxies requests with a client certificate for `name`, issued by the same CA.
     """
     return {
         CLIENT_CA: authority,
@@ -38,9 +38,10 @@ def of_server(authority: str, name: str) -> dict[str, str]:
 def with_proxies(
     said: Mapping[str, str], authority: str, lists: Mapping[str, Iterable[str]]
 ) -> dict[str, str]:
-    """Return what a server says that passes on requests, and knows proxies of another authority.
+    """Add a front proxy CA and its request header settings to the ConfigMap data.
 
-    `lists` are those of LISTS as the server has them; no allowed names are all of that authority.
+    `lists` has the server's value for each key of LISTS. No allowed names means any name is
+    allowed.
     """
     found = dict(said)
     found[REQUEST_HEADER_CA] = said[REQUEST_HEADER_CA].rstrip("\n") + "\n" + authority
@@ -54,7 +55,7 @@ def with_proxies(
 
 
 def _once(names: Iterable[str]) -> list[str]:
-    """Return names of headers, each in its first spelling."""
+    """Deduplicate header names case-insensitively, keeping the first spelling."""
     found: dict[str, str] = {}
     for name in names:
         found.setdefault(name.lower(), name)
@@ -64,9 +65,9 @@ def _once(names: Iterable[str]) -> list[str]:
 def combined(
     said: Mapping[str, str], ours: Mapping[str, str], is_good: Callable[[str], bool]
 ) -> dict[str, str]:
-    """Return what is to be said: several servers may have authorities of their own.
+    """Merge our data into the existing ConfigMap data: each server may have its own CAs.
 
-    Certificates that are not good any more are left out, and so is what makes no sense.
+    Invalid certificates and malformed values are dropped.
     """
     found = {}
     for key in (CLIENT_CA, REQUEST_HEADER_CA):
@@ -81,7 +82,7 @@ def combined(
 
 
 def certificates(bundle: str) -> list[str]:
-    """Return each certificate of a bundle, as PEM."""
+    """Split a PEM bundle into certificates."""
     return _CERTIFICATE.findall(bundle)
 
 

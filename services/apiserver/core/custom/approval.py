@@ -42,7 +42,7 @@ def said(annotations: Mapping[str, str]) -> tuple[str, str, str]:
 
 
 def check(group: str, new: Mapping[str, str], old: Mapping[str, str] | None = None) -> Causes:
-    """Yield what is missing; nothing where it was missing before."""
+    """Validate the approval annotation, unless the update leaves its state unchanged."""
     if not is_protected(group):
         return
     _, reason, message = said(new)

@@ -14,16 +14,16 @@ if TYPE_CHECKING:
     from .versions import WebhookConverter
 
 ENDING_VERBS: Final = ("delete", "deletecollection", "get", "list", "watch")
-"""What is offered while the definition goes."""
+"""The verbs that are served while a CRD is terminating."""
 
 _METADATA: Final = ("metadata.name", "metadata.namespace")
 
 OnChange = Callable[[Definition | None, Definition | None], None]
-"""Told of a definition as it was and as it is; None: there is none."""
+"""Called with the old and new CRD; either is None if it does not exist."""
 
 
 class Catalogue:
-    """The definitions as they are stored, and the resources that they serve."""
+    """The stored CRDs and the resources that they serve."""
 
     def __init__(self) -> None:
         self.definitions: dict[str, Definition] = {}
@@ -31,23 +31,23 @@ class Catalogue:
         self.listeners: list[OnChange] = []
         """Called after each change."""
         self.asker: WebhookConverter | None = None
-        """Who asks the webhooks that convert objects."""
+        """The client for conversion webhooks."""
         self._served: dict[tuple[str, str], dict[str, CustomResource]] = {}
 
     def at(self, group: str, version: str, plural: str) -> CustomResource | None:
-        """Return a resource, None without it."""
+        """Look up a served custom resource, or return None."""
         versions = self._served.get((group, plural))
         return None if versions is None else versions.get(version)
 
     def offered(self, definition: Definition) -> Iterator[CustomResource]:
-        """Yield what discovery tells of a definition."""
+        """Yield the resources that discovery lists for a CRD."""
         if not definition.is_true("Established"):
             return
         for served in self._served.get((definition.group, definition.names.plural), {}).values():
             yield replace(served, verbs=ENDING_VERBS) if definition.is_ending else served
 
     def put(self, definition: Definition) -> None:
-        """Take a definition as it is now."""
+        """Add or update a CRD."""
         definition.asker = self.asker
         before = self.definitions.get(definition.name)
         self.definitions[definition.name] = definition
@@ -61,14 +61,14 @@ class Catalogue:
         self._tell(before, definition)
 
     def remove(self, name: str) -> None:
-        """Forget a definition."""
+        """Remove a CRD."""
         before = self.definitions.pop(name, None)
         if before is not None:
             self._served.pop((before.group, before.names.plural), None)
             self._tell(before, None)
 
     def fields_of(self, group: str, plural: str) -> Callable[[Json], Mapping[str, str]]:
-        """Return what reads the fields that selectors may name, as definitions have it by then."""
+        """Return a function that extracts selectable fields, using the CRD as of each call."""
 
         def read(obj: Json) -> Mapping[str, str]:
             definition = self.definitions.get(f"{plural}.{group}")

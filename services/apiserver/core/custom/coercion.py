@@ -1,9 +1,8 @@
 """Prunes and defaults custom resources by their structural schema, in one pass and in place.
 
-Unknown fields are dropped and reported, as are nulls where none may be; embedded objects get the
-metadata that every object has; then come defaults. One closure per schema that has anything to do,
-made when its first value comes; for all others there is none, so that a plain value costs one look
-into a dict.
+Unknown fields are pruned and reported, as are nulls in non-nullable fields. The metadata of
+embedded resources is normalized, then defaults are applied. Each schema that needs work is compiled
+to a closure on first use; other schemas have none, so a plain value costs one dict lookup.
 
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/{pruning,
 defaulting,objectmeta}.
@@ -24,7 +23,7 @@ from ..rules import checks
 PRESERVE: Final = "x-kubernetes-preserve-unknown-fields"
 EMBEDDED: Final = "x-kubernetes-embedded-resource"
 IDENTITY: Final = frozenset({"apiVersion", "kind", "metadata"})
-"""What every object has, whatever its schema says."""
+"""The fields that every object has, regardless of its schema."""
 
 _SCALARS: Final = frozenset({"string", "integer", "number", "boolean"})
 _UNKNOWN: Final = object()
@@ -32,20 +31,20 @@ _UNKNOWN: Final = object()
 
 @dataclass(frozen=True, slots=True)
 class Mode:
-    """What is done besides dropping what is unknown."""
+    """Options for the steps other than pruning."""
 
     fills_defaults: bool = True
     is_lenient: bool = False
-    """Malformed metadata of embedded objects is dropped: they were stored before it was judged."""
+    """Drop malformed metadata of embedded resources, which may have been stored unvalidated."""
 
 
 @dataclass(slots=True)
 class Found:
-    """Something that the schema does not allow; each level puts its part in front of the path."""
+    """A schema violation. Each nesting level prepends its segment to the path."""
 
     path: str
     fault: str = ""
-    """Empty: the field is unknown, and has been dropped."""
+    """Empty if the field was unknown and has been pruned."""
     value: Any = None
 
 
@@ -54,7 +53,7 @@ Make = Callable[[], Any]
 
 
 def compiled(schema: Json, mode: Mode, *, is_root: bool = False) -> Coerce | None:
-    """Return what coerces a value; None: there is nothing to do, whatever it is."""
+    """Compile a schema to a coercion function, or return None if no value needs coercion."""
     if _is_scalar(schema):
         return None
     keeps, items = bool(schema.get(PRESERVE)), schema.get("items")
@@ -67,7 +66,7 @@ def compiled(schema: Json, mode: Mode, *, is_root: bool = False) -> Coerce | Non
 
 
 def _soon(handlers: dict[str, Coerce | None], name: str, schema: Json, mode: Mode) -> Coerce | None:
-    """Return what takes the place of a member's closure until there is a value for it."""
+    """Return a stub that compiles a property's schema on first use and replaces itself."""
     if _is_scalar(schema):
         return None
 
@@ -101,9 +100,9 @@ def _object(schema: Json, mode: Mode, *, keeps: bool, is_root: bool) -> Coerce:
     properties: Json = dict(schema.get("properties") or {})
     is_embedded = bool(schema.get(EMBEDDED)) and not is_root
     if is_root:
-        for name in IDENTITY:  # judged by whoever read the object
+        for name in IDENTITY:  # already handled when the object was decoded
             properties.pop(name, None)
-    if is_embedded and "metadata" in properties:  # it may add defaults, and drops nothing
+    if is_embedded and "metadata" in properties:  # its schema may add defaults, but must not prune
         properties["metadata"] = {**properties["metadata"], PRESERVE: True}
     handlers: dict[str, Coerce | None] = {}
     for name, below in properties.items():
@@ -116,7 +115,7 @@ def _object(schema: Json, mode: Mode, *, keeps: bool, is_root: bool) -> Coerce:
 
     def coerce(tree: Any, found: list[Found]) -> None:
         if tree.__class__ is not dict:
-            return  # and refused
+            return  # validation rejects it
         dropped: list[str] | None = None
         for key, value in tree.items():
             handle: Any = handlers.get(key, _UNKNOWN)
@@ -149,7 +148,7 @@ def _object(schema: Json, mode: Mode, *, keeps: bool, is_root: bool) -> Coerce:
 def _others(
     schema: Json, mode: Mode, *, keeps: bool
 ) -> Callable[[Json, str, Any, list[Found]], bool]:
-    """Return what sees to fields that have no schema of their own, and says whether they stay."""
+    """Return the handler for fields not in `properties`; it returns whether to keep the field."""
     more = schema.get("additionalProperties")
     if more is None:
 
@@ -159,7 +158,7 @@ def _others(
             return keeps
 
         return unknown
-    if not isinstance(more, dict):  # any value, but Kubernetes leaves nothing in objects
+    if not isinstance(more, dict):  # any value, but Kubernetes prunes all fields of objects
 
         def any_value(tree: Json, key: str, value: Any, found: list[Found]) -> bool:
             if not keeps:
@@ -207,7 +206,7 @@ def _list(items: Json | None, mode: Mode, *, keeps: bool) -> Coerce | None:
 
     def coerce(value: Any, found: list[Found]) -> None:
         if value.__class__ is not list:
-            return  # and refused
+            return  # validation rejects it
         if items is None:
             if not keeps:
                 _emptied(value, found)
@@ -226,7 +225,7 @@ def _list(items: Json | None, mode: Mode, *, keeps: bool) -> Coerce | None:
 
 
 def _default(schema: Json, mode: Mode) -> Make | None:
-    """Return what makes a schema's default, with all defaults inside it; None: it has none."""
+    """Return a factory for a schema's default, with nested defaults applied, or None."""
     default = schema.get("default")
     if default is None:
         return None
@@ -248,7 +247,7 @@ def _default(schema: Json, mode: Mode) -> Make | None:
 
 
 def _coerce_identity(tree: Json, found: list[Found], mode: Mode) -> None:
-    """Bring what an embedded object is called into the form that all objects have."""
+    """Normalize the apiVersion, kind and metadata of an embedded resource."""
     for key in ("apiVersion", "kind"):
         if key in tree and tree[key].__class__ is not str:
             if mode.is_lenient:
@@ -275,6 +274,6 @@ def _coerce_identity(tree: Json, found: list[Found], mode: Mode) -> None:
 
 
 def unreadable(each: Found) -> str:
-    """Return what is said of an embedded object that is none."""
+    """Format the error for a malformed embedded resource."""
     cause = checks.invalid(each.path, each.value, each.fault)
     return f"{cause.field}: {cause.message}"

@@ -24,11 +24,11 @@ _AGE: Final[Json] = {
     "jsonPath": ".metadata.creationTimestamp",
     "description": AGE.description,
 }
-"""What is shown where a definition asks for nothing."""
+"""The default column for a CRD without additionalPrinterColumns."""
 
 
 def of(wanted: Iterable[Json]) -> tuple[Column, ...]:
-    """Return the columns that a definition asks for, up to the first whose path makes no sense."""
+    """Return a CRD's columns, up to the first one with an invalid JSONPath."""
     return (NAME, *_columns(list(wanted) or [_AGE]))
 
 

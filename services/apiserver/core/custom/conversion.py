@@ -19,13 +19,13 @@ from ..rules import checks
 
 GROUP: Final = "apiextensions.k8s.io"
 VERSIONS: Final = ("v1", "v1beta1")
-"""Of ConversionReview; the first that a webhook names is taken."""
+"""Supported ConversionReview versions; the first one that the webhook lists is used."""
 _KIND: Final = "ConversionReview"
 _FREE: Final = ("labels", "annotations")
 
 
 def review(objects: Sequence[Json], wanted: str, uid: str, versions: Sequence[str]) -> Json:
-    """Return the question for objects in another version. Raises Unexplained."""
+    """Build the ConversionReview request for the desired apiVersion. Raises Unexplained."""
     known = [version for version in versions if version in VERSIONS]
     if not known:
         raise Unexplained("no supported conversion review versions")
@@ -37,7 +37,7 @@ def review(objects: Sequence[Json], wanted: str, uid: str, versions: Sequence[st
 
 
 def failed(subject: str, why: str) -> Unexplained:
-    """Return the error for an object, or a list, that stays as it is.
+    """Return the error for a failed conversion of an object or list.
 
     `subject` is its kind as Go prints it: `example.com/v1, Kind=Thing`.
     """
@@ -45,7 +45,7 @@ def failed(subject: str, why: str) -> Unexplained:
 
 
 def converted(question: Json, answer: Json, subject: str, *, is_list: bool = False) -> list[Json]:
-    """Return the objects of an answer, with the metadata that they had. Raises Unexplained."""
+    """Return the response's objects, with their original metadata restored. Raises Unexplained."""
     request = question["request"]
     found = _answered(question, answer, subject)
     originals, wanted = request["objects"], request["desiredAPIVersion"]
@@ -82,7 +82,7 @@ def _kind_of(obj: Json) -> str:
 
 
 def _wrong(before: Json, after: Any, wanted: str, index: int, *, is_list: bool) -> str:
-    """Return what is wrong with a converted object; give it its metadata back if nothing is."""
+    """Validate a converted object and restore its metadata. Return the error, or ""."""
     item = f"{'converted ' if is_list else ''}object at index {index}"
     if not isinstance(after, dict):
         return f"{item}: Object 'Kind' is missing in '{golang.text(after)}'"
@@ -105,7 +105,7 @@ def _wrong(before: Json, after: Any, wanted: str, index: int, *, is_list: bool) 
 
 
 def _restored(before: Json, after: Json) -> str:
-    """Give an object the metadata that it had, but for labels and annotations."""
+    """Restore the original metadata, except labels and annotations. Return the error, or ""."""
     if "metadata" not in after:
         return "missing metadata in converted object"
     given, known = after["metadata"], before.get("metadata") or {}

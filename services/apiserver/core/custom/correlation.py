@@ -12,10 +12,10 @@ from .json_types import same
 
 
 def is_kept(schema: Json, new: Any, old: Any, steps: Sequence[str | int]) -> bool:
-    """Return whether an update left a part of an object as it was.
+    """Return whether an update left a part of an object unchanged.
 
-    `steps` lead to it: names of members and positions of items. If the old object has no
-    counterpart, the nearest value around it decides that has one.
+    `steps` is the path to it: field names and list indexes. If the old object has no counterpart,
+    the nearest enclosing value that has one is compared.
     """
     if steps and steps[0] in ("apiVersion", "kind"):
         return False  # other versions are converted before they are compared
@@ -34,7 +34,7 @@ def is_kept(schema: Json, new: Any, old: Any, steps: Sequence[str | int]) -> boo
 
 
 def by_keys(schema: Json, items: list[Any]) -> Callable[[Any], Any] | None:
-    """Return what finds the item that has the same keys as another; None: they have no keys."""
+    """Return a function that finds an item by its list-map keys, or None if this is no map list."""
     keys = schema.get("x-kubernetes-list-map-keys")
     if schema.get("x-kubernetes-list-type") != "map" or not keys:
         return None
@@ -46,7 +46,7 @@ def by_keys(schema: Json, items: list[Any]) -> Callable[[Any], Any] | None:
 
 
 def is_same(schema: Json, new: Any, old: Any) -> bool:
-    """Return whether two values are the same; items that have keys may change places."""
+    """Return whether two values are equal, ignoring the order of map lists."""
     if same(new, old):
         return True
     if new.__class__ is not old.__class__ or new.__class__ not in (dict, list):

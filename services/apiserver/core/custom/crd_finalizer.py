@@ -39,7 +39,7 @@ def blocked(unreadable: Collection[str]) -> ConditionText:
 
 
 def say(status: Mapping[str, object], said: ConditionText, now: datetime) -> Json:
-    """Return a definition's status that says how far its end is."""
+    """Return a CRD's status with the Terminating condition set."""
     state, reason, message = said
     listed = conditions.put(
         trees.items(status, "conditions"),
@@ -53,7 +53,7 @@ def say(status: Mapping[str, object], said: ConditionText, now: datetime) -> Jso
 
 
 def released(tree: Json) -> Json:
-    """Return a definition that nothing of ours holds any more."""
+    """Return a CRD without the cleanup finalizer."""
     metadata = dict(tree["metadata"])
     metadata["finalizers"] = [each for each in metadata["finalizers"] if each != FINALIZER]
     return {**tree, "metadata": metadata}

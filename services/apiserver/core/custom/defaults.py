@@ -18,14 +18,14 @@ from . import coercion, faults, parts
 from .coercion import EMBEDDED, IDENTITY, Found, Mode
 
 Around = Callable[[Any], Any]
-"""From a value to the embedded object that has it in its metadata."""
+"""Wraps a value in the embedded resource whose metadata it belongs to."""
 
 _ONLY_PRUNES: Final = Mode(fills_defaults=False)
 _NAMED: Final = {"apiVersion": "validation/v1", "kind": "Validation"}
 
 
 def judged(field: str, schema: Json, around: Around | None = None) -> Causes:
-    """Yield what is wrong with the defaults of a schema, and of those inside it."""
+    """Validate the defaults of a schema and its subschemas."""
     default = schema.get("default")
     if default is not None:
         found = _in_metadata if around is not None else _plain

@@ -1,7 +1,6 @@
 """A parsed CustomResourceDefinition (CRD): the parts that the server keeps in memory.
 
-Schemas are most of a definition, and stay in its stored bytes until somebody needs them.
-
+Schemas make up most of a CRD, so they stay in the stored bytes and are parsed on demand.
 Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/apihelpers.
 """
 
@@ -28,7 +27,7 @@ FINALIZER: Final = "customresourcecleanup.apiextensions.k8s.io"
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """What a kind and its resource are called."""
+    """The kind and resource names of a CRD."""
 
     plural: str = ""
     singular: str = ""
@@ -52,23 +51,23 @@ class Names:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Version:
-    """One version of a definition, its schema aside."""
+    """One version of a CRD, without its schema."""
 
     name: str
     is_served: bool
     is_stored: bool
     is_deprecated: bool
     deprecation: str
-    """What users are warned of; empty: what everybody is."""
+    """The custom deprecationWarning; if empty, the default warning is used."""
     columns: tuple[Json, ...]
     selectable: tuple[str, ...]
-    """Paths that field selectors may name, without the dot in front."""
+    """The selectableFields paths, without the leading dot."""
     has_status: bool
     scale: Json | None
 
 
 class Definition:
-    """A CustomResourceDefinition as it is stored."""
+    """A stored CustomResourceDefinition."""
 
     __slots__ = (
         "_objects",
@@ -92,7 +91,7 @@ class Definition:
     )
 
     def __init__(self, raw: bytes, revision: int, before: "Definition | None" = None) -> None:
-        """`before` is what stood there last."""
+        """`before` is the previous revision of the CRD, if any."""
         tree: Json = orjson.loads(raw)
         metadata, spec, status = tree["metadata"], tree["spec"], tree.get("status") or {}
         self.raw = raw
@@ -114,40 +113,41 @@ class Definition:
         self.accepted = Names.of(status.get("acceptedNames") or {})
         self.conditions: tuple[Json, ...] = tuple(status.get("conditions") or ())
         self.changed_at = revision
-        """Objects written later are as today's schemas want them."""
+        """Objects written after this revision conform to the current schemas."""
         if before is not None and before.uid == self.uid:
-            is_marked = self.is_deleted and not before.is_deleted  # which counts as a generation
+            # marking for deletion bumps the generation
+            is_marked = self.is_deleted and not before.is_deleted
             if self.generation == before.generation + is_marked:
                 self.changed_at = before.changed_at
         self.versions = tuple(_version(each) for each in spec["versions"])
         self.asks_webhook = (spec.get("conversion") or {}).get("strategy") == "Webhook"
-        """Whether versions differ in more than their names."""
+        """Whether the conversion strategy is Webhook."""
         self.asker: WebhookConverter | None = None
-        """Who asks it."""
+        """The client for the conversion webhook."""
         self._objects: Versions | None = None
 
     def is_true(self, condition: str) -> bool:
-        """Return whether a condition holds."""
+        """Return whether a status condition is True."""
         return conditions.is_true(self.conditions, condition)
 
     @property
     def is_served(self) -> bool:
-        """Whether its names are, or have been, free."""
+        """Whether the CRD is Established or its names are accepted."""
         return self.is_true("Established") or self.is_true("NamesAccepted")
 
     @property
     def is_ending(self) -> bool:
-        """Whether its objects are being deleted, or have been, and none may be made."""
+        """Whether the CRD is terminating, so that no custom resources may be created."""
         return self.is_deleted or self.is_true("Terminating")
 
     @property
     def stored(self) -> Version:
-        """The version in which objects are written."""
+        """The storage version."""
         return next(each for each in self.versions if each.is_stored)
 
     @property
     def objects(self) -> "Versions":
-        """What its schemas make of objects; read when somebody needs it."""
+        """The compiled schemas and conversion of all versions, built on first use."""
         if self._objects is None:
             from .versions import Versions
 
@@ -155,14 +155,14 @@ class Definition:
         return self._objects
 
     def schema(self, version: str) -> Json:
-        """Return the schema of a version, read anew."""
+        """Return a version's schema, parsed afresh from the stored bytes."""
         for found in self.tree()["spec"]["versions"]:
             if found["name"] == version:
                 return trees.members(found, "schema.openAPIV3Schema")
         raise KeyError(version)
 
     def tree(self) -> Json:
-        """Return the whole definition; the caller may change it."""
+        """Return a fresh copy of the whole CRD, which the caller may modify."""
         read: Json = orjson.loads(self.raw)
         return read
 

@@ -14,11 +14,11 @@ from .kind import CustomResource
 from .openapi import published
 
 _FORM: Final = "1"
-"""Changes with what is written of the same definitions."""
+"""Format version: bump it when the same CRDs produce a different document."""
 
 
 class Served(Protocol):
-    """What is served."""
+    """A registry of served resources."""
 
     def all(self) -> Sequence[ResourceType]:
         """Return every resource."""
@@ -39,13 +39,13 @@ def by_version(served: Served) -> Mapping[tuple[str, str], list[CustomResource]]
 
 
 def digest(added: Iterable[CustomResource]) -> str:
-    """Return a name that changes when one of the definitions does."""
+    """Return a hash that changes whenever one of the CRDs does."""
     definitions = sorted((each.definition.uid, each.definition.generation) for each in added)
     return hashlib.sha512(f"{_FORM} {definitions}".encode()).hexdigest().upper()
 
 
 def document(scheme: Scheme, added: Sequence[CustomResource], group: str, version: str) -> Json:
-    """Return the document of one group and version, with what is built in there."""
+    """Return the OpenAPI document of a group version, including its built-in resources."""
     place = (group, version)
     here = [
         each for each in scheme.resources() if (each.resource.group, each.resource.version) == place
@@ -54,7 +54,7 @@ def document(scheme: Scheme, added: Sequence[CustomResource], group: str, versio
 
 
 def scheme_with(scheme: Scheme, added: Iterable[CustomResource]) -> Scheme:
-    """Return a scheme with custom resources, too, as OpenAPI describes them."""
+    """Return the scheme extended with the custom resources' published OpenAPI types."""
     served: list[ResourceType] = list(scheme.resources())
     kinds: list[Published] = []
     for each in added:

@@ -1,8 +1,8 @@
 """Schema validation errors of custom resources, in Kubernetes' wording.
 
-Of alternatives none of which fits, the faults of the one are told that fits best. What an update
-leaves as it was is not held against it, as far as old and new can be matched: that is fields of
-objects, and items of lists that have keys.
+If no anyOf or oneOf alternative matches, the errors of the closest one are reported. Ratcheting:
+errors in values that an update leaves unchanged are ignored, where old and new can be correlated
+(object fields and items of map lists).
 
 Source: kube-openapi pkg/validation/validate, Kubernetes staging/src/k8s.io/apiextensions-apiserver/
 pkg/apiserver/validation/{validation,ratcheting}.go.
@@ -22,15 +22,15 @@ from .correlation import by_keys, is_same
 from .json_types import NAMES, has_twins, is_listed, takes, types_of
 
 ABSENT: Final = object()
-"""In place of an old value: there is none that could be matched."""
+"""Sentinel for a value with no correlated old value."""
 
 NOWHERE: Final = "<nil>"
-"""The field of what is said of an object as a whole."""
+"""The field name for errors about the object as a whole."""
 
 
 @dataclass(slots=True)
 class _Result:
-    """Faults, and how much fitted: that tells which alternative was meant."""
+    """Errors and a match count, which is used to pick the closest alternative."""
 
     found: list[Cause] = field(default_factory=list)
     fits: int = 0
@@ -41,18 +41,18 @@ class _Result:
 
 
 def faults(schema: Json, value: Any, old: Any = ABSENT, *, at: str = "") -> list[Cause]:
-    """Return what is wrong with a value that stands at a field; empty: in the object's root."""
+    """Validate a value at the field `at`, or at the object's root if `at` is empty."""
     return list(dict.fromkeys(_Walk(at).value(schema, value, "", old).found))
 
 
 class _Walk:
-    """One validation; paths begin where the schema does."""
+    """One validation run. Paths are relative to the schema's root."""
 
     def __init__(self, at: str) -> None:
         self._at = at
 
     def value(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
-        """Look at a value, and forgive it if it is what it was."""
+        """Validate a value, ignoring its errors if it is unchanged (ratcheting)."""
         result = self._judged(schema, value, path, old)
         if result.found and old is not ABSENT and is_same(schema, value, old):
             return _Result([], result.fits)

@@ -27,7 +27,9 @@ _MEANT: Final = {
 
 
 def resolve(path: str, schema: Json) -> str | None:
-    """Return the field as messages name it: `spec.ports[http].number`; None: there is none."""
+    """Return the path as errors show it, like `spec.ports[http].number`, or None if it is
+    invalid.
+    """
     shown, at = "", 0
     while at < len(path):
         step = _STEP.match(path, at)

@@ -17,7 +17,7 @@ _CLASH: Final = "to avoid accidental conflicts with other finalizer writers"
 
 
 def warnings(new: Json, old: Json | None = None) -> list[str]:
-    """Return what is odd about the finalizers that an object gets."""
+    """Return warnings for the finalizers that a write adds."""
     known = trees.items(old, _FIELD)
     found = []
     for name in sorted(set(trees.items(new, _FIELD)).difference(known)):

@@ -41,7 +41,7 @@ _MAC: Final = (
 
 
 def of(schema: Json) -> str:
-    """Return the format that values of a schema are held to; empty: none."""
+    """Return the format to enforce for a schema, or "" if there is none."""
     wanted, type_ = schema.get("format") or "", schema.get("type") or ""
     if schema.get("x-kubernetes-int-or-string"):
         type_ = ""
@@ -51,7 +51,7 @@ def of(schema: Json) -> str:
 
 
 def matches(wanted: str, text: str) -> bool:
-    """Return whether a string has a format."""
+    """Return whether a string matches a format."""
     check = _CHECKS.get(wanted.replace("-", ""))
     return check is None or check(text)
 
@@ -67,7 +67,7 @@ def _uuid(version: str = "", variant: str = "") -> Callable[[str], bool]:
 
 
 def _ipv4(text: str) -> bool:
-    """Return whether a string is an address with dots; zeros may stand before its numbers."""
+    """Return whether a string is a dotted IPv4 address; leading zeros are allowed."""
     parts = text.split(".")
     if ":" in text:
         return len(parts) == 4 and _ipv6(text)
@@ -108,7 +108,7 @@ def _email(text: str) -> bool:
 
 def _uri(text: str) -> bool:
     """Return whether a string is a URI with a scheme, or an absolute path."""
-    from pybernetes.cel.libraries import urls  # with all of CEL: few strings are URIs
+    from pybernetes.cel.libraries import urls  # lazy: imports all of CEL, and is rarely needed
 
     try:
         urls.check(text)
@@ -140,7 +140,7 @@ def _datetime(text: str) -> bool:
 
 
 def _duration(text: str) -> bool:
-    """Return whether a string is a duration of Go, or has one of Scala in it."""
+    """Return whether a string is a Go duration or contains a Scala duration."""
     try:
         durations.parse(text)
     except ValueError:
