@@ -76,7 +76,7 @@ class ServedResources:
             served
             for definition in self.custom.definitions.values()
             if self.adds(definition)
-            for served in self.custom.offered(definition)
+            for served in self.custom.discoverable(definition)
         )
         return (*self.scheme.resources(), *added)
 

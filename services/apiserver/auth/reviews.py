@@ -58,13 +58,13 @@ class Reviews:
             case "selfsubjectrulesreviews":
                 status = self._rules_status(review, user)
             case "selfsubjectaccessreviews":
-                _check(resource, review_rules.about_oneself(review))
+                _check(resource, review_rules.validate_self(review))
                 status = await self._access_status(review, user)
             case "localsubjectaccessreviews":
-                _check(resource, review_rules.in_a_namespace(review))
+                _check(resource, review_rules.validate_local(review))
                 status = await self._access_status(review, _subject(review))
             case _:
-                _check(resource, review_rules.about_somebody(review))
+                _check(resource, review_rules.validate_subject(review))
                 status = await self._access_status(review, _subject(review))
         return {**review, "status": status}
 

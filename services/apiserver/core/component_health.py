@@ -22,17 +22,17 @@ LEASES: Final[Mapping[str, str]] = MappingProxyType(
 
 def of_lease(name: str, lease: Json | None, now: datetime) -> Json:
     """Return a component's status from its Lease, which is None if it does not exist."""
-    called = f"the Lease {NAMESPACE}/{LEASES[name]}"
+    lease_name = f"the Lease {NAMESPACE}/{LEASES[name]}"
     renewed, holder = trees.text(lease, "spec.renewTime"), trees.text(lease, "spec.holderIdentity")
     if not renewed:
-        return _status(name, "Unknown", f"{called} does not exist")
+        return _status(name, "Unknown", f"{lease_name} does not exist")
     until = timestamps.parse(renewed) + timedelta(
         seconds=trees.count(lease, "spec.leaseDurationSeconds")
     )
     if not holder:
-        return _status(name, "False", f"{called} has no holder")
+        return _status(name, "False", f"{lease_name} has no holder")
     if until < now:
-        return _status(name, "False", f"{holder} has not renewed {called} since {renewed}")
+        return _status(name, "False", f"{holder} has not renewed {lease_name} since {renewed}")
     return _status(name, "True", "ok")
 
 

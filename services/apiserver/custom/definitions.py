@@ -156,14 +156,15 @@ class Definitions:
         if self._resources.is_built_in(definition.group, definition.names.plural):
             return await self._release(definition, crd_finalizer.OVERLAPS)
         if not definition.is_true("Established"):
-            return await self._release(definition, crd_finalizer.NEVER)
+            return await self._release(definition, crd_finalizer.NEVER_ESTABLISHED)
         await self._caches.fresh()
         objects = self._caches.of(stored.resource)
         unreadable = self._caches.unreadable.of(stored.resource)
         if not len(objects) and not unreadable:
             return await self._release(definition, crd_finalizer.DONE)
         await self._say(
-            definition, crd_finalizer.blocked(unreadable) if unreadable else crd_finalizer.BEGUN
+            definition,
+            crd_finalizer.blocked(unreadable) if unreadable else crd_finalizer.IN_PROGRESS,
         )
         self._caches.listen(
             stored.resource, _Emptying(objects, partial(self.queue.add, definition.name))
@@ -175,13 +176,13 @@ class Definitions:
 
     async def _say(self, definition: Definition, said: crd_finalizer.ConditionText) -> None:
         tree = definition.tree()
-        status = crd_finalizer.say(tree["status"], said, self._clock.now())
+        status = crd_finalizer.with_terminating(tree["status"], said, self._clock.now())
         if status != tree["status"]:
             await self._write({**tree, "status": status})
 
     async def _release(self, definition: Definition, said: crd_finalizer.ConditionText) -> None:
-        tree = crd_finalizer.released(definition.tree())
-        tree["status"] = crd_finalizer.say(tree["status"], said, self._clock.now())
+        tree = crd_finalizer.without_finalizer(definition.tree())
+        tree["status"] = crd_finalizer.with_terminating(tree["status"], said, self._clock.now())
         await self._update(tree)
 
     async def _write(self, tree: Json) -> None:

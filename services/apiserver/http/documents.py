@@ -85,7 +85,7 @@ class Documents:
             if definition is not None and self._served.adds(definition):
                 self._discovery.remove(definition.group, definition.names.plural)
         if after is not None and self._served.adds(after):
-            self._discovery.add(self._served.custom.offered(after))
+            self._discovery.add(self._served.custom.discoverable(after))
         self._cache.clear()
 
     def describe(self, name: str, described: GroupVersionDiscovery | None) -> None:

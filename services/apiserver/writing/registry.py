@@ -93,7 +93,7 @@ class Registry:
         `tree` is the registry's from now on. `entries` are its managedFields, if they are known.
         """
         resource = served.resource
-        if isinstance(served, CustomResource) and served.definition.is_ending:
+        if isinstance(served, CustomResource) and served.definition.is_terminating:
             why = "create not allowed while custom resource definition is terminating"
             raise errors.forbidden(resource, trees.name_of(tree), why)
         generates = not trees.name_of(tree) and bool(trees.text(tree, "metadata.generateName"))

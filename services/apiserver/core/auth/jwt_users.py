@@ -151,11 +151,11 @@ def _text(claims: Json, claim: str, description: str) -> str:
     return found
 
 
-def _texts(found: Any, description: str) -> tuple[str, ...]:
+def _texts(found: Any, label: str) -> tuple[str, ...]:
     """Convert a string or list of strings to a tuple, dropping empty strings."""
     listed = [found] if isinstance(found, str) else found
     if not isinstance(listed, list) or not all(isinstance(each, str) for each in listed):
         raise ValueError(
-            f"oidc: error evaluating {description}: expression must return a string or a list of strings"
+            f"oidc: error evaluating {label}: expression must return a string or a list of strings"
         )
     return tuple(filter(None, listed))

@@ -11,7 +11,7 @@ from pybernetes.machinery import local_volumes
 from . import grants
 from .grants import Access, Grant, Verdict
 from .node_graph import PODS, VOLUMES, NodeGraph
-from .pod_references import ACCOUNTS, CLAIMS, CONFIG_MAPS, DEVICE_CLAIMS, SECRETS
+from .pod_references import ACCOUNTS, CLAIMS, CONFIG_MAPS, RESOURCE_CLAIMS, SECRETS
 
 LEASE_NAMESPACE = "kube-node-lease"
 _ALLOWED = Verdict(True)
@@ -68,7 +68,7 @@ def _volume(node: str, access: Access, graph: NodeGraph) -> str | None:
         for term in access.labels.requirements:
             if (term.key, term.values) == (local_volumes.NODE, (node,)) and term.operator == "=":
                 return None
-    if access.verb == "patch" and not access.subresource and graph.keeps(node, access.name):
+    if access.verb == "patch" and not access.subresource and graph.hosts_volume(node, access.name):
         return None
     return _get(node, access, graph)
 
@@ -155,7 +155,7 @@ _RULES: Mapping[tuple[str, str], Callable[[str, Access, NodeGraph], str | None]]
     ("", ACCOUNTS): _account,
     ("", "nodes"): _node,
     ("", PODS): _pod,
-    ("resource.k8s.io", DEVICE_CLAIMS): _get,
+    ("resource.k8s.io", RESOURCE_CLAIMS): _get,
     ("resource.k8s.io", "resourceslices"): _slice,
     ("storage.k8s.io", "volumeattachments"): _get,
     ("storage.k8s.io", "csinodes"): _csi_node,

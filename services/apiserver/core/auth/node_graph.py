@@ -57,13 +57,13 @@ class NodeGraph:
         if resource == PODS:
             return self.node_of(namespace, name) == node
         if resource == VOLUMES:
-            return self._mounts(node, name) or self.keeps(node, name)
-        place = (resource, namespace, name)
-        if self._owned.get(place) == node or self._refers(node, place):
+            return self._mounts(node, name) or self.hosts_volume(node, name)
+        key = (resource, namespace, name)
+        if self._owned.get(key) == node or self._refers(node, key):
             return True
-        return any(self._mounts(node, volume) for volume in self._volumes_with.get(place, ()))
+        return any(self._mounts(node, volume) for volume in self._volumes_with.get(key, ()))
 
-    def keeps(self, node: str, volume: str) -> bool:
+    def hosts_volume(self, node: str, volume: str) -> bool:
         """Return whether a PV is a local directory on the node."""
         found = self._volumes.get(volume)
         return found is not None and found.node == node
@@ -72,32 +72,32 @@ class NodeGraph:
         """Add or update a pod, or remove it if `pod` is None."""
         old = self._pods.pop((namespace, name), None)
         if old is not None:
-            self._forget(old)
+            self._remove_references(old)
         node = trees.text(pod, "spec.nodeName")
         if pod is None or not node:
             return
         # Nodes can create mirror pods, so those must not grant any access.
         is_mirror = MIRROR in trees.annotations_of(pod)
-        found = () if is_mirror else _places(namespace, pod_references.of_pod(pod))
+        found = () if is_mirror else _object_keys(namespace, pod_references.of_pod(pod))
         self._pods[namespace, name] = _Pod(node, found)
-        for place in found:
-            self._nodes_of.setdefault(place, Counter())[node] += 1
+        for key in found:
+            self._nodes_of.setdefault(key, Counter())[node] += 1
 
     def set_volume(self, name: str, volume: Json | None) -> None:
         """Add or update a PV, or remove it if `volume` is None."""
         old = self._volumes.pop(name, None)
-        for place in old.secrets if old is not None else ():
-            volumes = self._volumes_with[place]
+        for key in old.secrets if old is not None else ():
+            volumes = self._volumes_with[key]
             volumes.discard(name)
             if not volumes:
-                del self._volumes_with[place]
+                del self._volumes_with[key]
         if volume is None:
             return
         claim = trees.members(volume, "spec.claimRef")
         namespace = claim.get("namespace") or ""
         secrets = tuple(
-            (SECRETS, home, secret)
-            for home, secret in pod_references.secrets_of_volume(volume, namespace)
+            (SECRETS, secret_namespace, secret)
+            for secret_namespace, secret in pod_references.secrets_of_volume(volume, namespace)
             if secret and claim
         )
         self._volumes[name] = _Volume(
@@ -105,8 +105,8 @@ class NodeGraph:
             trees.labels_of(volume).get(local_volumes.NODE, ""),
             secrets,
         )
-        for place in secrets:
-            self._volumes_with.setdefault(place, set()).add(name)
+        for key in secrets:
+            self._volumes_with.setdefault(key, set()).add(name)
 
     def set_owned(self, resource: str, name: str, node: str) -> None:
         """Record the node that an object names; "" removes the entry."""
@@ -115,17 +115,17 @@ class NodeGraph:
         else:
             self._owned.pop((resource, "", name), None)
 
-    def _forget(self, pod: _Pod) -> None:
-        for place in pod.refers_to:
-            nodes = self._nodes_of[place]
+    def _remove_references(self, pod: _Pod) -> None:
+        for key in pod.refers_to:
+            nodes = self._nodes_of[key]
             nodes[pod.node] -= 1
             if not nodes[pod.node]:
                 del nodes[pod.node]
             if not nodes:
-                del self._nodes_of[place]
+                del self._nodes_of[key]
 
-    def _refers(self, node: str, place: Object) -> bool:
-        nodes = self._nodes_of.get(place)
+    def _refers(self, node: str, key: Object) -> bool:
+        nodes = self._nodes_of.get(key)
         return nodes is not None and node in nodes
 
     def _mounts(self, node: str, volume: str) -> bool:
@@ -134,6 +134,6 @@ class NodeGraph:
         return found is not None and self._refers(node, found.claim)
 
 
-def _places(namespace: str, references: Iterable[tuple[str, str]]) -> tuple[Object, ...]:
+def _object_keys(namespace: str, references: Iterable[tuple[str, str]]) -> tuple[Object, ...]:
     found = {(resource, namespace, name) for resource, name in references if name}
     return tuple(found)

@@ -18,7 +18,7 @@ from .pod_references import ACCOUNTS, CONFIG_MAPS, SECRETS
 
 LEASE_NAMESPACE: Final = "kube-node-lease"
 _AUDIENCE: Final = "serviceAccountToken.audience"
-_HARMLESS: Final = frozenset(
+_SELF_CONTAINED_VOLUMES: Final = frozenset(
     {"downwardAPI", "emptyDir", "hostPath", "image", "iscsi", "nfs", "fc", "gitRepo", "rbd"}
     | {"awsElasticBlockStore", "azureDisk", "cephfs", "cinder", "flexVolume", "flocker"}
     | {"gcePersistentDisk", "photonPersistentDisk", "portworxVolume", "quobyte", "scaleIO"}
@@ -43,153 +43,153 @@ class NodeWrite:
     """The UID of the Node object."""
 
 
-def pod(wanted: NodeWrite) -> str | None:
+def pod(write: NodeWrite) -> str | None:
     """Allow a node to create only its own mirror pods, and delete only its own pods."""
-    node = f'node "{wanted.node}"'
-    if wanted.verb == "delete":
-        if trees.text(wanted.old or wanted.pod, "spec.nodeName") != wanted.node:
+    node = f'node "{write.node}"'
+    if write.verb == "delete":
+        if trees.text(write.old or write.pod, "spec.nodeName") != write.node:
             return f"{node} can only delete pods with spec.nodeName set to itself"
         return None
-    if wanted.verb != "create":
-        operation = wanted.verb.upper()
+    if write.verb != "create":
+        operation = write.verb.upper()
         return f'unexpected operation "{operation}", {node} can only create and delete mirror pods'
-    new = wanted.new or {}
+    new = write.new or {}
     if MIRROR not in trees.annotations_of(new):
         return f'pod does not have "{MIRROR}" annotation, {node} can only create mirror pods'
-    if trees.text(new, "spec.nodeName") != wanted.node:
+    if trees.text(new, "spec.nodeName") != write.node:
         return f"{node} can only create pods with spec.nodeName set to itself"
-    if (fault := _owner(wanted, trees.items(new, "metadata.ownerReferences"))) is not None:
+    if (fault := _owner(write, trees.items(new, "metadata.ownerReferences"))) is not None:
         return fault
-    found = _object_needed(new)
+    found = _referenced_resource(new)
     return f"{node} can not create pods that reference {found}" if found else None
 
 
-def pod_status(wanted: NodeWrite) -> str | None:
+def pod_status(write: NodeWrite) -> str | None:
     """Allow a node to update the status of its own pods, except labels and claim statuses."""
-    new, old, node = wanted.new or {}, wanted.old or {}, f'node "{wanted.node}"'
-    if trees.text(old, "spec.nodeName") != wanted.node:
+    new, old, node = write.new or {}, write.old or {}, f'node "{write.node}"'
+    if trees.text(old, "spec.nodeName") != write.node:
         return f"{node} can only update pod status for pods with spec.nodeName set to itself"
     if trees.labels_of(new) != trees.labels_of(old):
         return f"{node} cannot update labels through pod status"
-    for field, called in (
+    for field, description in (
         ("resourceClaimStatuses", "resource claim statues"),
         ("extendedResourceClaimStatus", "extended resource claim status"),
     ):
         if (trees.at(new, f"status.{field}") or None) != (trees.at(old, f"status.{field}") or None):
-            return f"{node} cannot update {called}"
+            return f"{node} cannot update {description}"
     return None
 
 
-def eviction(wanted: NodeWrite) -> str | None:
+def eviction(write: NodeWrite) -> str | None:
     """Allow a node to evict only its own pods."""
-    if trees.text(wanted.pod, "spec.nodeName") == wanted.node:
+    if trees.text(write.pod, "spec.nodeName") == write.node:
         return None
-    return f"node {wanted.node} can only evict pods with spec.nodeName set to itself"
+    return f"node {write.node} can only evict pods with spec.nodeName set to itself"
 
 
-def node(wanted: NodeWrite) -> str | None:
+def node(write: NodeWrite) -> str | None:
     """Allow a node to write only its own Node, except for protected fields and labels."""
-    itself = f'node "{wanted.node}"'
-    name = wanted.name or trees.name_of(wanted.new)
-    if name != wanted.node:
-        return f'{itself} is not allowed to modify node "{name}"'
-    new, old = wanted.new or {}, wanted.old
-    if wanted.verb == "delete":
+    subject = f'node "{write.node}"'
+    name = write.name or trees.name_of(write.new)
+    if name != write.node:
+        return f'{subject} is not allowed to modify node "{name}"'
+    new, old = write.new or {}, write.old
+    if write.verb == "delete":
         return None
     source = trees.at(new, "spec.configSource")
     if old is None:
         if source is not None:
-            return f"{itself} is not allowed to create pods with a non-nil configSource"
+            return f"{subject} is not allowed to create pods with a non-nil configSource"
         if labels := _forbidden_labels(trees.labels_of(new), {}):
-            return f"{itself} is not allowed to set the following labels: {labels}"
+            return f"{subject} is not allowed to set the following labels: {labels}"
         return None
     if source is not None and source != trees.at(old, "spec.configSource"):
-        return f"{itself} is not allowed to update configSource to a new non-nil configSource"
+        return f"{subject} is not allowed to update configSource to a new non-nil configSource"
     if trees.items(new, "spec.taints") != trees.items(old, "spec.taints"):
-        return f"{itself} is not allowed to modify taints"
+        return f"{subject} is not allowed to modify taints"
     owners = "metadata.ownerReferences"
     if trees.items(new, owners) != trees.items(old, owners):
-        return f"{itself} is not allowed to modify ownerReferences"
+        return f"{subject} is not allowed to modify ownerReferences"
     if labels := _forbidden_labels(trees.labels_of(new), trees.labels_of(old)):
         return f"is not allowed to modify labels: {labels}"
     return None
 
 
-def claim_status(wanted: NodeWrite) -> str | None:
+def pvc_status(write: NodeWrite) -> str | None:
     """Allow a node to update only the resize fields of a PVC's status."""
-    if _without_growth(wanted.new) == _without_growth(wanted.old):
+    if _without_resize_status(write.new) == _without_resize_status(write.old):
         return None
     return (
-        f'node "{wanted.node}" is not allowed to update fields other than status.quantity and '
+        f'node "{write.node}" is not allowed to update fields other than status.quantity and '
         "status.conditions"
     )
 
 
-def volume(wanted: NodeWrite) -> str | None:
+def volume(write: NodeWrite) -> str | None:
     """Allow a node only to remove the local volume finalizer, after it deleted the directory."""
-    trimmed = [_without_finalizer(tree) for tree in (wanted.new, wanted.old)]
+    trimmed = [_without_finalizer(tree) for tree in (write.new, write.old)]
     if trimmed[0] == trimmed[1]:
         return None
-    return f'node "{wanted.node}" may only remove the finalizer {local_volumes.FINALIZER}'
+    return f'node "{write.node}" may only remove the finalizer {local_volumes.FINALIZER}'
 
 
-def token(wanted: NodeWrite) -> str | None:
+def token(write: NodeWrite) -> str | None:
     """Allow a node to request only ServiceAccount tokens that are bound to its own pods."""
-    asked = trees.members(wanted.new, "spec")
-    bound = asked.get("boundObjectRef") or {}
+    spec = trees.members(write.new, "spec")
+    bound = spec.get("boundObjectRef") or {}
     if (bound.get("apiVersion"), bound.get("kind")) != ("v1", "Pod") or not bound.get("name"):
         return "node requested token not bound to a pod"
     if not bound.get("uid"):
         return "node requested token with a pod binding without a uid"
-    found = trees.text(wanted.pod, "metadata.uid")
+    found = trees.text(write.pod, "metadata.uid")
     if bound["uid"] != found:
         return (
             f"the UID in the bound object reference ({bound['uid']}) does not match the UID in "
             "record. The object might have been deleted and then recreated"
         )
-    if trees.text(wanted.pod, "spec.nodeName") != wanted.node:
+    if trees.text(write.pod, "spec.nodeName") != write.node:
         return "node requested token bound to a pod scheduled on a different node"
     return None
 
 
-def foreign_audience(wanted: NodeWrite) -> str | None:
+def foreign_audience(write: NodeWrite) -> str | None:
     """Return the requested token audience, or None if a volume of the pod uses that audience.
 
     Raises ValueError if there is more than one.
     """
-    audiences = trees.items(wanted.new, "spec.audiences")
+    audiences = trees.items(write.new, "spec.audiences")
     if len(audiences) > 1:
         raise ValueError("node may only request 0 or 1 audiences")
     audience = str(audiences[0]) if audiences else ""
-    for each in trees.items(wanted.pod, "spec.volumes"):
+    for each in trees.items(write.pod, "spec.volumes"):
         for source in trees.items(each, "projected.sources"):
             if "serviceAccountToken" in source and trees.text(source, _AUDIENCE) == audience:
                 return None
     return audience
 
 
-def lease(wanted: NodeWrite) -> str | None:
+def lease(write: NodeWrite) -> str | None:
     """Allow a node to write only its own Lease."""
-    if wanted.namespace != LEASE_NAMESPACE:
+    if write.namespace != LEASE_NAMESPACE:
         return f'can only access leases in the "{LEASE_NAMESPACE}" system namespace'
-    if (wanted.name or trees.name_of(wanted.new)) != wanted.node:
+    if (write.name or trees.name_of(write.new)) != write.node:
         return "can only access node lease with the same name as the requesting node"
     return None
 
 
-def csi_node(wanted: NodeWrite) -> str | None:
+def csi_node(write: NodeWrite) -> str | None:
     """Allow a node to write only its own CSINode."""
-    if (wanted.name or trees.name_of(wanted.new)) == wanted.node:
+    if (write.name or trees.name_of(write.new)) == write.node:
         return None
     return "can only access CSINode with the same name as the requesting node"
 
 
-def resource_slice(wanted: NodeWrite) -> str | None:
+def resource_slice(write: NodeWrite) -> str | None:
     """Allow a node to create and delete only its own ResourceSlices."""
-    tree = wanted.new if wanted.verb == "create" else wanted.old
-    if wanted.verb == "update" or trees.text(tree, "spec.nodeName") == wanted.node:
+    tree = write.new if write.verb == "create" else write.old
+    if write.verb == "update" or trees.text(tree, "spec.nodeName") == write.node:
         return None
-    return f"can only {wanted.verb} ResourceSlice with the same NodeName as the requesting node"
+    return f"can only {write.verb} ResourceSlice with the same NodeName as the requesting node"
 
 
 RULES: Final[Mapping[tuple[str, str, str], Callable[[NodeWrite], str | None]]] = {
@@ -199,7 +199,7 @@ RULES: Final[Mapping[tuple[str, str, str], Callable[[NodeWrite], str | None]]] =
     ("", "nodes", ""): node,
     ("", "nodes", "status"): node,
     ("", "persistentvolumes", ""): volume,
-    ("", "persistentvolumeclaims", "status"): claim_status,
+    ("", "persistentvolumeclaims", "status"): pvc_status,
     ("", "serviceaccounts", "token"): token,
     ("coordination.k8s.io", "leases", ""): lease,
     ("storage.k8s.io", "csinodes", ""): csi_node,
@@ -208,34 +208,34 @@ RULES: Final[Mapping[tuple[str, str, str], Callable[[NodeWrite], str | None]]] =
 """By API group, resource and subresource."""
 
 
-def _owner(wanted: NodeWrite, owners: list[Json]) -> str | None:
+def _owner(write: NodeWrite, owners: list[Json]) -> str | None:
     """Check that a mirror pod's only ownerReference is its node."""
-    itself = f'node "{wanted.node}"'
+    subject = f'node "{write.node}"'
     if len(owners) > 1:
-        return f"{itself} can only create pods with a single owner reference set to itself"
+        return f"{subject} can only create pods with a single owner reference set to itself"
     owner = owners[0] if owners else {}
-    named = (owner.get("apiVersion"), owner.get("kind"), owner.get("name"))
-    if named != ("v1", "Node", wanted.node):
-        return f"{itself} can only create pods with an owner reference set to itself"
+    owner_key = (owner.get("apiVersion"), owner.get("kind"), owner.get("name"))
+    if owner_key != ("v1", "Node", write.node):
+        return f"{subject} can only create pods with an owner reference set to itself"
     if not owner.get("controller"):
-        return f"{itself} can only create pods with a controller owner reference set to itself"
+        return f"{subject} can only create pods with a controller owner reference set to itself"
     if owner.get("blockOwnerDeletion"):
-        return f"{itself} must not set blockOwnerDeletion on an owner reference"
-    if owner.get("uid") != wanted.uid:
-        return f"node {wanted.node} UID mismatch: expected {owner.get('uid')} got {wanted.uid}"
+        return f"{subject} must not set blockOwnerDeletion on an owner reference"
+    if owner.get("uid") != write.uid:
+        return f"node {write.node} UID mismatch: expected {owner.get('uid')} got {write.uid}"
     return None
 
 
-def _object_needed(new: Json) -> str:
+def _referenced_resource(new: Json) -> str:
     """Return the type of an API object that the pod references, or "" if there is none."""
-    referred = {resource for resource, name in pod_references.of_pod(new) if name}
+    referenced = {resource for resource, name in pod_references.of_pod(new) if name}
     for resource in (ACCOUNTS, SECRETS, CONFIG_MAPS):
-        if resource in referred:
+        if resource in referenced:
             return resource
     if trees.items(new, "spec.resourceClaims"):
         return "resourceclaims"
     for each in trees.items(new, "spec.volumes"):
-        for kind in each.keys() - {"name"} - _HARMLESS:
+        for kind in each.keys() - {"name"} - _SELF_CONTAINED_VOLUMES:
             match kind:
                 case "persistentVolumeClaim":
                     return "persistentvolumeclaims"
@@ -256,17 +256,19 @@ def _forbidden_labels(new: Mapping[str, str], old: Mapping[str, str]) -> str:
     return ", ".join(key for key in changed if not node_labels.is_own(key))
 
 
-def _without_growth(claim: Json | None) -> Any:
+def _without_resize_status(claim: Json | None) -> Any:
     """Return a PVC without the status fields that a node sets during volume expansion."""
     claim = claim or {}
     metadata = trees.without(claim.get("metadata") or {}, "managedFields", "resourceVersion")
-    said = ("capacity", "conditions", "allocatedResources", "allocatedResourceStatuses")
-    status = trees.without(claim.get("status") or {}, *said)
+    resize_fields = ("capacity", "conditions", "allocatedResources", "allocatedResourceStatuses")
+    status = trees.without(claim.get("status") or {}, *resize_fields)
     return {**claim, "metadata": metadata, "status": status}
 
 
 def _without_finalizer(found: Json | None) -> Any:
     found = found or {}
     metadata = trees.without(found.get("metadata") or {}, "managedFields", "resourceVersion")
-    kept = [each for each in metadata.get("finalizers") or () if each != local_volumes.FINALIZER]
-    return {**found, "metadata": {**metadata, "finalizers": kept}}
+    finalizers = [
+        each for each in metadata.get("finalizers") or () if each != local_volumes.FINALIZER
+    ]
+    return {**found, "metadata": {**metadata, "finalizers": finalizers}}

@@ -10,7 +10,7 @@ from pybernetes.machinery.resource import Json
 from .. import trees
 
 SECRETS, CONFIG_MAPS = "secrets", "configmaps"
-ACCOUNTS, CLAIMS, DEVICE_CLAIMS = "serviceaccounts", "persistentvolumeclaims", "resourceclaims"
+ACCOUNTS, CLAIMS, RESOURCE_CLAIMS = "serviceaccounts", "persistentvolumeclaims", "resourceclaims"
 _CONTAINERS = ("containers", "initContainers", "ephemeralContainers")
 
 
@@ -27,7 +27,7 @@ def of_pod(pod: Json) -> Iterator[tuple[str, str]]:
         yield from _of_volume(volume)
         if "ephemeral" in volume:
             yield CLAIMS, f"{trees.name_of(pod)}-{volume['name']}"
-    yield from _of_devices(pod)
+    yield from _of_resource_claims(pod)
 
 
 def secrets_of_volume(volume: Json, namespace: str) -> Iterator[tuple[str, str]]:
@@ -79,11 +79,14 @@ def _of_volume(volume: Json) -> Iterator[tuple[str, str]]:
                 yield SECRETS, trees.text(source, "nodePublishSecretRef.name")
 
 
-def _of_devices(pod: Json) -> Iterator[tuple[str, str]]:
-    made = {
+def _of_resource_claims(pod: Json) -> Iterator[tuple[str, str]]:
+    generated_names = {
         status.get("name"): status.get("resourceClaimName") or ""
         for status in trees.items(pod, "status.resourceClaimStatuses")
     }
     for claim in trees.items(pod, "spec.resourceClaims"):
-        yield DEVICE_CLAIMS, claim.get("resourceClaimName") or made.get(claim.get("name"), "")
-    yield DEVICE_CLAIMS, trees.text(pod, "status.extendedResourceClaimStatus.resourceClaimName")
+        yield (
+            RESOURCE_CLAIMS,
+            claim.get("resourceClaimName") or generated_names.get(claim.get("name"), ""),
+        )
+    yield RESOURCE_CLAIMS, trees.text(pod, "status.extendedResourceClaimStatus.resourceClaimName")

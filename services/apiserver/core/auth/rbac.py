@@ -15,7 +15,7 @@ from ..resource import Requester
 from . import grants
 from .grants import ALL, Access, Grant, PathGrant, Verdict, path_covers
 
-Place = tuple[str, str]
+ObjectKey = tuple[str, str]
 """Namespace and name; the namespace is empty for a ClusterRole or ClusterRoleBinding."""
 
 
@@ -24,23 +24,23 @@ class _Subject:
     is_group: bool
     name: str
     """The username or group name, as it appears in requests."""
-    shown: str
+    display_name: str
 
 
 @dataclass(frozen=True, slots=True)
 class _Binding:
-    place: Place
-    role: Place
+    key: ObjectKey
+    role: ObjectKey
     subjects: tuple[_Subject, ...]
 
     def reason(self, subject: _Subject) -> str:
         """Return the reason for an allow decision through this binding."""
-        namespace, name = self.place
+        namespace, name = self.key
         binding = (
             f'RoleBinding "{name}/{namespace}"' if namespace else f'ClusterRoleBinding "{name}"'
         )
         kind = "Role" if self.role[0] else "ClusterRole"
-        return f'RBAC: allowed by {binding} of {kind} "{self.role[1]}" to {subject.shown}'
+        return f'RBAC: allowed by {binding} of {kind} "{self.role[1]}" to {subject.display_name}'
 
 
 _Rule = tuple[frozenset[str], frozenset[str], Verdict]
@@ -48,16 +48,16 @@ _Rule = tuple[frozenset[str], frozenset[str], Verdict]
 
 
 @dataclass(slots=True)
-class _Holder:
+class _SubjectRules:
     """One subject's bindings and indexed rules, in one namespace or cluster-wide."""
 
-    bindings: dict[Place, tuple[_Binding, _Subject]] = field(default_factory=dict)
+    bindings: dict[ObjectKey, tuple[_Binding, _Subject]] = field(default_factory=dict)
     rules: dict[str, dict[str, list[_Rule]]] | None = None
     """By API group and resource; None if the index must be rebuilt."""
     paths: list[tuple[str, frozenset[str], Verdict]] = field(default_factory=list)
 
 
-_Holders = dict[str, dict[str, _Holder]]
+_RulesBySubject = dict[str, dict[str, _SubjectRules]]
 """By subject name, then by namespace; "" is cluster-wide."""
 
 
@@ -65,39 +65,39 @@ class Policy:
     """Every role and binding of a cluster."""
 
     def __init__(self) -> None:
-        self._roles: dict[Place, tuple[Grant, ...]] = {}
-        self._bindings: dict[Place, _Binding] = {}
-        self._bound: dict[Place, set[Place]] = {}
+        self._roles: dict[ObjectKey, tuple[Grant, ...]] = {}
+        self._bindings: dict[ObjectKey, _Binding] = {}
+        self._bound: dict[ObjectKey, set[ObjectKey]] = {}
         """The bindings of each role."""
-        self._users: _Holders = {}
-        self._groups: _Holders = {}
+        self._users: _RulesBySubject = {}
+        self._groups: _RulesBySubject = {}
 
-    def set_role(self, place: Place, role: Json | None) -> None:
+    def set_role(self, key: ObjectKey, role: Json | None) -> None:
         """Add or update a role, or remove it if `role` is None."""
         if role is None:
-            self._roles.pop(place, None)
+            self._roles.pop(key, None)
         else:
-            self._roles[place] = tuple(grants.of_rules(role.get("rules") or ()))
-        for binding in self._bound.get(place, ()):
+            self._roles[key] = tuple(grants.of_rules(role.get("rules") or ()))
+        for binding in self._bound.get(key, ()):
             for holder in self._holders(self._bindings[binding]):
                 holder.rules = None
 
-    def set_binding(self, place: Place, binding: Json | None) -> None:
+    def set_binding(self, key: ObjectKey, binding: Json | None) -> None:
         """Add or update a binding, or remove it if `binding` is None."""
-        old = self._bindings.pop(place, None)
+        old = self._bindings.pop(key, None)
         if old is not None:
-            self._bound[old.role].discard(place)
+            self._bound[old.role].discard(key)
             for holder in self._holders(old):
-                holder.bindings.pop(place, None)
+                holder.bindings.pop(key, None)
                 holder.rules = None
-            self._forget_idle(old)
+            self._drop_unbound(old)
         if binding is None:
             return
-        new = self._bindings[place] = _binding(place, binding)
-        self._bound.setdefault(new.role, set()).add(place)
+        new = self._bindings[key] = _binding(key, binding)
+        self._bound.setdefault(new.role, set()).add(key)
         for subject in reversed(new.subjects):  # of subjects with the same identity, the first wins
-            holder = self._named(subject).setdefault(place[0], _Holder())
-            holder.bindings[place] = (new, subject)
+            holder = self._named(subject).setdefault(key[0], _SubjectRules())
+            holder.bindings[key] = (new, subject)
             holder.rules = None
 
     def judge(self, user: Requester, access: Access) -> Verdict | None:
@@ -105,11 +105,11 @@ class Policy:
         namespace = access.namespace
         for holders in self._of(user):
             holder = holders.get("")
-            if holder is not None and (verdict := self._found(holder, access)) is not None:
+            if holder is not None and (verdict := self._match(holder, access)) is not None:
                 return verdict
             if namespace:
                 holder = holders.get(namespace)
-                if holder is not None and (verdict := self._found(holder, access)) is not None:
+                if holder is not None and (verdict := self._match(holder, access)) is not None:
                     return verdict
         return None
 
@@ -118,7 +118,7 @@ class Policy:
         for binding in self._bindings_of(user, namespace):
             yield from self._roles.get(binding.role, ())
 
-    def grants_of(self, role: Place) -> tuple[Grant, ...] | None:
+    def grants_of(self, role: ObjectKey) -> tuple[Grant, ...] | None:
         """Return a role's grants, or None if the role does not exist."""
         return self._roles.get(role)
 
@@ -134,16 +134,16 @@ class Policy:
 
     def _bindings_of(self, user: Requester, namespace: str) -> Iterator[_Binding]:
         held = list(self._of(user))
-        seen: set[Place] = set()
+        seen: set[ObjectKey] = set()
         for scope in ("", namespace) if namespace else ("",):
             for holders in held:
                 holder = holders.get(scope)
-                for place, (binding, _) in holder.bindings.items() if holder else ():
-                    if place not in seen:
-                        seen.add(place)
+                for key, (binding, _) in holder.bindings.items() if holder else ():
+                    if key not in seen:
+                        seen.add(key)
                         yield binding
 
-    def _of(self, user: Requester) -> Iterator[Mapping[str, _Holder]]:
+    def _of(self, user: Requester) -> Iterator[Mapping[str, _SubjectRules]]:
         if (holders := self._users.get(user.name)) is not None:
             yield holders
         groups = self._groups
@@ -151,8 +151,8 @@ class Policy:
             if (holders := groups.get(group)) is not None:
                 yield holders
 
-    def _found(self, holder: _Holder, access: Access) -> Verdict | None:
-        rules = holder.rules if holder.rules is not None else self._prepare(holder)
+    def _match(self, holder: _SubjectRules, access: Access) -> Verdict | None:
+        rules = holder.rules if holder.rules is not None else self._build_index(holder)
         verb = access.verb
         if access.path:
             for path, verbs, verdict in holder.paths:
@@ -172,7 +172,7 @@ class Policy:
                         return verdict
         return None
 
-    def _prepare(self, holder: _Holder) -> dict[str, dict[str, list[_Rule]]]:
+    def _build_index(self, holder: _SubjectRules) -> dict[str, dict[str, list[_Rule]]]:
         rules: dict[str, dict[str, list[_Rule]]] = {}
         holder.paths.clear()
         for binding, subject in holder.bindings.values():
@@ -190,44 +190,48 @@ class Policy:
         holder.rules = rules
         return rules
 
-    def _named(self, subject: _Subject) -> dict[str, _Holder]:
-        named = self._groups if subject.is_group else self._users
-        return named.setdefault(subject.name, {})
+    def _named(self, subject: _Subject) -> dict[str, _SubjectRules]:
+        by_name = self._groups if subject.is_group else self._users
+        return by_name.setdefault(subject.name, {})
 
-    def _holders(self, binding: _Binding) -> Iterator[_Holder]:
+    def _holders(self, binding: _Binding) -> Iterator[_SubjectRules]:
         for subject in binding.subjects:
-            yield self._named(subject)[binding.place[0]]
+            yield self._named(subject)[binding.key[0]]
 
-    def _forget_idle(self, binding: _Binding) -> None:
+    def _drop_unbound(self, binding: _Binding) -> None:
         """Drop subjects that have no bindings left."""
         for subject in binding.subjects:
-            named = self._groups if subject.is_group else self._users
-            holders = named.get(subject.name, {})
-            holder = holders.get(binding.place[0])
+            by_name = self._groups if subject.is_group else self._users
+            holders = by_name.get(subject.name, {})
+            holder = holders.get(binding.key[0])
             if holder is not None and not holder.bindings:
-                del holders[binding.place[0]]
+                del holders[binding.key[0]]
             if not holders:
-                named.pop(subject.name, None)
+                by_name.pop(subject.name, None)
 
 
-def _binding(place: Place, binding: Json) -> _Binding:
-    namespace = place[0]
+def _binding(key: ObjectKey, binding: Json) -> _Binding:
+    namespace = key[0]
     reference = trees.members(binding, "roleRef")
-    home = namespace if reference.get("kind") == "Role" else ""
+    role_namespace = namespace if reference.get("kind") == "Role" else ""
     subjects = {
         subject: None
         for each in trees.items(binding, "subjects")
         if (subject := _subject(each, namespace)) is not None
     }
-    return _Binding(place, (home, reference.get("name", "")), tuple(subjects))
+    return _Binding(key, (role_namespace, reference.get("name", "")), tuple(subjects))
 
 
 def _subject(subject: Json, namespace: str) -> _Subject | None:
     kind, name = subject.get("kind"), subject.get("name", "")
     if kind == "ServiceAccount":
-        home = subject.get("namespace") or namespace
-        shown = f'ServiceAccount "{name}/{home}"'
-        return _Subject(False, service_accounts.user_of(home, name), shown) if home else None
+        account_ns = subject.get("namespace") or namespace
+        display_name = f'ServiceAccount "{name}/{account_ns}"'
+        return (
+            _Subject(False, service_accounts.user_of(account_ns, name), display_name)
+            if account_ns
+            else None
+        )
     if kind in ("User", "Group"):
         return _Subject(kind == "Group", name, f'{kind} "{name}"')
     return None

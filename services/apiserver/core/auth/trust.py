@@ -20,41 +20,41 @@ LISTS = (
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 
 
-def of_server(authority: str, name: str) -> dict[str, str]:
+def of_server(ca_pem: str, name: str) -> dict[str, str]:
     """Return the ConfigMap data for a server with one client CA (PEM).
 
     The server proxies requests with a client certificate for `name`, issued by the same CA.
     """
     return {
-        CLIENT_CA: authority,
-        REQUEST_HEADER_CA: authority,
-        "requestheader-allowed-names": _written([name]),
-        "requestheader-extra-headers-prefix": _written(["X-Remote-Extra-"]),
-        "requestheader-group-headers": _written(["X-Remote-Group"]),
-        "requestheader-username-headers": _written(["X-Remote-User"]),
+        CLIENT_CA: ca_pem,
+        REQUEST_HEADER_CA: ca_pem,
+        "requestheader-allowed-names": _format_list([name]),
+        "requestheader-extra-headers-prefix": _format_list(["X-Remote-Extra-"]),
+        "requestheader-group-headers": _format_list(["X-Remote-Group"]),
+        "requestheader-username-headers": _format_list(["X-Remote-User"]),
     }
 
 
 def with_proxies(
-    said: Mapping[str, str], authority: str, lists: Mapping[str, Iterable[str]]
+    data: Mapping[str, str], ca_pem: str, lists: Mapping[str, Iterable[str]]
 ) -> dict[str, str]:
     """Add a front proxy CA and its request header settings to the ConfigMap data.
 
     `lists` has the server's value for each key of LISTS. No allowed names means any name is
     allowed.
     """
-    found = dict(said)
-    found[REQUEST_HEADER_CA] = said[REQUEST_HEADER_CA].rstrip("\n") + "\n" + authority
+    found = dict(data)
+    found[REQUEST_HEADER_CA] = data[REQUEST_HEADER_CA].rstrip("\n") + "\n" + ca_pem
     for key in LISTS:
-        both = [*_texts(said[key]), *lists[key]]
+        merged = [*_parse_list(data[key]), *lists[key]]
         if key != ALLOWED_NAMES:
-            found[key] = _written(_once(both))
+            found[key] = _format_list(_unique_headers(merged))
         else:
-            found[key] = _written(dict.fromkeys(both) if list(lists[key]) else ())
+            found[key] = _format_list(dict.fromkeys(merged) if list(lists[key]) else ())
     return found
 
 
-def _once(names: Iterable[str]) -> list[str]:
+def _unique_headers(names: Iterable[str]) -> list[str]:
     """Deduplicate header names case-insensitively, keeping the first spelling."""
     found: dict[str, str] = {}
     for name in names:
@@ -63,7 +63,7 @@ def _once(names: Iterable[str]) -> list[str]:
 
 
 def combined(
-    said: Mapping[str, str], ours: Mapping[str, str], is_good: Callable[[str], bool]
+    data: Mapping[str, str], local: Mapping[str, str], is_valid: Callable[[str], bool]
 ) -> dict[str, str]:
     """Merge our data into the existing ConfigMap data: each server may have its own CAs.
 
@@ -71,13 +71,13 @@ def combined(
     """
     found = {}
     for key in (CLIENT_CA, REQUEST_HEADER_CA):
-        both = [*certificates(said.get(key, "")), *certificates(ours.get(key, ""))]
-        if kept := [each for each in dict.fromkeys(both) if is_good(each)]:
-            found[key] = "".join(f"{each}\n" for each in kept)
+        merged = [*certificates(data.get(key, "")), *certificates(local.get(key, ""))]
+        if valid := [each for each in dict.fromkeys(merged) if is_valid(each)]:
+            found[key] = "".join(f"{each}\n" for each in valid)
     if REQUEST_HEADER_CA in found:
         for key in LISTS:
-            both = [*_texts(said.get(key, "")), *_texts(ours.get(key, ""))]
-            found[key] = _written(dict.fromkeys(both))
+            merged = [*_parse_list(data.get(key, "")), *_parse_list(local.get(key, ""))]
+            found[key] = _format_list(dict.fromkeys(merged))
     return found
 
 
@@ -86,13 +86,13 @@ def certificates(bundle: str) -> list[str]:
     return _CERTIFICATE.findall(bundle)
 
 
-def _texts(written: str) -> list[str]:
+def _parse_list(text: str) -> list[str]:
     try:
-        value = orjson.loads(written or "[]")
+        value = orjson.loads(text or "[]")
     except orjson.JSONDecodeError:
         return []
     return [each for each in value if isinstance(each, str)] if isinstance(value, list) else []
 
 
-def _written(texts: Iterable[str]) -> str:
+def _format_list(texts: Iterable[str]) -> str:
     return orjson.dumps(list(texts)).decode()

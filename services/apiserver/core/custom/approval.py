@@ -24,7 +24,7 @@ def is_protected(group: str) -> bool:
     return f".{group}".endswith((".k8s.io", ".kubernetes.io"))
 
 
-def said(annotations: Mapping[str, str]) -> tuple[str, str, str]:
+def approval_condition(annotations: Mapping[str, str]) -> tuple[str, str, str]:
     """Return status, reason and message of the condition."""
     text = annotations.get(ANNOTATION) or ""
     if not text:
@@ -45,8 +45,8 @@ def check(group: str, new: Mapping[str, str], old: Mapping[str, str] | None = No
     """Validate the approval annotation, unless the update leaves its state unchanged."""
     if not is_protected(group):
         return
-    _, reason, message = said(new)
-    if old is not None and said(old)[1] == reason:
+    _, reason, message = approval_condition(new)
+    if old is not None and approval_condition(old)[1] == reason:
         return
     if reason == "MissingAnnotation":
         yield checks.required(_FIELD, message)

@@ -13,7 +13,7 @@ from .kind import CustomResource, served_by
 if TYPE_CHECKING:
     from .versions import WebhookConverter
 
-ENDING_VERBS: Final = ("delete", "deletecollection", "get", "list", "watch")
+TERMINATING_VERBS: Final = ("delete", "deletecollection", "get", "list", "watch")
 """The verbs that are served while a CRD is terminating."""
 
 _METADATA: Final = ("metadata.name", "metadata.namespace")
@@ -39,33 +39,33 @@ class Catalogue:
         versions = self._served.get((group, plural))
         return None if versions is None else versions.get(version)
 
-    def offered(self, definition: Definition) -> Iterator[CustomResource]:
+    def discoverable(self, definition: Definition) -> Iterator[CustomResource]:
         """Yield the resources that discovery lists for a CRD."""
         if not definition.is_true("Established"):
             return
         for served in self._served.get((definition.group, definition.names.plural), {}).values():
-            yield replace(served, verbs=ENDING_VERBS) if definition.is_ending else served
+            yield replace(served, verbs=TERMINATING_VERBS) if definition.is_terminating else served
 
     def put(self, definition: Definition) -> None:
         """Add or update a CRD."""
         definition.asker = self.asker
         before = self.definitions.get(definition.name)
         self.definitions[definition.name] = definition
-        place = (definition.group, definition.names.plural)
+        key = (definition.group, definition.names.plural)
         if definition.is_served:
-            self._served[place] = {
+            self._served[key] = {
                 served.resource.version: served for served in served_by(definition)
             }
         else:
-            self._served.pop(place, None)
-        self._tell(before, definition)
+            self._served.pop(key, None)
+        self._notify(before, definition)
 
     def remove(self, name: str) -> None:
         """Remove a CRD."""
         before = self.definitions.pop(name, None)
         if before is not None:
             self._served.pop((before.group, before.names.plural), None)
-            self._tell(before, None)
+            self._notify(before, None)
 
     def fields_of(self, group: str, plural: str) -> Callable[[Json], Mapping[str, str]]:
         """Return a function that extracts selectable fields, using the CRD as of each call."""
@@ -78,7 +78,7 @@ class Catalogue:
 
         return read
 
-    def _tell(self, before: Definition | None, after: Definition | None) -> None:
+    def _notify(self, before: Definition | None, after: Definition | None) -> None:
         for listener in self.listeners:
             listener(before, after)
 

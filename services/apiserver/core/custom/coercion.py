@@ -39,7 +39,7 @@ class Mode:
 
 
 @dataclass(slots=True)
-class Found:
+class Violation:
     """A schema violation. Each nesting level prepends its segment to the path."""
 
     path: str
@@ -48,32 +48,34 @@ class Found:
     value: Any = None
 
 
-Coerce = Callable[[Any, list[Found]], None]
-Make = Callable[[], Any]
+Coerce = Callable[[Any, list[Violation]], None]
+Factory = Callable[[], Any]
 
 
 def compiled(schema: Json, mode: Mode, *, is_root: bool = False) -> Coerce | None:
     """Compile a schema to a coercion function, or return None if no value needs coercion."""
     if _is_scalar(schema):
         return None
-    keeps, items = bool(schema.get(PRESERVE)), schema.get("items")
+    preserves_unknown, items = bool(schema.get(PRESERVE)), schema.get("items")
     has_members = schema.get("properties") or schema.get("additionalProperties") is not None
     if schema.get("type") == "array" or (isinstance(items, dict) and not has_members):
-        return _list(items if isinstance(items, dict) else None, mode, keeps=keeps)
-    if keeps and not has_members and not schema.get(EMBEDDED):
+        return _list(
+            items if isinstance(items, dict) else None, mode, preserves_unknown=preserves_unknown
+        )
+    if preserves_unknown and not has_members and not schema.get(EMBEDDED):
         return None
-    return _object(schema, mode, keeps=keeps, is_root=is_root)
+    return _object(schema, mode, preserves_unknown=preserves_unknown, is_root=is_root)
 
 
-def _soon(handlers: dict[str, Coerce | None], name: str, schema: Json, mode: Mode) -> Coerce | None:
+def _lazy(handlers: dict[str, Coerce | None], name: str, schema: Json, mode: Mode) -> Coerce | None:
     """Return a stub that compiles a property's schema on first use and replaces itself."""
     if _is_scalar(schema):
         return None
 
-    def coerce(value: Any, found: list[Found]) -> None:
-        made = handlers[name] = compiled(schema, mode)
-        if made is not None:
-            made(value, found)
+    def coerce(value: Any, found: list[Violation]) -> None:
+        handler = handlers[name] = compiled(schema, mode)
+        if handler is not None:
+            handler(value, found)
 
     return coerce
 
@@ -90,13 +92,13 @@ def _fills_null(schema: Any) -> bool:
     )
 
 
-def _prefix(found: list[Found], start: int, part: str) -> None:
+def _prefix(found: list[Violation], start: int, part: str) -> None:
     for each in found[start:]:
         separator = "." if each.path and each.path[0] != "[" else ""
         each.path = f"{part}{separator}{each.path}"
 
 
-def _object(schema: Json, mode: Mode, *, keeps: bool, is_root: bool) -> Coerce:
+def _object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_root: bool) -> Coerce:
     properties: Json = dict(schema.get("properties") or {})
     is_embedded = bool(schema.get(EMBEDDED)) and not is_root
     if is_root:
@@ -105,15 +107,17 @@ def _object(schema: Json, mode: Mode, *, keeps: bool, is_root: bool) -> Coerce:
     if is_embedded and "metadata" in properties:  # its schema may add defaults, but must not prune
         properties["metadata"] = {**properties["metadata"], PRESERVE: True}
     handlers: dict[str, Coerce | None] = {}
-    for name, below in properties.items():
-        handlers[name] = _soon(handlers, name, below, mode)
-    nullable = {name for name, below in properties.items() if below.get("nullable")}
-    makers = {name: maker for name, below in properties.items() if (maker := _default(below, mode))}
-    fills = tuple(makers.items()) if mode.fills_defaults else ()
-    others = _others(schema, mode, keeps=keeps)
+    for name, child in properties.items():
+        handlers[name] = _lazy(handlers, name, child, mode)
+    nullable = {name for name, child in properties.items() if child.get("nullable")}
+    factories = {
+        name: factory for name, child in properties.items() if (factory := _default(child, mode))
+    }
+    fills = tuple(factories.items()) if mode.fills_defaults else ()
+    others = _additional_fields(schema, mode, preserves_unknown=preserves_unknown)
     has_identity = is_root or is_embedded
 
-    def coerce(tree: Any, found: list[Found]) -> None:
+    def coerce(tree: Any, found: list[Violation]) -> None:
         if tree.__class__ is not dict:
             return  # validation rejects it
         dropped: list[str] | None = None
@@ -121,7 +125,7 @@ def _object(schema: Json, mode: Mode, *, keeps: bool, is_root: bool) -> Coerce:
             handle: Any = handlers.get(key, _UNKNOWN)
             if value is None or handle is _UNKNOWN:
                 if value is None and handle is not _UNKNOWN:
-                    if key in nullable or key in makers:
+                    if key in nullable or key in factories:
                         continue
                 elif (has_identity and key in IDENTITY) or others(tree, key, value, found):
                     continue
@@ -145,37 +149,37 @@ def _object(schema: Json, mode: Mode, *, keeps: bool, is_root: bool) -> Coerce:
     return coerce
 
 
-def _others(
-    schema: Json, mode: Mode, *, keeps: bool
-) -> Callable[[Json, str, Any, list[Found]], bool]:
+def _additional_fields(
+    schema: Json, mode: Mode, *, preserves_unknown: bool
+) -> Callable[[Json, str, Any, list[Violation]], bool]:
     """Return the handler for fields not in `properties`; it returns whether to keep the field."""
-    more = schema.get("additionalProperties")
-    if more is None:
+    additional = schema.get("additionalProperties")
+    if additional is None:
 
-        def unknown(tree: Json, key: str, value: Any, found: list[Found]) -> bool:
-            if not keeps:
-                found.append(Found(key))
-            return keeps
+        def unknown(tree: Json, key: str, value: Any, found: list[Violation]) -> bool:
+            if not preserves_unknown:
+                found.append(Violation(key))
+            return preserves_unknown
 
         return unknown
-    if not isinstance(more, dict):  # any value, but Kubernetes prunes all fields of objects
+    if not isinstance(additional, dict):  # any value, but Kubernetes prunes all fields of objects
 
-        def any_value(tree: Json, key: str, value: Any, found: list[Found]) -> bool:
-            if not keeps:
+        def any_value(tree: Json, key: str, value: Any, found: list[Violation]) -> bool:
+            if not preserves_unknown:
                 before = len(found)
-                _emptied(value, found)
+                _prune_all(value, found)
                 _prefix(found, before, key)
             return True
 
         return any_value
-    handle, maker = compiled(more, mode), _default(more, mode)
-    takes_null = bool(more.get("nullable"))
+    handle, factory = compiled(additional, mode), _default(additional, mode)
+    is_nullable = bool(additional.get("nullable"))
 
-    def one_of_many(tree: Json, key: str, value: Any, found: list[Found]) -> bool:
+    def one_of_many(tree: Json, key: str, value: Any, found: list[Violation]) -> bool:
         if value is None:
-            if maker is not None and not takes_null and mode.fills_defaults:
-                tree[key] = maker()
-            return takes_null or maker is not None
+            if factory is not None and not is_nullable and mode.fills_defaults:
+                tree[key] = factory()
+            return is_nullable or factory is not None
         if handle is not None:
             before = len(found)
             handle(value, found)
@@ -186,35 +190,35 @@ def _others(
     return one_of_many
 
 
-def _emptied(value: Any, found: list[Found]) -> None:
+def _prune_all(value: Any, found: list[Violation]) -> None:
     if value.__class__ is dict:
-        found += [Found(key) for key in value]
+        found += [Violation(key) for key in value]
         value.clear()
     elif value.__class__ is list:
         for index, item in enumerate(value):
             before = len(found)
-            _emptied(item, found)
+            _prune_all(item, found)
             _prefix(found, before, f"[{index}]")
 
 
-def _list(items: Json | None, mode: Mode, *, keeps: bool) -> Coerce | None:
+def _list(items: Json | None, mode: Mode, *, preserves_unknown: bool) -> Coerce | None:
     handle = compiled(items, mode) if items is not None else None
-    maker = _default(items, mode) if items is not None and _fills_null(items) else None
-    maker = maker if mode.fills_defaults else None
-    if items is not None and handle is None and maker is None:
+    factory = _default(items, mode) if items is not None and _fills_null(items) else None
+    factory = factory if mode.fills_defaults else None
+    if items is not None and handle is None and factory is None:
         return None
 
-    def coerce(value: Any, found: list[Found]) -> None:
+    def coerce(value: Any, found: list[Violation]) -> None:
         if value.__class__ is not list:
             return  # validation rejects it
         if items is None:
-            if not keeps:
-                _emptied(value, found)
+            if not preserves_unknown:
+                _prune_all(value, found)
             return
         for index, item in enumerate(value):
             if item is None:
-                if maker is not None:
-                    value[index] = maker()
+                if factory is not None:
+                    value[index] = factory()
             elif handle is not None:
                 before = len(found)
                 handle(item, found)
@@ -224,7 +228,7 @@ def _list(items: Json | None, mode: Mode, *, keeps: bool) -> Coerce | None:
     return coerce
 
 
-def _default(schema: Json, mode: Mode) -> Make | None:
+def _default(schema: Json, mode: Mode) -> Factory | None:
     """Return a factory for a schema's default, with nested defaults applied, or None."""
     default = schema.get("default")
     if default is None:
@@ -246,34 +250,34 @@ def _default(schema: Json, mode: Mode) -> Make | None:
     return make
 
 
-def _coerce_identity(tree: Json, found: list[Found], mode: Mode) -> None:
+def _coerce_identity(tree: Json, found: list[Violation], mode: Mode) -> None:
     """Normalize the apiVersion, kind and metadata of an embedded resource."""
     for key in ("apiVersion", "kind"):
         if key in tree and tree[key].__class__ is not str:
             if mode.is_lenient:
                 del tree[key]
             else:
-                found.append(Found(key, "must be a string", tree[key]))
+                found.append(Violation(key, "must be a string", tree[key]))
     if "metadata" not in tree:
         return
     metadata = tree["metadata"]
     if metadata is None:
         tree["metadata"] = {}
         return
-    given = orjson.loads(orjson.dumps(metadata))
+    original = orjson.loads(orjson.dumps(metadata))
     if mode.is_lenient and metadata.__class__ is not dict:
         return
     for problem in normalise(scheme.load().types["meta.v1.ObjectMeta"], metadata):
         if problem.code == "unknown":
-            found.append(Found(f"metadata.{problem.path}"))
+            found.append(Violation(f"metadata.{problem.path}"))
         elif mode.is_lenient:
             metadata.pop(problem.path.partition(".")[0].partition("[")[0], None)
         else:
-            found.append(Found("metadata", problem.message, given))
+            found.append(Violation("metadata", problem.message, original))
             return
 
 
-def unreadable(each: Found) -> str:
+def format_violation(each: Violation) -> str:
     """Format the error for a malformed embedded resource."""
     cause = checks.invalid(each.path, each.value, each.fault)
     return f"{cause.field}: {cause.message}"

@@ -27,16 +27,16 @@ _AGE: Final[Json] = {
 """The default column for a CRD without additionalPrinterColumns."""
 
 
-def of(wanted: Iterable[Json]) -> tuple[Column, ...]:
+def of(specs: Iterable[Json]) -> tuple[Column, ...]:
     """Return a CRD's columns, up to the first one with an invalid JSONPath."""
-    return (NAME, *_columns(list(wanted) or [_AGE]))
+    return (NAME, *_columns(list(specs) or [_AGE]))
 
 
-def _columns(wanted: Iterable[Json]) -> Iterator[Column]:
-    for column in wanted:
-        place, type_ = column["jsonPath"], column["type"]
+def _columns(specs: Iterable[Json]) -> Iterator[Column]:
+    for column in specs:
+        json_path, type_ = column["jsonPath"], column["type"]
         try:
-            path = parse(place)
+            path = parse(json_path)
         except JsonPathError:
             return
         yield Column(
@@ -46,7 +46,7 @@ def _columns(wanted: Iterable[Json]) -> Iterator[Column]:
             format=column.get("format") or "",
             priority=column.get("priority") or 0,
             description=column.get("description")
-            or f"Custom resource definition column (in JSONPath format): {place}",
+            or f"Custom resource definition column (in JSONPath format): {json_path}",
         )
 
 
@@ -55,10 +55,10 @@ def _cell(path: JsonPath, type_: str, obj: Json, now: datetime) -> Cell:
         found = path.find(obj)
     except JsonPathError:
         return None
-    return _shown(type_, found[0], now) if found else None
+    return _typed_cell(type_, found[0], now) if found else None
 
 
-def _shown(type_: str, value: Any, now: datetime) -> Cell:
+def _typed_cell(type_: str, value: Any, now: datetime) -> Cell:
     match type_, value:
         case "string", _:
             return _text(value)

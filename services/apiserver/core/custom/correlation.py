@@ -11,7 +11,7 @@ from pybernetes.machinery.resource import Json
 from .json_types import same
 
 
-def is_kept(schema: Json, new: Any, old: Any, steps: Sequence[str | int]) -> bool:
+def is_unchanged(schema: Json, new: Any, old: Any, steps: Sequence[str | int]) -> bool:
     """Return whether an update left a part of an object unchanged.
 
     `steps` is the path to it: field names and list indexes. If the old object has no counterpart,
@@ -21,15 +21,15 @@ def is_kept(schema: Json, new: Any, old: Any, steps: Sequence[str | int]) -> boo
         return False  # other versions are converted before they are compared
     for step in steps:
         if isinstance(step, str):
-            below = _member(schema, step)
+            child = _member(schema, step)
             before = old.get(step) if old.__class__ is dict else None
         else:
-            below, before = schema.get("items"), None
+            child, before = schema.get("items"), None
             if old.__class__ is list and (find := by_keys(schema, old)) is not None:
                 before = find(new[step])
-        if below is None or before is None:
+        if child is None or before is None:
             break
-        schema, new, old = below, new[step], before
+        schema, new, old = child, new[step], before
     return is_same(schema, new, old)
 
 
@@ -38,11 +38,11 @@ def by_keys(schema: Json, items: list[Any]) -> Callable[[Any], Any] | None:
     keys = schema.get("x-kubernetes-list-map-keys")
     if schema.get("x-kubernetes-list-type") != "map" or not keys:
         return None
-    known: dict[Any, Any] = {}
+    index: dict[Any, Any] = {}
     for item in items:
         if (found := _key(keys, item)) is not None:
-            known.setdefault(found, item)
-    return lambda item: known.get(_key(keys, item))
+            index.setdefault(found, item)
+    return lambda item: index.get(_key(keys, item))
 
 
 def is_same(schema: Json, new: Any, old: Any) -> bool:
@@ -60,7 +60,8 @@ def is_same(schema: Json, new: Any, old: Any) -> bool:
         )
     find = by_keys(schema, old)
     return find is not None and all(
-        (twin := find(item)) is not None and is_same(schema["items"], item, twin) for item in new
+        (old_item := find(item)) is not None and is_same(schema["items"], item, old_item)
+        for item in new
     )
 
 
@@ -73,5 +74,5 @@ def _key(keys: list[str], item: Any) -> tuple[tuple[type, Any], ...] | None:
 
 
 def _member(schema: Json, name: str) -> Json | None:
-    below = (schema.get("properties") or {}).get(name) or schema.get("additionalProperties")
-    return below if isinstance(below, dict) else None
+    child = (schema.get("properties") or {}).get(name) or schema.get("additionalProperties")
+    return child if isinstance(child, dict) else None

@@ -22,9 +22,13 @@ PENDING: Final = (
     "InstanceDeletionPending",
     "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon",
 )
-BEGUN: Final = ("True", "InstanceDeletionInProgress", "CustomResource deletion is in progress")
+IN_PROGRESS: Final = (
+    "True",
+    "InstanceDeletionInProgress",
+    "CustomResource deletion is in progress",
+)
 DONE: Final = ("False", "InstanceDeletionCompleted", "removed all instances")
-NEVER: Final = ("False", "NeverEstablished", "resource was never established")
+NEVER_ESTABLISHED: Final = ("False", "NeverEstablished", "resource was never established")
 OVERLAPS: Final = (
     "False",
     "OverlappingBuiltInResource",
@@ -38,10 +42,10 @@ def blocked(unreadable: Collection[str]) -> ConditionText:
     return "True", "InstanceDeletionFailed", message
 
 
-def say(status: Mapping[str, object], said: ConditionText, now: datetime) -> Json:
+def with_terminating(status: Mapping[str, object], condition: ConditionText, now: datetime) -> Json:
     """Return a CRD's status with the Terminating condition set."""
-    state, reason, message = said
-    listed = conditions.put(
+    state, reason, message = condition
+    updated = conditions.put(
         trees.items(status, "conditions"),
         "Terminating",
         state,
@@ -49,10 +53,10 @@ def say(status: Mapping[str, object], said: ConditionText, now: datetime) -> Jso
         reason=reason,
         message=message,
     )
-    return {**status, "conditions": listed}
+    return {**status, "conditions": updated}
 
 
-def released(tree: Json) -> Json:
+def without_finalizer(tree: Json) -> Json:
     """Return a CRD without the cleanup finalizer."""
     metadata = dict(tree["metadata"])
     metadata["finalizers"] = [each for each in metadata["finalizers"] if each != FINALIZER]

@@ -15,72 +15,78 @@ from pybernetes.machinery.resource import Json
 from ..rules import checks
 from ..rules.checks import Causes
 from . import coercion, faults, parts
-from .coercion import EMBEDDED, IDENTITY, Found, Mode
+from .coercion import EMBEDDED, IDENTITY, Mode, Violation
 
-Around = Callable[[Any], Any]
+Wrap = Callable[[Any], Any]
 """Wraps a value in the embedded resource whose metadata it belongs to."""
 
 _ONLY_PRUNES: Final = Mode(fills_defaults=False)
-_NAMED: Final = {"apiVersion": "validation/v1", "kind": "Validation"}
+_TYPE_META: Final = {"apiVersion": "validation/v1", "kind": "Validation"}
 
 
-def judged(field: str, schema: Json, around: Around | None = None) -> Causes:
+def validate(field: str, schema: Json, wrap: Wrap | None = None) -> Causes:
     """Validate the defaults of a schema and its subschemas."""
     default = schema.get("default")
     if default is not None:
-        found = _in_metadata if around is not None else _plain
-        yield from found(f"{field}.default", schema, default, around or _itself)
+        found = _in_metadata if wrap is not None else _plain
+        yield from found(f"{field}.default", schema, default, wrap or _unwrapped)
     items = schema.get("items")
     if isinstance(items, dict):
-        inside = None if around is None else lambda value: around([value])
-        yield from judged(f"{field}.items", items, inside)
+        wrap_item = None if wrap is None else lambda value: wrap([value])
+        yield from validate(f"{field}.items", items, wrap_item)
     is_object = bool(schema.get(EMBEDDED))
-    for name, below in (schema.get("properties") or {}).items():
-        starts = is_object and name in IDENTITY
-        wrapped = _member(name, _identified if starts else around) if starts or around else None
-        yield from judged(f"{field}.properties[{name}]", below, wrapped)
+    for name, child in (schema.get("properties") or {}).items():
+        is_identity = is_object and name in IDENTITY
+        wrapped = (
+            _member(name, _with_type_meta if is_identity else wrap) if is_identity or wrap else None
+        )
+        yield from validate(f"{field}.properties[{name}]", child, wrapped)
 
 
-def _itself(value: Any) -> Any:
+def _unwrapped(value: Any) -> Any:
     return value
 
 
-def _identified(value: Json) -> Json:
-    return {**_NAMED, **value}
+def _with_type_meta(value: Json) -> Json:
+    return {**_TYPE_META, **value}
 
 
-def _member(name: str, around: Around | None) -> Around:
-    outer = around or _itself
+def _member(name: str, wrap: Wrap | None) -> Wrap:
+    outer = wrap or _unwrapped
     return lambda value: outer({name: value})
 
 
-def _plain(field: str, schema: Json, default: Any, around: Around) -> Causes:
+def _plain(field: str, schema: Json, default: Any, wrap: Wrap) -> Causes:
     found = _coerced(schema, default)
     if any(not each.fault for each in found):
         yield checks.invalid(field, default, "must not have unknown fields")
-    wrong = [
+    errors = [
         checks.invalid(f"{field}.{each.path}", each.value, each.fault)
         for each in found
         if each.fault
     ]
     yield from (
-        wrong or _embedded(schema, default, field) or faults.faults(schema, default, at=field)
+        errors or _embedded(schema, default, field) or faults.faults(schema, default, at=field)
     )
 
 
-def _in_metadata(field: str, schema: Json, default: Any, around: Around) -> Causes:
-    whole = {"type": "object", EMBEDDED: True, coercion.PRESERVE: True}
-    obj = around(default)
-    wrong = [coercion.unreadable(each) for each in _coerced(whole, obj) if each.fault]
-    wrong = wrong or [f"{each.field}: {each.message}" for each in _embedded(whole, obj, "")]
-    if wrong:
-        yield checks.invalid(field, default, f"must result in valid metadata: {wrong[0]}")
+def _in_metadata(field: str, schema: Json, default: Any, wrap: Wrap) -> Causes:
+    embedded_schema = {"type": "object", EMBEDDED: True, coercion.PRESERVE: True}
+    obj = wrap(default)
+    errors = [
+        coercion.format_violation(each) for each in _coerced(embedded_schema, obj) if each.fault
+    ]
+    errors = errors or [
+        f"{each.field}: {each.message}" for each in _embedded(embedded_schema, obj, "")
+    ]
+    if errors:
+        yield checks.invalid(field, default, f"must result in valid metadata: {errors[0]}")
     else:
         yield from faults.faults(schema, default, at=field)
 
 
-def _coerced(schema: Json, value: Any) -> list[Found]:
-    found: list[Found] = []
+def _coerced(schema: Json, value: Any) -> list[Violation]:
+    found: list[Violation] = []
     coerce = coercion.compiled(schema, _ONLY_PRUNES)
     if coerce is not None:
         coerce(orjson.loads(orjson.dumps(value)), found)

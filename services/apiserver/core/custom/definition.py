@@ -136,7 +136,7 @@ class Definition:
         return self.is_true("Established") or self.is_true("NamesAccepted")
 
     @property
-    def is_ending(self) -> bool:
+    def is_terminating(self) -> bool:
         """Whether the CRD is terminating, so that no custom resources may be created."""
         return self.is_deleted or self.is_true("Terminating")
 
@@ -163,8 +163,8 @@ class Definition:
 
     def tree(self) -> Json:
         """Return a fresh copy of the whole CRD, which the caller may modify."""
-        read: Json = orjson.loads(self.raw)
-        return read
+        parsed: Json = orjson.loads(self.raw)
+        return parsed
 
 
 def _version(version: Json) -> Version:

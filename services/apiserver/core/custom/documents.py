@@ -13,7 +13,7 @@ from pybernetes.schema.scheme import ResourceType, Scheme
 from .kind import CustomResource
 from .openapi import published
 
-_FORM: Final = "1"
+_FORMAT_VERSION: Final = "1"
 """Format version: bump it when the same CRDs produce a different document."""
 
 
@@ -38,26 +38,28 @@ def by_version(served: Served) -> Mapping[tuple[str, str], list[CustomResource]]
     return found
 
 
-def digest(added: Iterable[CustomResource]) -> str:
+def digest(custom: Iterable[CustomResource]) -> str:
     """Return a hash that changes whenever one of the CRDs does."""
-    definitions = sorted((each.definition.uid, each.definition.generation) for each in added)
-    return hashlib.sha512(f"{_FORM} {definitions}".encode()).hexdigest().upper()
+    definitions = sorted((each.definition.uid, each.definition.generation) for each in custom)
+    return hashlib.sha512(f"{_FORMAT_VERSION} {definitions}".encode()).hexdigest().upper()
 
 
-def document(scheme: Scheme, added: Sequence[CustomResource], group: str, version: str) -> Json:
+def document(scheme: Scheme, custom: Sequence[CustomResource], group: str, version: str) -> Json:
     """Return the OpenAPI document of a group version, including its built-in resources."""
-    place = (group, version)
-    here = [
-        each for each in scheme.resources() if (each.resource.group, each.resource.version) == place
+    group_version = (group, version)
+    built_in = [
+        each
+        for each in scheme.resources()
+        if (each.resource.group, each.resource.version) == group_version
     ]
-    return openapi.document(scheme_with(scheme.only(here), added), group, version)
+    return openapi.document(scheme_with(scheme.only(built_in), custom), group, version)
 
 
-def scheme_with(scheme: Scheme, added: Iterable[CustomResource]) -> Scheme:
+def scheme_with(scheme: Scheme, custom: Iterable[CustomResource]) -> Scheme:
     """Return the scheme extended with the custom resources' published OpenAPI types."""
     served: list[ResourceType] = list(scheme.resources())
     kinds: list[Published] = []
-    for each in added:
+    for each in custom:
         definition, version = each.definition, each.resource.version
         selectable = next(v.selectable for v in definition.versions if v.name == version)
         found = published(each, partial(definition.schema, version), selectable)

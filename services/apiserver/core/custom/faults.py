@@ -24,7 +24,7 @@ from .json_types import NAMES, has_twins, is_listed, takes, types_of
 ABSENT: Final = object()
 """Sentinel for a value with no correlated old value."""
 
-NOWHERE: Final = "<nil>"
+ROOT_FIELD: Final = "<nil>"
 """The field name for errors about the object as a whole."""
 
 
@@ -33,19 +33,19 @@ class _Result:
     """Errors and a match count, which is used to pick the closest alternative."""
 
     found: list[Cause] = field(default_factory=list)
-    fits: int = 0
+    match_count: int = 0
 
     def add(self, other: "_Result") -> None:
         self.found += other.found
-        self.fits += other.fits
+        self.match_count += other.match_count
 
 
 def faults(schema: Json, value: Any, old: Any = ABSENT, *, at: str = "") -> list[Cause]:
     """Validate a value at the field `at`, or at the object's root if `at` is empty."""
-    return list(dict.fromkeys(_Walk(at).value(schema, value, "", old).found))
+    return list(dict.fromkeys(_Validator(at).value(schema, value, "", old).found))
 
 
-class _Walk:
+class _Validator:
     """One validation run. Paths are relative to the schema's root."""
 
     def __init__(self, at: str) -> None:
@@ -53,62 +53,62 @@ class _Walk:
 
     def value(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
         """Validate a value, ignoring its errors if it is unchanged (ratcheting)."""
-        result = self._judged(schema, value, path, old)
+        result = self._validate(schema, value, path, old)
         if result.found and old is not ABSENT and is_same(schema, value, old):
-            return _Result([], result.fits)
+            return _Result([], result.match_count)
         return result
 
-    def _judged(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
+    def _validate(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
         result = _Result()
         if value is None:
             if takes(schema, None):
-                result.fits += 1
+                result.match_count += 1
             else:
                 result.found.append(self._type(path, ",".join(types_of(schema)), "null"))
             result.found += self._enum(schema, None, path)
             return result
         if types_of(schema) or formats.of(schema):
             if takes(schema, value):
-                result.fits += 1
+                result.match_count += 1
             else:
                 result.found.append(self._wrong_type(schema, value, path))
-            result.fits += 1
+            result.match_count += 1
         result.add(self._junctors(schema, value, path, old))
-        result.fits += 1
+        result.match_count += 1
         self._scalar(schema, value, path, result)
         if value.__class__ is list:
             result.add(self._list(schema, value, path, old))
-            result.fits += 1
+            result.match_count += 1
         result.found += self._enum(schema, value, path)
-        result.fits += 1
+        result.match_count += 1
         if value.__class__ is dict:
             result.add(self._object(schema, value, path, old))
-            result.fits += 1
-        result.fits += 1
+            result.match_count += 1
+        result.match_count += 1
         return result
 
     def _field(self, path: str) -> str:
         path = path.removeprefix(".")
         if not path:
-            return self._at or NOWHERE
+            return self._at or ROOT_FIELD
         return f"{self._at}.{path}" if self._at else path
 
     def _invalid(self, path: str, value: Any, detail: str) -> Cause:
         return checks.invalid(self._field(path), value, detail)
 
-    def _whole(self, detail: str) -> Cause:
-        return checks.invalid(self._at or NOWHERE, "", detail)
+    def _root_error(self, detail: str) -> Cause:
+        return checks.invalid(self._at or ROOT_FIELD, "", detail)
 
-    def _type(self, path: str, wanted: str, given: str) -> Cause:
-        detail = f'{path} in body must be of type {wanted}: "{given}"'
-        message = f'Invalid value: "{given}": {detail}'
+    def _type(self, path: str, expected: str, actual: str) -> Cause:
+        detail = f'{path} in body must be of type {expected}: "{actual}"'
+        message = f'Invalid value: "{actual}": {detail}'
         return Cause(self._field(path), "FieldValueTypeInvalid", message)
 
     def _wrong_type(self, schema: Json, value: Any, path: str) -> Cause:
         format_ = formats.of(schema)
         if format_ and value.__class__ not in (str, list):
-            given = {int: "int64", float: "float64"}.get(value.__class__, "")
-            return self._type(path, format_, given)
+            actual = {int: "int64", float: "float64"}.get(value.__class__, "")
+            return self._type(path, format_, actual)
         return self._type(path, ",".join(types_of(schema)), NAMES[value.__class__])
 
     def _enum(self, schema: Json, value: Any, path: str) -> list[Cause]:
@@ -121,29 +121,29 @@ class _Walk:
     def _scalar(self, schema: Json, value: Any, path: str, result: _Result) -> None:
         if value.__class__ is str:
             result.found += self._string(schema, value, path)
-            result.fits += 1
+            result.match_count += 1
             format_ = formats.of(schema)
             if format_ and format_ not in ("int32", "int64", "float", "double"):
                 if not formats.matches(format_, value):
                     result.found.append(self._type_of_text(path, format_, value))
-                result.fits += 1
+                result.match_count += 1
         elif value.__class__ in (int, float):
             for detail, is_own in numbers.faults(schema, value, path):
-                found = self._invalid(path, value, detail) if is_own else self._whole(detail)
+                found = self._invalid(path, value, detail) if is_own else self._root_error(detail)
                 result.found.append(found)
-            result.fits += 2
+            result.match_count += 2
 
-    def _type_of_text(self, path: str, wanted: str, text: str) -> Cause:
-        shown = _json(text)
-        message = f"Invalid value: {shown}: {path} in body must be of type {wanted}: {shown}"
+    def _type_of_text(self, path: str, expected: str, text: str) -> Cause:
+        quoted = _json(text)
+        message = f"Invalid value: {quoted}: {path} in body must be of type {expected}: {quoted}"
         return Cause(self._field(path), "FieldValueTypeInvalid", message)
 
     def _string(self, schema: Json, value: str, path: str) -> list[Cause]:
-        longest, shortest = schema.get("maxLength"), schema.get("minLength")
-        if longest is not None and len(value) > longest:
-            return [checks.too_long(self._field(path), longest)]
-        if shortest is not None and len(value) < shortest:
-            detail = f"{path} in body should be at least {shortest} chars long"
+        max_length, min_length = schema.get("maxLength"), schema.get("minLength")
+        if max_length is not None and len(value) > max_length:
+            return [checks.too_long(self._field(path), max_length)]
+        if min_length is not None and len(value) < min_length:
+            detail = f"{path} in body should be at least {min_length} chars long"
             return [self._invalid(path, value, detail)]
         pattern = schema.get("pattern")
         if not pattern:
@@ -156,19 +156,19 @@ class _Walk:
         return [self._invalid(path, value, f"{path} in body should match '{pattern}'")]
 
     def _list(self, schema: Json, value: list[Any], path: str, old: Any) -> _Result:
-        result = _Result(fits=1)
-        items, most, least = (schema.get(key) for key in ("items", "maxItems", "minItems"))
+        result = _Result(match_count=1)
+        items, maximum, minimum = (schema.get(key) for key in ("items", "maxItems", "minItems"))
         if isinstance(items, dict):
             find = by_keys(schema, old) if old.__class__ is list else None
             for index, item in enumerate(value):
                 before = None if find is None else find(item)
-                was = ABSENT if before is None else before
-                result.add(self.value(items, item, f"{path}[{index}]", was))
-        if least is not None and len(value) < least:
-            detail = f"{path} in body should have at least {least} items"
+                old_value = ABSENT if before is None else before
+                result.add(self.value(items, item, f"{path}[{index}]", old_value))
+        if minimum is not None and len(value) < minimum:
+            detail = f"{path} in body should have at least {minimum} items"
             result.found.append(self._invalid(path, len(value), detail))
-        if most is not None and len(value) > most:
-            result.found.append(checks.too_many(self._field(path), len(value), most))
+        if maximum is not None and len(value) > maximum:
+            result.found.append(checks.too_many(self._field(path), len(value), maximum))
         if schema.get("uniqueItems") and has_twins(value):
             detail = f"{path} in body shouldn't contain duplicates"
             result.found.append(self._invalid(path, "", detail))
@@ -176,24 +176,24 @@ class _Walk:
 
     def _object(self, schema: Json, value: Json, path: str, old: Any) -> _Result:
         result = _Result()
-        least, most = schema.get("minProperties"), schema.get("maxProperties")
-        if least is not None and len(value) < least:
-            detail = f"{path} in body should have at least {least} properties"
+        minimum, maximum = schema.get("minProperties"), schema.get("maxProperties")
+        if minimum is not None and len(value) < minimum:
+            detail = f"{path} in body should have at least {minimum} properties"
             result.found.append(self._invalid(path, len(value), detail))
-        if most is not None and len(value) > most:
-            result.found.append(checks.too_many(self._field(path), len(value), most))
-        properties, more = schema.get("properties") or {}, schema.get("additionalProperties")
+        if maximum is not None and len(value) > maximum:
+            result.found.append(checks.too_many(self._field(path), len(value), maximum))
+        properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
         before = old if old.__class__ is dict else {}
         for key, item in value.items():
-            was = before.get(key, ABSENT)
+            old_value = before.get(key, ABSENT)
             if not path and not self._at and key in ("apiVersion", "kind"):
-                was = ABSENT  # old and new have been converted to the same
+                old_value = ABSENT  # old and new have been converted to the same
             if key in properties:
-                place = f"{path}.{key}" if path else key
-                result.add(self.value(properties[key], item, place, was))
-            elif isinstance(more, dict):
-                result.add(self.value(more, item, f"{path}.{key}", was))
-            elif more is False:
+                child_path = f"{path}.{key}" if path else key
+                result.add(self.value(properties[key], item, child_path, old_value))
+            elif isinstance(additional, dict):
+                result.add(self.value(additional, item, f"{path}.{key}", old_value))
+            elif additional is False:
                 detail = f"{path}.{key} in body is a forbidden property"
                 result.found.append(self._invalid(path, key, detail))
         result.found += [
@@ -204,43 +204,43 @@ class _Walk:
         return result
 
     def _junctors(self, schema: Json, value: Any, path: str, old: Any) -> _Result:
-        result = _Result(fits=1)
-        shown = _json(path)
+        result = _Result(match_count=1)
+        quoted = _json(path)
         if schema.get("anyOf"):
-            tried = [self._judged(each, value, path, old) for each in schema["anyOf"]]
-            fitting = [each for each in tried if not each.found]
-            if not fitting:
-                detail = f"{shown} must validate at least one schema (anyOf)"
-                result.found.append(self._whole(detail))
-            result.add(fitting[0] if fitting else _best(tried))
+            results = [self._validate(each, value, path, old) for each in schema["anyOf"]]
+            matching = [each for each in results if not each.found]
+            if not matching:
+                detail = f"{quoted} must validate at least one schema (anyOf)"
+                result.found.append(self._root_error(detail))
+            result.add(matching[0] if matching else _best(results))
         if schema.get("oneOf"):
-            tried = [self._judged(each, value, path, old) for each in schema["oneOf"]]
-            fitting = [each for each in tried if not each.found]
-            if len(fitting) == 1:
-                result.add(fitting[0])
+            results = [self._validate(each, value, path, old) for each in schema["oneOf"]]
+            matching = [each for each in results if not each.found]
+            if len(matching) == 1:
+                result.add(matching[0])
             else:
-                many = f"Found {len(fitting)} valid alternatives"
-                why = many if fitting else "Found none valid"
-                detail = f"{shown} must validate one and only one schema (oneOf). {why}"
-                result.found.append(self._whole(detail))
-                if not fitting:
-                    result.add(_best(tried))
+                many = f"Found {len(matching)} valid alternatives"
+                suffix = many if matching else "Found none valid"
+                detail = f"{quoted} must validate one and only one schema (oneOf). {suffix}"
+                result.found.append(self._root_error(detail))
+                if not matching:
+                    result.add(_best(results))
         if schema.get("allOf"):
-            tried = [self._judged(each, value, path, old) for each in schema["allOf"]]
-            for each in tried:
+            results = [self._validate(each, value, path, old) for each in schema["allOf"]]
+            for each in results:
                 result.add(each)
-            if any(each.found for each in tried):
-                none = ". None validated" if all(each.found for each in tried) else ""
-                detail = f"{shown} must validate all the schemas (allOf){none}"
-                result.found.append(self._whole(detail))
+            if any(each.found for each in results):
+                none = ". None validated" if all(each.found for each in results) else ""
+                detail = f"{quoted} must validate all the schemas (allOf){none}"
+                result.found.append(self._root_error(detail))
         forbidden = schema.get("not")
-        if forbidden is not None and not self._judged(forbidden, value, path, old).found:
-            result.found.append(self._whole(f"{shown} must not validate the schema (not)"))
+        if forbidden is not None and not self._validate(forbidden, value, path, old).found:
+            result.found.append(self._root_error(f"{quoted} must not validate the schema (not)"))
         return result
 
 
-def _best(tried: list[_Result]) -> _Result:
-    return max(tried, key=lambda each: each.fits)
+def _best(results: list[_Result]) -> _Result:
+    return max(results, key=lambda each: each.match_count)
 
 
 def _json(value: Any) -> str:

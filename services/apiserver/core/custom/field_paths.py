@@ -13,7 +13,7 @@ _STEP: Final = re.compile(
     r"\.(?P<name>[^.\[\]'][^.\[\]]*)|\['(?P<quoted>(?:[^'\\]|\\.)*)'\]", re.DOTALL
 )
 _ESCAPE: Final = re.compile(r"\\(.)", re.DOTALL)
-_MEANT: Final = {
+_ESCAPES: Final = {
     "a": "\a",
     "b": "\b",
     "f": "\f",
@@ -30,28 +30,28 @@ def resolve(path: str, schema: Json) -> str | None:
     """Return the path as errors show it, like `spec.ports[http].number`, or None if it is
     invalid.
     """
-    shown, at = "", 0
+    resolved, at = "", 0
     while at < len(path):
         step = _STEP.match(path, at)
         if step is None:
             return None
         name, at = _name(step), step.end()
-        properties, more = schema.get("properties"), schema.get("additionalProperties")
+        properties, additional = schema.get("properties"), schema.get("additionalProperties")
         if name is not None and properties and name in properties:
             schema = properties[name]
-            shown += f".{name}" if shown else name
-        elif name is not None and not properties and isinstance(more, dict):
-            schema = more
-            shown += f"[{name}]"
+            resolved += f".{name}" if resolved else name
+        elif name is not None and not properties and isinstance(additional, dict):
+            schema = additional
+            resolved += f"[{name}]"
         else:
             return None
-    return shown
+    return resolved
 
 
 def _name(step: re.Match[str]) -> str | None:
     if step["name"] is not None:
         return step["name"]
     escaped = _ESCAPE.findall(step["quoted"])
-    if any(letter not in _MEANT for letter in escaped):
+    if any(letter not in _ESCAPES for letter in escaped):
         return None
-    return _ESCAPE.sub(lambda found: _MEANT[found[1]], step["quoted"])
+    return _ESCAPE.sub(lambda found: _ESCAPES[found[1]], step["quoted"])

@@ -18,9 +18,9 @@ _CLASH: Final = "to avoid accidental conflicts with other finalizer writers"
 
 def warnings(new: Json, old: Json | None = None) -> list[str]:
     """Return warnings for the finalizers that a write adds."""
-    known = trees.items(old, _FIELD)
+    old_finalizers = trees.items(old, _FIELD)
     found = []
-    for name in sorted(set(trees.items(new, _FIELD)).difference(known)):
+    for name in sorted(set(trees.items(new, _FIELD)).difference(old_finalizers)):
         found += [f'{_FIELD}: "{name}": {message}' for message in names.qualified_name(name)]
         if "/" not in name and name not in STANDARD_FINALIZERS:
             path = " including a path (/)" if "." in name else ""

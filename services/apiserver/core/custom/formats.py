@@ -42,28 +42,30 @@ _MAC: Final = (
 
 def of(schema: Json) -> str:
     """Return the format to enforce for a schema, or "" if there is none."""
-    wanted, type_ = schema.get("format") or "", schema.get("type") or ""
+    format_, type_ = schema.get("format") or "", schema.get("type") or ""
     if schema.get("x-kubernetes-int-or-string"):
         type_ = ""
     if type_ in NUMERIC:
-        return wanted if wanted in NUMERIC[type_] else ""
-    return wanted if type_ in ("", "string") and wanted.replace("-", "") in _CHECKS else ""
+        return format_ if format_ in NUMERIC[type_] else ""
+    return format_ if type_ in ("", "string") and format_.replace("-", "") in _CHECKS else ""
 
 
-def matches(wanted: str, text: str) -> bool:
+def matches(format_: str, text: str) -> bool:
     """Return whether a string matches a format."""
-    check = _CHECKS.get(wanted.replace("-", ""))
+    check = _CHECKS.get(format_.replace("-", ""))
     return check is None or check(text)
 
 
-def _whole(pattern: str, flags: int = 0) -> Callable[[str], bool]:
+def _fullmatch(pattern: str, flags: int = 0) -> Callable[[str], bool]:
     compiled = re.compile(pattern, flags)
     return lambda text: compiled.fullmatch(text) is not None
 
 
 def _uuid(version: str = "", variant: str = "") -> Callable[[str], bool]:
     third, fourth = (f"{first}[0-9a-f]{{{4 - bool(first)}}}" for first in (version, variant))
-    return _whole(f"[0-9a-f]{{8}}-?[0-9a-f]{{4}}-?{third}-?{fourth}-?[0-9a-f]{{12}}", re.IGNORECASE)
+    return _fullmatch(
+        f"[0-9a-f]{{8}}-?[0-9a-f]{{4}}-?{third}-?{fourth}-?[0-9a-f]{{12}}", re.IGNORECASE
+    )
 
 
 def _ipv4(text: str) -> bool:
@@ -162,7 +164,7 @@ def _isbn10(text: str) -> bool:
     if not re.fullmatch("[0-9]{9}[0-9X]", plain):
         return False
     values = [10 if digit == "X" else int(digit) for digit in plain]
-    return sum(place * value for place, value in enumerate(values, 1)) % 11 == 0
+    return sum(position * value for position, value in enumerate(values, 1)) % 11 == 0
 
 
 def _isbn13(text: str) -> bool:
@@ -173,13 +175,13 @@ def _isbn13(text: str) -> bool:
 
 
 def _named(pattern: str, bytes_max: int) -> Callable[[str], bool]:
-    check = _whole(pattern)
+    check = _fullmatch(pattern)
     return lambda text: len(text) <= bytes_max and check(text)
 
 
 _CHECKS: Final[dict[str, Callable[[str], bool]]] = {
-    "bsonobjectid": _whole("[0-9a-fA-F]{24}"),
-    "byte": _whole(
+    "bsonobjectid": _fullmatch("[0-9a-fA-F]{24}"),
+    "byte": _fullmatch(
         "(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{4})"
     ),
     "cidr": _cidr,
@@ -188,7 +190,7 @@ _CHECKS: Final[dict[str, Callable[[str], bool]]] = {
     "datetime": _datetime,
     "duration": _duration,
     "email": _email,
-    "hexcolor": _whole("#?([0-9a-fA-F]{3}|[0-9a-fA-F]{6})"),
+    "hexcolor": _fullmatch("#?([0-9a-fA-F]{3}|[0-9a-fA-F]{6})"),
     "hostname": _hostname,
     "ipv4": _ipv4,
     "ipv6": _ipv6,
@@ -197,10 +199,10 @@ _CHECKS: Final[dict[str, Callable[[str], bool]]] = {
     "isbn13": _isbn13,
     "k8slongname": _named(rf"{_LABEL}(\.{_LABEL})*", NAME_BYTES_MAX),
     "k8sshortname": _named(_LABEL, LABEL_BYTES_MAX),
-    "mac": _whole(_MAC),
+    "mac": _fullmatch(_MAC),
     "password": lambda text: True,
-    "rgbcolor": _whole(rf"rgb\(\s*{_BYTE}\s*,\s*{_BYTE}\s*,\s*{_BYTE}\s*\)"),
-    "ssn": _whole("[0-9]{3}[- ][0-9]{2}[- ][0-9]{4}"),
+    "rgbcolor": _fullmatch(rf"rgb\(\s*{_BYTE}\s*,\s*{_BYTE}\s*,\s*{_BYTE}\s*\)"),
+    "ssn": _fullmatch("[0-9]{3}[- ][0-9]{2}[- ][0-9]{4}"),
     "uri": _uri,
     "uuid": _uuid(),
     "uuid3": _uuid("3"),

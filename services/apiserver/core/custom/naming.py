@@ -65,7 +65,7 @@ def is_settled(definition: Definition) -> bool:
     if not approval.is_protected(definition.group):
         return True
     found = conditions.get(definition.conditions, approval.CONDITION) or {}
-    _, reason, message = approval.said(definition.annotations)
+    _, reason, message = approval.approval_condition(definition.annotations)
     return (found.get("reason"), found.get("message")) == (reason, message)
 
 
@@ -95,7 +95,7 @@ def decided(tree: Json, used: tuple[Container[str], Container[str]], now: dateti
             listed, "Established", state, now=now, reason=reason, message=message
         )
     if approval.is_protected(trees.text(tree, "spec.group")):
-        state, reason, message = approval.said(trees.annotations_of(tree))
+        state, reason, message = approval.approval_condition(trees.annotations_of(tree))
         listed = conditions.put(
             listed, approval.CONDITION, state, now=now, reason=reason, message=message
         )

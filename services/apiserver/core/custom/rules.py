@@ -19,7 +19,7 @@ from pybernetes.machinery.resource import Json
 
 from ..rules import checks
 from ..rules.checks import Causes
-from .correlation import by_keys, is_kept
+from .correlation import by_keys, is_unchanged
 from .rule_places import RULES
 from .rule_programs import Rule, compile_rules
 from .rule_types import declare, is_resource
@@ -220,7 +220,7 @@ class _RuleEvaluation:
         cause = _cause(rule.reason, at or NOWHERE, values["self"], detail)
         steps = place.steps() if place is not None else []
         is_new = rule.uses_old or self._old is None
-        if is_new or not is_kept(self._schema, self._new, self._old, steps):
+        if is_new or not is_unchanged(self._schema, self._new, self._old, steps):
             yield cause
         else:
             self._forgiven.append(cause)

@@ -17,7 +17,7 @@ from pybernetes.schema.shapes import Shape
 
 from ... import request_notes
 from . import coercion, faults, ownership, parts, values
-from .coercion import Coerce, Found, Mode
+from .coercion import Coerce, Mode, Violation
 from .ownership import metadata_type
 from .rule_places import has_rules
 
@@ -36,7 +36,7 @@ class Structural:
     def normalise(self, tree: Json) -> list[Problem]:
         """Prune what was sent, fill in defaults; return what is wrong, unknown fields in order."""
         problems = _metadata(tree)
-        found: list[Found] = []
+        found: list[Violation] = []
         if self._coerce is not None:
             self._coerce(tree, found)
         return [*problems, *_problems(found)] if found else problems
@@ -49,7 +49,7 @@ class Structural:
     def prune(self, tree: Json) -> list[Problem]:
         """Drop from an object that was converted what this version does not have; no defaults."""
         problems = _metadata(tree)
-        found: list[Found] = []
+        found: list[Violation] = []
         if self._prune is not None:
             self._prune(tree, found)
         return [each for each in (*problems, *_problems(found)) if each.code != "unknown"]
@@ -162,9 +162,13 @@ def _reworded(problem: Problem) -> str:
     return f'unknown field "metadata.{problem.path}"' if is_unknown else problem.message
 
 
-def _problems(found: list[Found]) -> list[Problem]:
+def _problems(found: list[Violation]) -> list[Problem]:
     unknown = sorted(each.path for each in found if not each.fault)
     return [
         *(Problem(path, "unknown", f'unknown field "{path}"') for path in unknown),
-        *(Problem(each.path, "format", coercion.unreadable(each)) for each in found if each.fault),
+        *(
+            Problem(each.path, "format", coercion.format_violation(each))
+            for each in found
+            if each.fault
+        ),
     ]

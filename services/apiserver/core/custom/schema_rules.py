@@ -89,7 +89,7 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
         yield checks.forbidden(f"{field}.nullable", "nullable cannot be true at the root")
     from . import defaults  # with all that judges objects: no use before there is a definition
 
-    wrong = [*(tuple(structure(field, tree)) or defaults.judged(field, tree))]
+    wrong = [*(tuple(structure(field, tree)) or defaults.validate(field, tree))]
     wrong += _part(field, tree, _SchemaContext(is_root=True))
     yield from wrong
     if not wrong and has_rules(tree):

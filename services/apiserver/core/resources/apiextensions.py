@@ -87,7 +87,9 @@ class CustomResourceDefinitions(Strategy):
         if FINALIZER not in finalizers:
             metadata["finalizers"] = [*finalizers, FINALIZER]
         now = timestamps.parse(metadata["deletionTimestamp"])
-        obj["status"] = crd_finalizer.say(trees.members(obj, "status"), crd_finalizer.PENDING, now)
+        obj["status"] = crd_finalizer.with_terminating(
+            trees.members(obj, "status"), crd_finalizer.PENDING, now
+        )
 
     def validate_metadata(self, obj: Json) -> Causes:
         """The name says what is defined."""

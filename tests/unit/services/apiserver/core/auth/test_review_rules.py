@@ -21,7 +21,7 @@ def selecting(**selectors: Tree) -> Tree:
     ("rule", "review", "said"),
     [
         (
-            review_rules.about_somebody,
+            review_rules.validate_subject,
             {"metadata": {"name": "x"}},
             [
                 "spec.resourceAttributes: Invalid value: null: exactly one of "
@@ -31,7 +31,7 @@ def selecting(**selectors: Tree) -> Tree:
             ],
         ),
         (
-            review_rules.about_oneself,
+            review_rules.validate_self,
             {"spec": {"resourceAttributes": PODS, "nonResourceAttributes": PATH}},
             [
                 'spec.nonResourceAttributes: Invalid value: {"Path":"/healthz","Verb":"get"}: '
@@ -39,7 +39,7 @@ def selecting(**selectors: Tree) -> Tree:
             ],
         ),
         (
-            review_rules.in_a_namespace,
+            review_rules.validate_local,
             {
                 "metadata": {"namespace": "a"},
                 "spec": {"user": "ann", "resourceAttributes": {**PODS, "namespace": "b"}},
@@ -50,7 +50,7 @@ def selecting(**selectors: Tree) -> Tree:
             ],
         ),
         (
-            review_rules.about_somebody,
+            review_rules.validate_subject,
             selecting(fieldSelector={}, labelSelector={"rawSelector": "a=b"}),
             [
                 "spec.resourceAttributes.fieldSelector.requirements: Required value: when "
@@ -59,7 +59,7 @@ def selecting(**selectors: Tree) -> Tree:
             ],
         ),
         (
-            review_rules.about_somebody,
+            review_rules.validate_subject,
             selecting(
                 fieldSelector={"requirements": [{"operator": "In"}]},
                 labelSelector={"requirements": [{"key": "a", "operator": "Resembles"}]},

@@ -1,4 +1,4 @@
-from pybernetes.services.apiserver.core.custom.correlation import is_kept
+from pybernetes.services.apiserver.core.custom.correlation import is_unchanged
 
 _SCHEMA = {
     "type": "object",
@@ -34,7 +34,7 @@ _OLD = {
 
 
 def _kept(new: dict[str, object], *steps: str | int) -> bool:
-    return is_kept(_SCHEMA, {**_OLD, "spec": {**_OLD["spec"], **new}}, _OLD, steps)
+    return is_unchanged(_SCHEMA, {**_OLD, "spec": {**_OLD["spec"], **new}}, _OLD, steps)
 
 
 def test_a_value_is_compared_with_the_one_in_its_place() -> None:

@@ -194,7 +194,7 @@ def test_users_of_a_version_without_future_are_told_which_has_one() -> None:
 )
 def test_kubernetes_own_groups_need_an_approval(text: str, status: str, reasons: list[str]) -> None:
     annotations = {approval.ANNOTATION: text} if text else {}
-    assert approval.said(annotations)[0] == status
+    assert approval.approval_condition(annotations)[0] == status
     assert [cause.reason for cause in approval.check("a.k8s.io", annotations)] == reasons
     assert list(approval.check("a.k8s.io", annotations, annotations)) == []
     assert list(approval.check("example.com", annotations)) == []
