@@ -1,10 +1,11 @@
-"""What the API server costs: creates, reads, lists and watches of 5 KB pods, TLS and all.
+"""Benchmark the API server: creates, reads, lists and watches of 5 KB pods, over TLS.
 
 Run: .venv/bin/python tests/benchmarks/bench_apiserver.py [phase ...]    (about 2 minutes)
-Phases: ready get cached list watch create patch memory; all of them without an argument.
-PODS=100000 makes so many in place of 10,000. One API server over a store of one member that syncs
-every write. Client and servers share this machine: the CPU of each process is what the kernel says
-of it. etcd takes the store's place with STORE=etcd.
+
+Phases: ready get cached list watch create patch memory; the default is all of them. PODS=100000
+overrides the default of 10,000 pods. One API server runs on a single-member store that fsyncs every
+write; STORE=etcd uses etcd instead. The client and the servers share this machine, and the CPU time
+of each process is read from the kernel.
 """
 
 import asyncio
@@ -45,7 +46,7 @@ P = TypeVar("P", bound=asyncio.Protocol)
 
 
 def pod(name: str) -> dict[str, Any]:
-    """Return a pod as a Deployment of a real application makes it: 5 KB once it is stored."""
+    """Return a realistic Deployment pod, which is 5 KB when stored."""
     environment = [{"name": f"SETTING_{n}", "value": f"value-{n:04d}"} for n in range(4)]
     probe = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 5}
     limits = {"limits": {"cpu": "500m", "memory": "256Mi"}, "requests": {"cpu": "100m"}}
@@ -77,7 +78,7 @@ def pod(name: str) -> dict[str, Any]:
 
 
 def unique_pod(number: int) -> bytes:
-    """Return a pod whose labels, images and environment no other has, so that no cache knows it."""
+    """Return a pod with unique labels, images and environment, so that every cache misses."""
     return _UNIQUE_POD.replace(b"@", b"%d" % number)
 
 
@@ -93,7 +94,7 @@ _UNIQUE_POD = (
 def request(
     method: str, path: str, body: bytes = b"", headers: str = "", kind: str = "application/json"
 ) -> bytes:
-    """Return a request as it goes over the wire."""
+    """Return a serialized HTTP request."""
     head = f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nUser-Agent: bench/1\r\n{headers}"
     if "Accept:" not in headers:
         head += "Accept: application/json\r\n"
@@ -103,7 +104,7 @@ def request(
 
 
 class Client(asyncio.Protocol):
-    """One connection that asks again as soon as it is answered."""
+    """A connection that sends the next request as soon as a response arrives."""
 
     def __init__(self, requests: Iterator[bytes]) -> None:
         self._requests = requests
@@ -143,7 +144,7 @@ class Client(asyncio.Protocol):
                 at = head.index(b"content-length:") + 15
                 length = int(head[at : head.index(b"\r", at)])
                 self._missing = length - (len(self._buffer) - end - 4)
-            elif self._buffer.endswith(b"\r\n0\r\n\r\n"):  # kube-apiserver sends chunks
+            elif self._buffer.endswith(b"\r\n0\r\n\r\n"):  # kube-apiserver uses chunked encoding
                 self._missing = 0
             else:
                 return
@@ -180,7 +181,7 @@ class Watcher(asyncio.Protocol):
 
 
 def cpu_s(pid: int) -> float:
-    """Return the CPU that a process has used, by the kernel's clock of tasks."""
+    """Return the CPU time of a process, summed over its tasks' schedstat."""
     total_ns = 0
     for task in Path(f"/proc/{pid}/task").iterdir():
         total_ns += int((task / "schedstat").read_text().split()[0])
@@ -207,7 +208,7 @@ class Result:
 
 
 def for_seconds(seconds: float, requests: Iterable[T]) -> Iterator[T]:
-    """Yield requests until the time is over, counted from the first one."""
+    """Yield requests for `seconds`, counted from the first one."""
     deadline = time.perf_counter() + seconds
     for each in requests:
         if time.perf_counter() >= deadline:
@@ -231,7 +232,7 @@ class Bench:
         return protocol
 
     async def measured(self, work: Awaitable[list[float]]) -> Result:
-        """Wait for work that returns the latency of each operation, in seconds."""
+        """Measure `work`, which returns the latency of each operation in seconds."""
         pids = (*self.pids(), os.getpid())
         before = [cpu_s(pid) for pid in pids]
         began = time.perf_counter()
@@ -245,7 +246,7 @@ class Bench:
         )
 
     async def run(self, clients: int, make: Callable[[int], Iterator[bytes]]) -> Result:
-        """Let each client send its requests, one at a time. Connecting is not measured."""
+        """Send each client's requests sequentially. Connection setup is not measured."""
         connected = [await self.connect(Client(iter(()))) for _ in range(clients)]
 
         async def work() -> list[float]:
@@ -271,7 +272,7 @@ class Bench:
                 await self.load(name, clients, lambda _, r=requests: for_seconds(PHASE_S, r))  # type: ignore[misc]
 
     async def patches(self) -> None:
-        """Merge patches, reports on pods, renewals of leases: each client has its own objects."""
+        """Measure merge patches, status patches and Lease renewals; clients share no objects."""
         for number in range(PATCHERS):
             self.server.request("POST", PODS_PATH, pod(f"patched-{number}"))
             self.server.request("POST", LEASES_PATH, {"metadata": {"name": f"node-{number}"}})
@@ -294,7 +295,7 @@ class Bench:
             await self.load(name, PATCHERS, make)
 
     async def fill(self) -> None:
-        """Make the pods that reads and lists are about."""
+        """Create the pods for the read and list phases."""
 
         def make(number: int) -> Iterator[bytes]:
             for index in range(number, PODS, 16):
@@ -359,7 +360,7 @@ class Bench:
         print(f"memory {label}: apiserver {api:.0f} MiB, store {store:.0f} MiB")
 
     def ready(self) -> None:
-        """Stop the API server and measure how long the next one takes."""
+        """Restart the API server and measure its time to readiness."""
         for _ in range(3):
             self.server.stop("apiserver")
             began = time.perf_counter()

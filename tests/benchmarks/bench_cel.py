@@ -1,7 +1,8 @@
-"""What an expression costs here and in Google's own implementation, in the same run.
+"""Benchmark CEL evaluation against Google's reference implementation.
 
 Run: .venv/bin/python tests/benchmarks/bench_cel.py    (takes about 5 s)
-Each round takes turns, so that both meet the same neighbours; the best round counts.
+
+The implementations alternate within each round to share the same noise; the best round counts.
 """
 
 import time
@@ -41,7 +42,7 @@ RUNS = 2000
 
 
 def seconds(run: Callable[[], Any]) -> float:
-    """Return the CPU that one run takes."""
+    """Return the CPU time of one run."""
     started = time.process_time()
     for _ in range(RUNS):
         run()

@@ -1,4 +1,4 @@
-"""Amounts and times have several spellings: which are taken, and that another is no change."""
+"""Quantities and timestamps: accepted formats, and equivalent values being no-op updates."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""A status is written at its own path, which leaves the rest of the object alone."""
+"""The status subresource updates the status and leaves the rest of the object unchanged."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,7 +18,7 @@ def condition(kind: str, **more: Any) -> dict[str, Any]:
 
 
 def beside(ours: Sequence[dict[str, Any]], told: dict[str, Any]) -> dict[str, Any]:
-    """Return a status with conditions that the server would put back at once."""
+    """Return `status` preceded by the conditions that the server would immediately restore."""
     return {"conditions": [*(each["conditions"][0] for each in ours), *told["conditions"]]}
 
 
@@ -39,7 +39,7 @@ REGISTERED = (
     ),
 )
 OBSERVED = {"observedGeneration": 1}
-KEPT_AT_CREATION = {"v1/nodes"}  # a kubelet registers its node whole
+KEPT_AT_CREATION = {"v1/nodes"}  # a kubelet registers its Node with a status
 STATUSES: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "v1/nodes": ({"phase": "Running"}, {"nodeInfo": {"kubeletVersion": "v1.36.0"}}),
     "v1/persistentvolumeclaims": (
@@ -136,13 +136,13 @@ GUARDED = {
     "storage.k8s.io/v1/volumeattachments",
     "apiregistration.k8s.io/v1/apiservices",
 }
-"""Whoever may write the status of these may write nothing else of them."""
+"""Resources whose status subresource also ignores metadata changes."""
 
 every_status = pytest.mark.parametrize("resource", STATUSES)
 
 
 def holds(found: Any, wanted: Any) -> bool:
-    """Say whether all that is wanted is there."""
+    """Return whether `found` equals `wanted`, ignoring extra object members in `found`."""
     if isinstance(wanted, dict):
         return all(key in found and holds(found[key], each) for key, each in wanted.items())
     if isinstance(wanted, list):

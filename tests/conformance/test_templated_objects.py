@@ -1,4 +1,4 @@
-"""Pods made from one template are equal, whichever of them the server had to think about."""
+"""Pods created from the template cache equal pods created through the normal path."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ OWN = ("name", "uid", "resourceVersion", "creationTimestamp", "managedFields")
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Any:
-    """An API server that gives pods their service account."""
+    """An API server with ServiceAccount admission enabled."""
     directory = tmp_path_factory.mktemp("templated")
     with running_apiserver(directory, "pybernetes", with_accounts=True) as running:
         account(running)
@@ -36,7 +36,7 @@ def create(server: ApiServerProcess, fails: int = 0, **metadata: Any) -> Any:
 
 
 def common(pod: Any) -> Any:
-    """Return a pod without what is its own."""
+    """Return a pod without its per-instance metadata."""
     metadata = {key: value for key, value in pod["metadata"].items() if key not in OWN}
     fields = [entry["fieldsV1"] for entry in pod["metadata"]["managedFields"]]
     return {**pod, "metadata": metadata, "fields": fields}
@@ -44,7 +44,7 @@ def common(pod: Any) -> Any:
 
 def test_a_pod_made_from_a_template_equals_the_first(server: ApiServerProcess) -> None:
     first, second, third = (create(server, name=f"web-{n}") for n in range(3))
-    dotted = create(server, name="web.dotted")  # warned of, so made step by step
+    dotted = create(server, name="web.dotted")  # causes a warning, so it bypasses the cache
     assert common(first) == common(second) == common(third) == common(dotted)
     assert [pod["metadata"]["name"] for pod in (first, second, third)] == [
         "web-0",

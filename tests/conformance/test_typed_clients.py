@@ -1,4 +1,4 @@
-"""Typed clients in Go send and read protobuf: every kind passes through it unharmed."""
+"""Every kind round-trips through protobuf, the encoding that typed Go clients use."""
 
 from pathlib import Path
 from typing import Any
@@ -34,7 +34,7 @@ def test_a_kind_is_written_and_read_in_protobuf(
     status, made = spoken(kube, "POST", collection, body)
     assert (status, made["metadata"]["labels"]["typed"]) == (201, "true")
     whole = api.judged(path)
-    if kind.plural in JUDGED:  # its status was written meanwhile
+    if kind.plural in JUDGED:  # the server has updated its status meanwhile
         made = spoken(kube, "GET", path)[1]
     assert made == spoken(kube, "GET", path)[1]
     assert {**made, "status": {}} == {**whole, "status": {}}

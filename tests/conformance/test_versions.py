@@ -1,4 +1,4 @@
-"""How new what is read has to be: by resourceVersion, its match, limits and tokens.
+"""Read consistency: resourceVersion, resourceVersionMatch, limit and continue tokens.
 
 Source: Kubernetes documentation, API concepts, "Semantics for get and list".
 """
@@ -82,7 +82,7 @@ def test_a_version_of_the_future_is_waited_for_and_then_refused(
         watched = pool.submit(refused, f"{maps}?{follow}&{future}")
         answers = list(pool.map(refused, paths))
     status, event = watched.result()
-    assert (status, event["type"]) == (200, "ERROR")  # a stream that has begun ends with it
+    assert (status, event["type"]) == (200, "ERROR")  # a started stream reports it as an event
     for status, answer in [*answers, (504, event["object"])]:
         assert (status, answer["code"], answer["reason"]) == (504, 504, "Timeout")
         wanted = f"Timeout: Too large resource version: {now + 1_000}, current: "
@@ -121,7 +121,7 @@ def test_a_list_in_pages_expires_with_the_history(kube: ApiServerProcess, maps: 
         mine = ApiSession(other)
         token = mine.get(f"{maps}?limit=2")["metadata"]["continue"]
         answer = None
-        for turn in range(1_000):  # a server says to nobody when it compacts
+        for turn in range(1_000):  # compaction cannot be observed directly, so poll
             mine.patch(f"{maps}/map-1", {"data": {"turn": str(turn)}})
             answer = mine.ask("GET", f"{maps}?limit=2&continue={token}")
             if answer.status != 200:

@@ -1,4 +1,4 @@
-"""A watch is the same watch over HTTP/1.1, HTTP/2 and websockets."""
+"""Watches behave the same over HTTP/1.1, HTTP/2 and WebSockets."""
 
 import base64
 import subprocess
@@ -37,7 +37,7 @@ def maps(api: ApiSession, namespace: str) -> str:
 def websocket(
     kube: ApiServerProcess, path: str, user: str | None = ADMIN, **headers: str
 ) -> Iterator[tuple[int, Iterator[Any]]]:
-    """Ask for a websocket; yield the status, and the messages to come."""
+    """Request a WebSocket upgrade; yield the status code and a message iterator."""
     connection = kube.connect(user)
     try:
         named = {name.replace("_", "-"): value for name, value in headers.items()}
@@ -91,7 +91,7 @@ def test_a_websocket_is_refused_what_makes_no_sense(kube: ApiServerProcess) -> N
 @pytest.mark.parametrize(
     ("protocols", "status"),
     [
-        (f"{TOKEN}, base64.binary.k8s.io", 403),  # known, but without the right to look
+        (f"{TOKEN}, base64.binary.k8s.io", 403),  # authenticated but not authorized
         (TOKEN, 401),
         (f"{TOKEN}, {TOKEN}, base64.binary.k8s.io", 401),
         ("base64.binary.k8s.io", 401),

@@ -1,4 +1,4 @@
-"""Watchers see what happened: all of it, in one order, and only what they asked for."""
+"""Watchers receive all matching events, and only those, in the same order."""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -76,7 +76,7 @@ def test_a_selection_is_told_what_it_had_when_an_object_leaves_it(
         seen = [(change, obj["data"]["turn"], version_of(obj)) for change, obj in islice(events, 4)]
     assert [(change, turn) for change, turn, _ in seen] == [
         ("MODIFIED", "1"),
-        ("DELETED", "1"),  # as it was while it was selected, at the revision at which it left
+        ("DELETED", "1"),  # the last matching state, with the resourceVersion of the change
         ("ADDED", "4"),
         ("DELETED", "4"),
     ]
@@ -128,7 +128,7 @@ BEGINNINGS = {
     f"{INITIAL}=false": [],
     f"{INITIAL}=false&resourceVersion={{before}}": ["ADDED"],
 }
-"""What watches of one object tell within a second."""
+"""The events of each query within one second, for a collection of one object."""
 
 
 def test_a_watch_begins_where_its_version_says(

@@ -32,6 +32,6 @@ def pytest_asyncio_loop_factories(config: Any, item: Any) -> Mapping[str, Pairin
 
 @pytest.fixture
 def pairing(request: pytest.FixtureRequest) -> Pairing:
-    """Return whose turn it is."""
+    """Return the client and server pairing of the current test."""
     names = request.node.callspec.id.split("-")
     return next(pairing for name, pairing in PAIRINGS.items() if name in names)

@@ -1,4 +1,4 @@
-"""Calls that end before they are done: by deadline, by either side, or with their connection."""
+"""Calls that end early: by deadline, cancellation, server shutdown or connection loss."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -12,11 +12,11 @@ from tests.support.grpc_pairs import SERVICE, Pairing
 Code = grpc.StatusCode
 
 WAIT_S = 10.0
-"""For what must happen soon."""
+"""Timeout for events that are expected promptly."""
 
 
 class Held:
-    """Handlers that wait until they are let go, and note how they ended."""
+    """Handlers that block until released, and record how they ended."""
 
     def __init__(self) -> None:
         self.begun = asyncio.Event()
@@ -86,7 +86,7 @@ async def endless(requests: list[bytes]) -> AsyncIterator[bytes]:
 
 
 def call(channel: Any, kind: str, **options: Any) -> Any:
-    """Begin a call of a kind; what streams requests never says its last."""
+    """Start a call of the given kind; request streams are never half-closed."""
     path = f"/{SERVICE}/{kind}"
     if kind == "Unary":
         return channel.unary_unary(path)(b"a", **options)
@@ -98,7 +98,7 @@ def call(channel: Any, kind: str, **options: Any) -> Any:
 
 
 async def answers(begun: Any) -> list[bytes]:
-    """Return all responses, or raise how the call failed."""
+    """Return all responses, or raise the call's error."""
     if hasattr(begun, "__await__"):
         return [await begun]
     return [response async for response in begun]
@@ -108,7 +108,7 @@ async def answers(begun: Any) -> list[bytes]:
 async def test_a_deadline_ends_the_call_on_both_sides(pairing: Pairing, kind: str) -> None:
     held = Held()
     async with pairing.meeting(held.handlers) as channel:
-        await channel.channel_ready()  # the handler must begin before the deadline
+        await channel.channel_ready()  # the handler must start before the deadline
         begun = call(channel, kind, timeout=1.5)
         await held.has_begun()
         with pytest.raises(grpc.aio.AioRpcError) as failed:
@@ -139,7 +139,7 @@ async def test_a_deadline_that_has_passed_ends_the_call_at_once(pairing: Pairing
             with pytest.raises(grpc.aio.AioRpcError) as failed:
                 await call(channel, "Unary", timeout=timeout_s)
             assert failed.value.code() is Code.DEADLINE_EXCEEDED
-        await channel.channel_ready()  # asyncio leaks a connection that it accepts as its loop ends
+        await channel.channel_ready()  # asyncio leaks a connection accepted during loop shutdown
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -1,4 +1,4 @@
-"""Who does not read is not written to without bound, and loses nothing for it."""
+"""Flow control: a slow reader applies backpressure and loses no messages."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -10,16 +10,16 @@ from tests.support.grpc_pairs import SERVICE, Pairing
 
 PIECE = bytes(64 << 10)
 PIECES = 1_500
-"""Some 100 MB: more than any buffer on the way may hold."""
+"""About 100 MB: more than all buffers on the path may hold."""
 
 BUFFERED_MAX = 700
-"""Pieces that sockets, windows and queues may hold between them."""
+"""Chunks that sockets, flow control windows and queues may hold in total."""
 
 WAIT_S = 30.0
 
 
 class Count:
-    """How many pieces have gone, and whether that goes on."""
+    """Counts sent chunks and detects when sending stalls."""
 
     def __init__(self) -> None:
         self.pieces = 0
@@ -30,7 +30,7 @@ class Count:
         self._grew.set()
 
     async def settled(self) -> int:
-        """Wait until nothing has been added for a while; return the count."""
+        """Wait until the count stops growing, and return it."""
         while True:
             self._grew.clear()
             try:

@@ -1,4 +1,4 @@
-"""Calls of all four kinds, whoever serves them and whoever makes them."""
+"""Unary and streaming calls of all four kinds, for every client and server pairing."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""Services that come with gRPC, as generated code registers and calls them."""
+"""The standard gRPC health and reflection services, used through generated code."""
 
 import asyncio
 from typing import Any

@@ -1,4 +1,4 @@
-"""Metadata, statuses and details, whoever serves the calls and whoever makes them."""
+"""Metadata, status codes and details, for every client and server pairing."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -37,7 +37,7 @@ def path(method: str) -> str:
 
 
 def app(metadata: Any) -> list[tuple[str, Any]]:
-    """Return the pairs of ours, as each key's values in order."""
+    """Return the test's own metadata pairs, sorted by key with values in their original order."""
     return sorted(
         ((key, value) for key, value in metadata if key in dict(PAIRS)), key=lambda pair: pair[0]
     )
@@ -153,7 +153,7 @@ async def test_spaces_around_details_survive_but_fail_the_call_from_grpcio_to_h2
     async with pairing.meeting(unary(fail)) as channel:
         error = await failure(channel.unary_unary(path("Call"))(b"", timeout=10))
         if pairing.server is End.GRPCIO and pairing.client is not End.GRPCIO:
-            # HTTP/2 has no such values (RFC 9113, 8.2.1): grpcio sends them, nghttp2 refuses.
+            # HTTP/2 forbids such values (RFC 9113, 8.2.1): grpcio sends them, nghttp2 rejects them.
             assert error.code() is Code.INTERNAL
         else:
             assert (error.code(), error.details()) == (Code.ABORTED, " a b ")
@@ -214,7 +214,7 @@ async def test_a_method_that_is_not_there_is_unimplemented(pairing: Pairing) -> 
         return request
 
     async with pairing.meeting(unary(echo)) as channel:
-        # grpcio's client may fail to send a request to a call that has its status: none is sent.
+        # grpcio's client may fail when writing to a finished call, so no request is streamed.
         calls: list[Any] = [
             channel.unary_unary(path("Other"))(b"", timeout=10),
             channel.unary_stream(path("Other"))(b"", timeout=10),

@@ -1,4 +1,4 @@
-"""Who may speak with whom, when both must have certificates."""
+"""Mutual TLS between gRPC clients and servers."""
 
 import dataclasses
 from pathlib import Path
@@ -18,7 +18,7 @@ CALL_S = 10.0
 
 
 class Authority:
-    """Issues certificates."""
+    """A CA that issues test certificates."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -47,7 +47,7 @@ async def ask(channel: Any) -> bytes:
 
 
 async def refusal(channel: Any) -> grpc.StatusCode:
-    """Ask in vain; return how that failed."""
+    """Make a call that must fail, and return its status code."""
     with pytest.raises(grpc.aio.AioRpcError) as failed:
         await ask(channel)
     return failed.value.code()
